@@ -75,7 +75,7 @@ def main() -> None:
     with ExitStack() as stack:
         for _ in range(2 * len(os.sched_getaffinity(0)) if "crowded" in sys.argv else 0):
             stack.callback(stack.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"])).kill)
-        everything = sized((*KINDS, *SERVICES), (min(KINDS), min(SERVICES)))
+        everything = sized((*KINDS, "fixed_schedule", *SERVICES), (min(KINDS), min(SERVICES)))
         for name in [word for word in sys.argv[1:] if word != "crowded"] or everything:
             (measure_service if name in SERVICES else measure_program)(name)
 

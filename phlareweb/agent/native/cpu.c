@@ -6,7 +6,7 @@
  *
  * The timer expires at every tick, and the handler skips ticks to reach the sampling rate. A longer timer would be
  * biased: it would often expire after the last tick of a burst, and be delivered in the next burst. `missed.c` samples
- * the threads that run only between ticks.
+ * the threads that run only between ticks, and `phase_lock.c` those that ticks always hit at the same point.
  */
 #include "cpu.h"
 
@@ -25,7 +25,7 @@
 /* What a Python thread does while a library's thread works. `attribution.CallerState` has the same values. */
 enum caller_state { CALLER_RUNS, CALLER_WAITS, CALLER_SLEEPS, CALLER_UNRELATED };
 
-bool samples_twice;
+atomic_bool samples_twice;
 
 static double ticks_per_period;
 static _Atomic double mean_stride;
@@ -113,9 +113,12 @@ static int count_ticks(struct thread *thread) {
     return (int)Py_MAX(1, (thread->ticked_ns - previous_ns + tick_ns / 2) / tick_ns);
 }
 
-static void end_doze_for_work(void) {
+bool is_sampled_by_polls(const struct thread *thread, int64_t now) {
+    return now < thread->phase.locked_until && !samples_twice;
+}
+
+static void end_doze_for_work(int64_t now) {
     static _Atomic int64_t ticked_at;
-    int64_t now = read_clock(CLOCK_MONOTONIC);
     if (now - atomic_exchange(&ticked_at, now) < MAX_TICK_GAP_NS) end_doze(&sampling_thread);
 }
 
@@ -125,9 +128,13 @@ static void on_timer(int number, siginfo_t *info, void *context) {
     if (info->si_code != SI_TIMER || slot >= MAX_THREADS || !is_recording) return;
     struct thread *thread = &threads[slot];
     int saved_errno = errno;
-    if (sampling_thread.is_dozing) end_doze_for_work();
-    thread->ticks += count_ticks(thread);
-    if (thread->ticks >= thread->stride && log_try_lock()) {
+    int64_t now = read_clock(CLOCK_MONOTONIC);
+    int ticks = count_ticks(thread);
+    if (sampling_thread.is_dozing) end_doze_for_work(now);
+    if (record_tick(&thread->phase.pattern, now, ticks)) thread->phase.has_periodic_ticks = true;
+    bool is_polled = is_sampled_by_polls(thread, now) && PyGILState_GetThisThreadState() == thread->state;
+    if (!is_polled) thread->ticks += ticks;
+    if (!is_polled && thread->ticks >= thread->stride && log_try_lock()) {
         if (thread->tid == current_tid()) log_sample(thread);
         log_unlock();
     }

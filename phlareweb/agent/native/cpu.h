@@ -2,8 +2,10 @@
 
 #include "threads.h"
 
-/* All of this needs the lock. */
-extern bool samples_twice; /* ticks and polls both sample all CPU time, so each sample has half its weight */
+bool is_sampled_by_polls(const struct thread *thread, int64_t now); /* instead of by ticks */
+
+/* The following need the lock. */
+extern atomic_bool samples_twice; /* ticks and polls both sample all CPU time, so each sample has half its weight */
 
 bool cpu_start(int64_t period_ns);
 void set_cpu_utilization(double cores);

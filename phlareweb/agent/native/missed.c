@@ -12,7 +12,6 @@
 #include "missed.h"
 
 #include "budget.h"
-#include "cpu.h"
 #include "interpreter.h"
 
 #define POLL_NS MILLISECOND
@@ -55,7 +54,9 @@ static void compare_clocks(struct thread *thread, int64_t now, bool may_be_crowd
     audit->ticked_ns = ticked_ns;
     audit->missed_ns = Py_MAX(audit->missed_ns + missed_ns, -tick_ns);
     audit->excess_ns = Py_MAX(audit->excess_ns + missed_ns - (int64_t)(TOLERATED_SHARE * (double)used_ns), 0);
-    if (audit->excess_ns > TOLERATED_TICKS * tick_ns) {
+    if (is_sampled_by_polls(thread, now)) {
+        audit->missed_ns = audit->excess_ns = 0;
+    } else if (audit->excess_ns > TOLERATED_TICKS * tick_ns) {
         audit->excess_ns = 0;
         if (may_be_crowded) start_polling(now);
     } else if (!audit->excess_ns && now >= polling_until) {
@@ -70,8 +71,8 @@ static void sample_missed_time(struct thread *thread) {
 }
 
 /* The poll itself may have preempted the thread, so one that waits for a core is at work too. */
-static void sample_recent_work(struct thread *thread, int64_t weight_ns) {
-    if (thread->cpu_ns - thread->audit.cpu_ns < MIN_WORK_NS || !has_thread_state(thread)) return;
+void sample_recent_work(struct thread *thread, int64_t used_ns, int64_t weight_ns) {
+    if (used_ns < MIN_WORK_NS || !has_thread_state(thread)) return;
     if (is_at_work(thread) || activity_or_state_of(thread->tid) == ACTIVITY_RUNNABLE) log_cpu_sample(thread, weight_ns);
 }
 
@@ -84,8 +85,9 @@ int64_t poll_missed_threads(int64_t now, bool may_be_crowded) {
         if (!thread->state || now - thread->active_at > POLLING_NS) continue;
         active++;
         if (now < polling_until) update_cpu_clock(thread, now);
-        if (samples_twice && takes_samples) sample_recent_work(thread, POLLS_PER_SAMPLE * interval_ns);
-        if (thread->cpu_ns != thread->audit.cpu_ns) compare_clocks(thread, now, may_be_crowded);
+        int64_t used_ns = thread->cpu_ns - thread->audit.cpu_ns;
+        if (samples_twice && takes_samples) sample_recent_work(thread, used_ns, POLLS_PER_SAMPLE * interval_ns);
+        if (used_ns) compare_clocks(thread, now, may_be_crowded);
         if (now < polling_until) sample_missed_time(thread);
     }
     interval_ns = (is_budgeted ? BUDGETED_POLL_NS : POLL_NS) * (1 + active / THREADS_PER_POLL);

@@ -1,5 +1,5 @@
 /* The sampling thread, which never needs the GIL. It takes the wall-clock samples, polls event loops and the threads
- * that ticks miss, finds the threads that libraries start, and adapts the sampling rates to the load.
+ * that ticks cannot sample, finds the threads that libraries start, and adapts the sampling rates to the load.
  *
  * Between calls it dozes: it takes fewer samples, the longer no stack outside a call has changed. A call or CPU work
  * wakes it.
@@ -15,6 +15,7 @@
 #include "crowding.h"
 #include "memory.h"
 #include "missed.h"
+#include "phase_lock.h"
 #include "stacks.h"
 #include "stalls.h"
 #include "wall.h"
@@ -130,6 +131,7 @@ static void sample_threads(struct wall_cycle cycle) {
     log_lock();
     keep_timer_signal(0);
     int64_t unexplained_ns = update_cpu_clocks(now);
+    check_phase_locks(now);
     log_unlock();
     if (sample_wall_time(cycle)) state.idle_since = now;
     state.window.cycles++;
@@ -235,7 +237,8 @@ static void *sample_until_stopped(void *unused) {
         int64_t loops_due = poll_loops(now, is_long_idle(now));
         /* A wake-up costs more than its work, so a cycle joins a poll of the loops that is due at about its time. */
         if (llabs(loops_due - cycle_due) <= Py_MIN(pause_ns, MAX_PAUSE_NS) / 4) cycle_due = loops_due;
-        due = Py_MIN(cycle_due, loops_due);
+        int64_t locked_due = poll_locked_threads(now);
+        due = Py_MIN(Py_MIN(cycle_due, loops_due), locked_due);
         if (is_budgeted) due = Py_MIN(due, state.background_due);
         if (!is_budgeted || !state.has_dozed) due = Py_MIN(due, threads_due);
     }

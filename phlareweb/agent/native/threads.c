@@ -37,6 +37,7 @@ int64_t begin_pause(struct hidden_thread *thread, int64_t pause_ns, int64_t idle
 static void start_cpu_timer(struct thread *thread) {
     thread->ticked_ns = read_clock(tick_clock_of(thread->tid));
     thread->audit = (struct tick_audit){.cpu_ns = thread->cpu_ns, .ticked_ns = thread->ticked_ns};
+    thread->phase.check = (struct phase_check){thread->active_at, thread->cpu_ns, thread->ticked_ns};
     start_timer(&thread->timer, thread->tid, (int)(thread - threads));
 }
 
@@ -152,6 +153,7 @@ static void on_thread_exit(void *unused) {
 }
 
 void set_thread_state(struct thread *thread, PyThreadState *state) {
+    if (state != thread->state) thread->phase.locked_until = 0; /* polls cannot follow a state that comes and goes */
     thread->state = state;
     thread->state_owner = state ? native_id_of(state) : 0;
 }

@@ -1,6 +1,6 @@
 #pragma once
 
-#include "timers.h"
+#include "tick_pattern.h"
 
 #define MAX_THREADS 8192
 
@@ -21,6 +21,13 @@ struct thread {
         int64_t missed_ns;         /* CPU time that neither ticks nor polls have sampled */
         int64_t excess_ns;         /* missed CPU time beyond the tolerated share */
     } audit;
+    struct phase {
+        struct tick_pattern pattern;
+        atomic_bool has_periodic_ticks;                              /* since the last check */
+        struct phase_check { int64_t at, cpu_ns, ticked_ns; } check; /* its clocks at the last check for a phase lock */
+        _Atomic int64_t locked_until;                                /* it counts as phase-locked until then */
+        int64_t polled_cpu_ns;                                       /* its CPU clock at the last poll */
+    } phase;
     struct core_waits { int64_t waited_ns, turns; } core_waits; /* at the last reading */
     struct meter {
         uint64_t call;

@@ -20,6 +20,7 @@ if "PYROSCOPE_URL" in os.environ:
     import with_pyroscope  # noqa: F401  starts that profiler
 
 BUDGET, IDLE = float(sys.argv[2]), float(sys.argv[3]) if len(sys.argv) > 3 else 1.0
+CLOCK_MONOTONIC_COARSE = 6  # advances at each tick of the kernel
 costs = []  # (function, seconds); appending is thread-safe
 used = 0.0
 
@@ -156,6 +157,28 @@ def in_step_with_ticks():
     """Short bursts on a core that a busy process shares. Turns begin at ticks, so ticks favour one function."""
     with crowded_core():
         short_bursts()
+
+
+def repeat_on_schedule(offset_ms):
+    """Work for 2.4 ms in every 20 ms, which is a whole number of ticks, starting ``offset_ms`` after a tick."""
+    last_tick = time.clock_gettime(CLOCK_MONOTONIC_COARSE)
+    while time.clock_gettime(CLOCK_MONOTONIC_COARSE) == last_tick:
+        pass
+    start = time.monotonic() + offset_ms / 1000
+    while used < BUDGET:
+        time.sleep((start - time.monotonic()) % (0.02 * IDLE))
+        measured(render, 1.2)
+        measured(validate, 1.2)
+
+
+def fixed_schedule():
+    """A loop that is phase-locked to the kernel's tick, which always hits ``render``."""
+    repeat_on_schedule(-0.7)
+
+
+def fixed_schedule_between_ticks():
+    """A loop that is phase-locked to the kernel's tick, which never hits it."""
+    repeat_on_schedule(0.1)
 
 
 def read_random(file):

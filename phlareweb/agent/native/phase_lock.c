@@ -1,0 +1,75 @@
+/* CPU samples of the threads that are phase-locked to the kernel's tick.
+ *
+ * The period of a loop on a fixed schedule is often a multiple of half a tick: 10 ms, 100 ms, 1 s. The ticks then hit
+ * the same one or two points of each burst of work (`tick_pattern.c`), or none, even on an idle machine. Such a thread
+ * is sampled by polls at random times instead.
+ */
+#include "phase_lock.h"
+
+#include "budget.h"
+#include "missed.h"
+
+#include <sched.h>
+
+#define POLL_NS (10 * MILLISECOND)
+#define THREADS_PER_POLL 8 /* more locked threads stretch the interval, which bounds the cost */
+/* In CPU time. Without a phase lock, the chance that no tick hits so much work is e^-16. */
+#define TICKS_PER_CHECK 16
+/* Polling takes about 0.5 % of a core, which is too much for a thread that only does housekeeping. */
+#define MIN_UTILIZATION 0.002
+/* Long, so that a loop whose phase drifts is not sampled by polls at some phases and by ticks at others. */
+#define HOLD_NS (60 * SECOND)
+#define NOT_DUE INT64_MAX
+
+static int64_t poll_due = NOT_DUE, interval_ns; /* the next poll, and the mean time between two */
+
+static void schedule_poll(int64_t now, int locked_threads) {
+    interval_ns = (is_budgeted ? BUDGETED_POLL_NS : POLL_NS) * (1 + locked_threads / THREADS_PER_POLL);
+    poll_due = locked_threads ? now + jittered(interval_ns) : NOT_DUE;
+}
+
+static bool has_phase_lock(struct thread *thread, int64_t now) {
+    struct phase_check last = thread->phase.check;
+    int64_t used_ns = thread->cpu_ns - last.cpu_ns;
+    if (used_ns < TICKS_PER_CHECK * tick_ns) return false;
+    thread->phase.check = (struct phase_check){now, thread->cpu_ns, read_clock(tick_clock_of(thread->tid))};
+    bool has_periodic_ticks = atomic_exchange(&thread->phase.has_periodic_ticks, false);
+    bool has_no_ticks = thread->phase.check.ticked_ns == last.ticked_ns;
+    return (has_periodic_ticks || has_no_ticks) && (double)used_ns >= MIN_UTILIZATION * (double)(now - last.at);
+}
+
+/* A poll then often waits for the end of a burst, and is as biased as a tick. */
+static bool has_single_core(void) {
+    cpu_set_t cores;
+    return sched_getaffinity(0, sizeof cores, &cores) == 0 && CPU_COUNT(&cores) == 1;
+}
+
+void check_phase_locks(int64_t now) {
+    FOR_EACH_THREAD(thread) {
+        if (!thread->state || !has_phase_lock(thread, now) || has_single_core()) continue;
+        if (now >= thread->phase.locked_until) thread->phase.polled_cpu_ns = thread->cpu_ns;
+        thread->phase.locked_until = now + HOLD_NS;
+        if (poll_due == NOT_DUE) schedule_poll(now, 1);
+    }
+}
+
+static void poll_thread(struct thread *thread, int64_t now) {
+    update_cpu_clock(thread, now);
+    int64_t used_ns = thread->cpu_ns - thread->phase.polled_cpu_ns;
+    thread->phase.polled_cpu_ns = thread->cpu_ns;
+    if (is_sampled_by_polls(thread, now)) sample_recent_work(thread, used_ns, interval_ns);
+}
+
+int64_t poll_locked_threads(int64_t now) {
+    if (now < poll_due) return poll_due;
+    int locked_threads = 0;
+    log_lock();
+    FOR_EACH_THREAD(thread) {
+        if (now >= thread->phase.locked_until) continue;
+        locked_threads++;
+        poll_thread(thread, now);
+    }
+    log_unlock();
+    schedule_poll(now, locked_threads);
+    return poll_due;
+}
