@@ -6,6 +6,7 @@ import shutil
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -238,7 +239,8 @@ def test_unknown_tenant_has_no_labels_and_is_created_only_by_a_push(ingesters: I
     assert store.commit([payload(1, tenant="team-a")]) == [STORED]
     before = store.status()
     assert label_names(store, "team-b") == []
-    assert store.status() == before
+    # Other processes write to the same disk.
+    assert replace(store.status(), disk_free_bytes=before.disk_free_bytes) == before
     assert (before.heads, before.wal_segments) == (1, 1)
     assert "service_name" in label_names(store, "team-a")
     assert list((ingesters.directory / "blocks").iterdir()) == []
