@@ -19,7 +19,8 @@ CPU_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 TYPE_HELP = "Profile type: cpu, wall, memory, or any part of an id that `phlare types` lists."
 #: A selector without labels and without a profile type: the name of a service or of a series.
 _NAME = re.compile(r'[^{}=:"]+')
-_SERIES_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]*")
+#: The server rejects any other name outside quotes.
+_SERIES_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 #: A profile type id has five parts.
 _ID_COLONS = 4
 

@@ -7,10 +7,14 @@ from typing import Any
 import click
 import pytest
 from click.testing import CliRunner
+from hypothesis import example, given
+from hypothesis import strategies as st
 
 from ingest.cli.main import cli
 from ingest.cli.query import call_tree, earlier
 from ingest.cli.selection import QueryOptions
+from ingest.profiles.labels.selector import Matcher, parse_selector
+from ingest.profiles.reasons import Rejection
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
@@ -26,6 +30,7 @@ class Served:
 
     def get(self, path: str, parameters: list[tuple[str, str]]) -> dict[str, Any]:
         assert path == "/api/v1/series"
+        assert not isinstance(parse_selector(dict(parameters)["query"]), Rejection)
         found = next((types for name, types in self.types.items() if f'"{name}"' in dict(parameters)["query"]), [])
         return {"series": [{"__profile_type__": one} for one in found]}
 
@@ -51,6 +56,13 @@ def test_the_type_is_that_of_the_selected_series() -> None:
 def test_a_service_is_selected_by_its_name(selector: str, service: str, query: str) -> None:
     parameters = QueryOptions(selector, "", "now-1h", "now", service).parameters(Served(web=[CPU]))  # type: ignore[arg-type]
     assert dict(parameters)["query"] == query
+
+
+@given(st.text("aZ7_.-/@é", min_size=1, max_size=6))
+@example("shop.api")
+def test_any_name_that_no_series_has_selects_the_service(name: str) -> None:
+    query = QueryOptions(name, "", "now-1h", "now").resolved(Served())  # type: ignore[arg-type]
+    assert parse_selector(query.selector) == (Matcher("service_name", "=", name),)
 
 
 @pytest.mark.parametrize(
