@@ -103,18 +103,26 @@ class S3Blocks(S3Storage):
     def list_pages(self, prefix: str, after: str) -> Iterator[list[str]]:
         """Yield the names with a prefix, in folders of any depth. Each page is one request.
 
-        This uses version 1 of the listing API, which every S3-compatible store has.
+        This uses version 1 of the listing API, which every S3-compatible store has. A page continues after the last
+        key of the previous one, never after its ``NextMarker``. SeaweedFS and Ceph do not URL-encode that field, so
+        botocore's decoding turns the key ``%54eam/a`` into ``Team/a``, and the keys between the two would be skipped.
         """
-        root = self._normalize_name("")
-        position = {"Marker": root + after} if after else {}
+        client, root = self.connection.meta.client, self._normalize_name("")
+        scope = {"Bucket": self.bucket_name, "Prefix": root + prefix}
+        # A marker before the prefix excludes nothing, but SeaweedFS then returns no keys at all.
+        marker = root + after if after and after >= prefix else ""
         while True:
-            page = self.connection.meta.client.list_objects(Bucket=self.bucket_name, Prefix=root + prefix, **position)
-            keys = [entry["Key"] for entry in page.get("Contents", ())]
-            yield [key.removeprefix(root) for key in keys]
+            page = client.list_objects(**scope, **({"Marker": marker} if marker else {}))
+            names = _names_in(page, root)
+            yield names
             if not page["IsTruncated"]:
                 return
-            # A page of a versioned bucket can be empty, if it had only deleted objects.
-            position = {"Marker": page.get("NextMarker") or keys[-1]}
+            if not names:
+                break
+            marker = root + names[-1]
+        # A page of a versioned bucket is empty if it had only deleted objects. Version 2 has opaque tokens to go on.
+        for page in client.get_paginator("list_objects_v2").paginate(**scope, StartAfter=marker):
+            yield _names_in(page, root)
 
     def check_access(self) -> None:
         """Raise unless the bucket is readable. If access is denied, the PermissionError names the missing
@@ -228,6 +236,10 @@ class S3Bucket(StorageBucket):
     def _read_object(self, key: str, consume: Callable[[Any], T], **options: str) -> T:
         check_key(key)
         return self._call(key, lambda: self._storage.read_object(key, consume, **options))
+
+
+def _names_in(page: Mapping[str, Any], root: str) -> list[str]:
+    return [entry["Key"].removeprefix(root) for entry in page.get("Contents", ())]
 
 
 def is_amazon(endpoint_url: str) -> bool:

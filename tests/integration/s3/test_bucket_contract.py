@@ -5,6 +5,8 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
 
 import pytest
 from django.core.files.storage import FileSystemStorage, InMemoryStorage
@@ -130,6 +132,26 @@ def test_listing_follows_pagination(s3: S3Server) -> None:
         client.put_object(Bucket=s3.options()["bucket_name"], Key=f"pages/t/{number:05d}", Body=b"")
     assert client.list_objects_v2(Bucket=s3.options()["bucket_name"], Prefix="pages/")["IsTruncated"]
     assert len(list(bucket.list("t/"))) == PAGE_KEYS + 1
+
+
+@pytest.mark.parametrize("empty_page", [None, 0, 1])
+@pytest.mark.quick
+def test_a_listing_is_complete_despite_a_wrong_next_marker_and_an_empty_page(
+    s3: S3Server, empty_page: int | None
+) -> None:
+    storage = S3Blocks(**s3.options("markers"))
+    keys = [f"%54eam/{number:03}" for number in range(2 * PAGE_KEYS + 1)]
+    for key in keys:
+        s3.client.put_object(Bucket=BUCKET, Key=f"markers/{key}", Body=b"")
+    page_numbers = itertools.count()
+
+    def respond_like_ceph(parsed: dict[str, Any], **_: object) -> None:
+        parsed["NextMarker"] = unquote(parsed["Contents"][-1]["Key"])
+        if next(page_numbers) == empty_page:
+            del parsed["Contents"]
+
+    storage.connection.meta.client.meta.events.register("after-call.s3.ListObjects", respond_like_ceph)
+    assert list(storage.as_bucket().list("")) == keys
 
 
 @pytest.mark.quick
