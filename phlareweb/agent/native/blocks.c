@@ -11,7 +11,9 @@
 
 struct block_table *block_table;
 
-bool blocks_open(void) { return (block_table = map_zeroed(sizeof *block_table)); }
+bool blocks_open(void) {
+    return (block_table = map_zeroed(sizeof *block_table));
+}
 
 void blocks_reset(void) {
     if (block_table) reset_to_zero(block_table, sizeof *block_table);
@@ -50,7 +52,8 @@ static void unlink_block(uint32_t index) {
     _Atomic uint32_t *link = &block_table->buckets[bucket];
     uint32_t filter = 0;
     block_table->version++;
-    while (*link && *link != index) link = &blocks[*link].next;
+    while (*link && *link != index)
+        link = &blocks[*link].next;
     *link = blocks[index].next;
     blocks[index].address = 0;
     for (uint32_t other = block_table->buckets[bucket]; other; other = blocks[other].next)
@@ -61,16 +64,21 @@ static void unlink_block(uint32_t index) {
 
 uint32_t add_block(void *address, size_t size) {
     uint32_t index = block_table->unused;
-    if (index) block_table->unused = block_table->blocks[index].next;
-    else if (block_table->used + 1 < MAX_BLOCKS) index = ++block_table->used;
-    else return 0;
+    if (index)
+        block_table->unused = block_table->blocks[index].next;
+    else if (block_table->used + 1 < MAX_BLOCKS)
+        index = ++block_table->used;
+    else
+        return 0;
     block_table->blocks[index].size = size;
     block_table->blocks[index].has_samples = false;
     link_block(index, (uintptr_t)address);
     return index;
 }
 
-bool is_block_at(uint32_t index, void *address) { return block_table->blocks[index].address == (uintptr_t)address; }
+bool is_block_at(uint32_t index, void *address) {
+    return block_table->blocks[index].address == (uintptr_t)address;
+}
 
 void remove_block(uint32_t index) {
     unlink_block(index);

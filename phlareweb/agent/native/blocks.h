@@ -24,7 +24,9 @@ extern struct block_table {
     struct block blocks[MAX_BLOCKS];
 } *block_table;
 
-static inline size_t bucket_of(uintptr_t address) { return hash_bits(address, BUCKET_BITS); }
+static inline size_t bucket_of(uintptr_t address) {
+    return hash_bits(address, BUCKET_BITS);
+}
 
 static inline uint32_t filter_bit(uintptr_t address) {
     return (uint32_t)1 << hash_bits(address, BUCKET_BITS + FILTER_BITS) % (1 << FILTER_BITS);
@@ -45,6 +47,6 @@ bool show_block(uint32_t index, void *old_address, void *address);
 
 /* The following need the lock. */
 void blocks_reset(void);
-uint32_t add_block(void *address, size_t size); /* returns 0 if the table is full */
+uint32_t add_block(void *address, size_t size);  /* returns 0 if the table is full */
 bool is_block_at(uint32_t index, void *address); /* false after a reset */
 void remove_block(uint32_t index);

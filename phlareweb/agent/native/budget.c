@@ -29,7 +29,9 @@ int64_t thinned_weight(struct thinning thinning, int64_t weight_ns) {
     return is_selected(thinning.phase, (double)weight_ns / (double)thinning.period_ns) ? thinning.period_ns : 0;
 }
 
-void refresh_budget(void) { is_budgeted = log_header && log_header->plan.is_active; }
+void refresh_budget(void) {
+    is_budgeted = log_header && log_header->plan.is_active;
+}
 
 static struct thinning thinning_of(const struct call_slot *call, enum sampler sampler, int64_t now) {
     const struct handler_plan *handlers = log_header->plan.handlers;

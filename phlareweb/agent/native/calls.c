@@ -40,7 +40,9 @@ static struct call *current_call(void) {
     return value && Py_TYPE(value) == call_type ? (struct call *)value : NULL;
 }
 
-static uint64_t id_of(const struct call *call) { return call ? call->head.identity.id : 0; }
+static uint64_t id_of(const struct call *call) {
+    return call ? call->head.identity.id : 0;
+}
 
 /* The next three need the lock. */
 
@@ -89,8 +91,10 @@ static void take_slot(struct call *call) {
 static void set_current_call(struct call *call) {
     if (current_call() == call) return;
     PyObject *token = python.set_variable(call_variable.key, call ? (PyObject *)call : Py_None);
-    if (token) Py_DECREF(token);
-    else PyErr_Clear();
+    if (token)
+        Py_DECREF(token);
+    else
+        PyErr_Clear();
 }
 
 /* Charges the context and the thread to `call`, which may be NULL. */
@@ -290,7 +294,7 @@ static PyMemberDef members[] = {
 
 bool calls_open(PyObject *ids, PyObject *merge, PyObject *encode) {
     PyType_Slot slots[] = {
-        {Py_tp_methods, methods}, {Py_tp_members, members},      {Py_tp_traverse, call_traverse},
+        {Py_tp_methods, methods},  {Py_tp_members, members},      {Py_tp_traverse, call_traverse},
         {Py_tp_clear, call_clear}, {Py_tp_dealloc, call_dealloc}, {0},
     };
     unsigned flags = Py_TPFLAGS_HAVE_GC | Py_TPFLAGS_IMMUTABLETYPE | Py_TPFLAGS_DISALLOW_INSTANTIATION;

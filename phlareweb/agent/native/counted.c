@@ -11,7 +11,9 @@
 
 static atomic_uint interval;
 
-void renew_budgets(void) { interval++; }
+void renew_budgets(void) {
+    interval++;
+}
 
 double sample_weight(struct budget *budget, int64_t duration_ns) {
     unsigned elapsed = interval - budget->interval;

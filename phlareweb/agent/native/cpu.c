@@ -32,11 +32,15 @@ static _Atomic double mean_stride;
 
 static enum caller_state state_of_caller(struct thread *thread) {
     switch (activity_of(thread->tid)) {
-    case ACTIVITY_RUNNABLE: return holds_gil(thread->state) ? CALLER_UNRELATED : CALLER_RUNS;
-    case ACTIVITY_WAITS_ON_FUTEX: return CALLER_WAITS;
+    case ACTIVITY_RUNNABLE:
+        return holds_gil(thread->state) ? CALLER_UNRELATED : CALLER_RUNS;
+    case ACTIVITY_WAITS_ON_FUTEX:
+        return CALLER_WAITS;
     case ACTIVITY_WAITS_FOR_TIMER:
-    case ACTIVITY_SLEEPS: return CALLER_SLEEPS;
-    default: return CALLER_UNRELATED;
+    case ACTIVITY_SLEEPS:
+        return CALLER_SLEEPS;
+    default:
+        return CALLER_UNRELATED;
     }
 }
 

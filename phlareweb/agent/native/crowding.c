@@ -40,8 +40,8 @@ void record_final_core_waits(struct thread *thread) {
 }
 
 bool is_in_step_with_ticks(int64_t since, int64_t now, int64_t cpu_ns, int64_t sleeps) {
-    bool has_short_bursts = cpu_ns < MAX_BURST_TICKS * tick_ns * sleeps &&
-                            (double)cpu_ns < MAX_CROWDED_UTILIZATION * (double)(now - since);
+    bool has_short_bursts =
+        cpu_ns < MAX_BURST_TICKS * tick_ns * sleeps && (double)cpu_ns < MAX_CROWDED_UTILIZATION * (double)(now - since);
     int remaining = has_short_bursts ? MAX_THREADS_READ : 0;
     for (struct thread *thread = threads; thread < threads + thread_slots && remaining; thread++) {
         if (!thread->tid || !thread->state || thread->is_profiler || thread->active_at < since) continue;

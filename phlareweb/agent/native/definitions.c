@@ -8,15 +8,25 @@
 #include "log.h"
 
 enum { ID_BITS = 18, MAX_PROBES = 32 };
+
 #define ID_MASK (((uint64_t)1 << ID_BITS) - 1)
 
-static struct definition { const char *data; uint32_t size, logged_in; } *definitions;
+static struct definition {
+    const char *data;
+    uint32_t size, logged_in;
+} *definitions;
+
 static uint32_t count;
 
 /* The definition that describes the object at an address. An entry packs both, so readers need no lock. Entries are not
  * removed: the next object of that kind at the address replaces them. */
-static struct descriptions { int bits; _Atomic uint64_t *entries; } tables[OBJECT_KINDS] = {
-    [OBJECT_LABELS] = {13, NULL}, [OBJECT_TEMPLATE] = {17, NULL}, [OBJECT_LOCK] = {16, NULL},
+static struct descriptions {
+    int bits;
+    _Atomic uint64_t *entries;
+} tables[OBJECT_KINDS] = {
+    [OBJECT_LABELS] = {13, NULL},
+    [OBJECT_TEMPLATE] = {17, NULL},
+    [OBJECT_LOCK] = {16, NULL},
 };
 
 bool definitions_open(void) {
@@ -42,7 +52,9 @@ uint32_t log_definition(uint32_t id) {
     return id;
 }
 
-static uint64_t key_of(uintptr_t address) { return (uint64_t)address >> 3 << ID_BITS; }
+static uint64_t key_of(uintptr_t address) {
+    return (uint64_t)address >> 3 << ID_BITS;
+}
 
 /* Returns the entry of an address, or else a free one, or else the one to evict. */
 static _Atomic uint64_t *entry_for(const struct descriptions *table, uintptr_t address) {

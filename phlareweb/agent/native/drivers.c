@@ -13,7 +13,12 @@ enum { MAX_EXACT_PER_SECOND = 10000, STRIDE = 61 };
 /* Fits every calling convention: unused arguments are passed on untouched. */
 typedef PyObject *(*method)(PyObject *, void *, void *, void *);
 
-static struct hook { method original; int flags; PyObject *observer; } hooks[7];
+static struct hook {
+    method original;
+    int flags;
+    PyObject *observer;
+} hooks[7];
+
 static size_t hook_count;
 /* `current_timing` of `operations.py`, and the name of its value's attribute. */
 static PyObject *timing_variable, *subject_name;
@@ -68,11 +73,17 @@ static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, voi
     return NULL;
 }
 
-#define HOOK(index)                                                                \
-    static PyObject *execute_##index(PyObject *cursor, void *a, void *b, void *c) { \
-        return execute(&hooks[index], cursor, a, b, c);                            \
+#define HOOK(index)                                                                                                    \
+    static PyObject *execute_##index(PyObject *cursor, void *a, void *b, void *c) {                                    \
+        return execute(&hooks[index], cursor, a, b, c);                                                                \
     }
-HOOK(0) HOOK(1) HOOK(2) HOOK(3) HOOK(4) HOOK(5) HOOK(6)
+HOOK(0)
+HOOK(1)
+HOOK(2)
+HOOK(3)
+HOOK(4)
+HOOK(5)
+HOOK(6)
 static const method replacements[] = {execute_0, execute_1, execute_2, execute_3, execute_4, execute_5, execute_6};
 
 bool observe_queries(PyObject *type, const char *name, PyObject *observer, PyObject *variable) {
@@ -80,7 +91,8 @@ bool observe_queries(PyObject *type, const char *name, PyObject *observer, PyObj
     if (!subject_name && !(subject_name = PyUnicode_InternFromString("subject"))) return false;
     if (!timing_variable) timing_variable = Py_NewRef(variable);
     PyMethodDef *entry = PyType_GetSlot((PyTypeObject *)type, Py_tp_methods);
-    while (entry && entry->ml_name && strcmp(entry->ml_name, name) != 0) entry++;
+    while (entry && entry->ml_name && strcmp(entry->ml_name, name) != 0)
+        entry++;
     if (!entry || !entry->ml_name) return false;
     for (size_t index = 0; index < hook_count; index++) /* a module that is imported again has the same table */
         if ((void (*)(void))entry->ml_meth == (void (*)(void))replacements[index]) return true;

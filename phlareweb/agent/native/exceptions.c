@@ -6,6 +6,7 @@
 #include "stacks.h"
 
 enum { FREE_EXCEPTIONS = 4, CLASS_BITS = 8 };
+
 enum { TRACEBACK_NEXT = 16 }; /* the offset of `tb_next` in all supported versions */
 
 /* With the few samples of a budgeted process, a frequent class would hide a rare one, so each is counted separately. */

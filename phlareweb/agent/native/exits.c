@@ -18,7 +18,10 @@
 #define SIGNAL_STACK_BYTES (256 * 1024)
 #define GUARD_BYTES (64 * 1024)
 
-static struct { pid_t process_id; int connection, timeout_ms; } status_receiver;
+static struct {
+    pid_t process_id;
+    int connection, timeout_ms;
+} status_receiver;
 static struct sigaction previous_actions[NSIG];
 static bool has_hooked, has_stack_key;
 static pthread_key_t stack_key;
@@ -39,7 +42,8 @@ static void log_crash(int number) {
     log_lock();
     if (log_header) log_header->fatal_signal = (uint64_t)number;
     /* When process 1 ends, the kernel kills the uploader. The lock keeps the log mapped meanwhile. */
-    while (process_id == 1 && log_header && !log_header->is_delivered && pause_until(began + MAX_DELIVERY_WAIT_NS)) {}
+    while (process_id == 1 && log_header && !log_header->is_delivered && pause_until(began + MAX_DELIVERY_WAIT_NS)) {
+    }
     log_unlock();
 }
 
@@ -123,7 +127,9 @@ void hook_fatal_signals(void) {
     ensure_signal_stack();
 }
 
-static void interrupt_wait(int number) { (void)number; }
+static void interrupt_wait(int number) {
+    (void)number;
+}
 
 /* Runs after the interpreter's finalization. Python's own exit handlers cannot know the status. */
 static void send_exit_status(int status, void *unused) {

@@ -13,13 +13,19 @@
 #include <dlfcn.h>
 
 enum { PYTHON_3_12 = 0x030C0000, PYTHON_3_13 = 0x030D0000, PYTHON_3_14 = 0x030E0000 };
+
 enum { THREAD_INTERPRETER = 16, TYPE_DEALLOC = 48, DICT_KEYS = 32 }; /* offsets */
+
 enum { MAX_INTERPRETER_SIZE = 512 << 10, WINDOW_SIZE = 16 << 10, WINDOW_LENGTH = WINDOW_SIZE / sizeof(int32_t) };
+
 enum { MAX_TUPLE_SIZE = 20, MAX_LENGTH = 2000, ARRAY_LENGTH = 80, MAX_LISTS = 32 };
+
 /* The experiment releases this many objects, then that many more, and then creates some. */
 enum { FIRST_RELEASED = 3, THEN_RELEASED = 4, RECREATED = 5 };
+
 /* CPython adds nothing to a list that seems full, and takes from a linked list only what it really has. */
 enum { SEEMS_FULL = 1 << 16 };
+
 /* Since Python 3.13, the length that CPython itself sets to disable a list when the interpreter ends. */
 enum { FINALIZED = -1 };
 
@@ -49,17 +55,23 @@ static int probe_count;
 
 static PyObject *new_object(enum kind kind) {
     switch (kind) {
-    case KIND_FLOAT: return PyFloat_FromDouble(0.5);
-    case KIND_INT: return PyLong_FromLong(1 << 20); /* not one of the shared small integers */
-    case KIND_METHOD: return cpython.new_method(Py_None, Py_None);
-    case KIND_LIST: return PyList_New(0);
-    case KIND_DICT: return PyDict_New();
+    case KIND_FLOAT:
+        return PyFloat_FromDouble(0.5);
+    case KIND_INT:
+        return PyLong_FromLong(1 << 20); /* not one of the shared small integers */
+    case KIND_METHOD:
+        return cpython.new_method(Py_None, Py_None);
+    case KIND_LIST:
+        return PyList_New(0);
+    case KIND_DICT:
+        return PyDict_New();
     case KIND_DICT_KEYS: {
         PyObject *dict = PyDict_New();
         if (dict && PyDict_SetItemString(dict, "k", Py_None) != 0) Py_CLEAR(dict);
         return dict;
     }
-    default: return PyTuple_New(kind);
+    default:
+        return PyTuple_New(kind);
     }
 }
 
@@ -70,15 +82,16 @@ static bool create_probes(enum kind kind, int count) {
 }
 
 static void release_probes(int count) {
-    for (; count; count--) Py_DecRef(probes[--probe_count]);
+    for (; count; count--)
+        Py_DecRef(probes[--probe_count]);
 }
 
 /* Returns the length of a kind's list if it is in the window that begins at `start`, or else NULL. */
 static int32_t *find_length_in(int32_t *start, enum kind kind) {
     static uint32_t seen[4][WINDOW_LENGTH];
     /* Creating the objects first makes room for them in a list that is full. */
-    bool is_read = create_probes(kind, FIRST_RELEASED + THEN_RELEASED) &&
-                   read_memory((uintptr_t)start, seen[0], WINDOW_SIZE);
+    bool is_read =
+        create_probes(kind, FIRST_RELEASED + THEN_RELEASED) && read_memory((uintptr_t)start, seen[0], WINDOW_SIZE);
     if (is_read) {
         release_probes(FIRST_RELEASED);
         memcpy(seen[1], start, WINDOW_SIZE);
@@ -115,7 +128,8 @@ static bool may_drain(PyThreadState *state) {
 
 void drain_dict_keys(void) {
     if (!may_drain(cpython.current_thread())) return;
-    while (*dict_keys.length > 0) PyObject_Free(dict_keys.items[--*dict_keys.length]);
+    while (*dict_keys.length > 0)
+        PyObject_Free(dict_keys.items[--*dict_keys.length]);
 }
 
 /* The trashcan bounds the recursion for nested containers. The original uses it only if it is the type's own slot. */
@@ -128,13 +142,18 @@ static inline void dealloc_and_drain(PyObject *object, destructor hook, destruct
     }
     original(object);
     if (may_drain(state))
-        while (*array.length > 0) PyObject_GC_Del(array.items[--*array.length]);
+        while (*array.length > 0)
+            PyObject_GC_Del(array.items[--*array.length]);
     if (uses_trashcan) cpython.end_trashcan(state);
 }
 
-static void dealloc_list(PyObject *list) { dealloc_and_drain(list, dealloc_list, cpython.dealloc_list, lists); }
+static void dealloc_list(PyObject *list) {
+    dealloc_and_drain(list, dealloc_list, cpython.dealloc_list, lists);
+}
 
-static void dealloc_dict(PyObject *dict) { dealloc_and_drain(dict, dealloc_dict, cpython.dealloc_dict, dicts); }
+static void dealloc_dict(PyObject *dict) {
+    dealloc_and_drain(dict, dealloc_dict, cpython.dealloc_dict, dicts);
+}
 
 /* The items end `gap` bytes before the length. That is verified with an object, which must become the last item. */
 static bool find_array(struct array *array, enum kind kind, size_t gap) {
@@ -182,7 +201,8 @@ static bool finalize_list(enum kind kind) {
 static bool disable_before_3_14(void) {
     bool is_complete = find_length(KIND_FLOAT);
     /* These versions never take a tuple of MAX_TUPLE_SIZE from its list. */
-    for (int size = 1; is_complete && size < MAX_TUPLE_SIZE; size++) is_complete = find_length(size);
+    for (int size = 1; is_complete && size < MAX_TUPLE_SIZE; size++)
+        is_complete = find_length(size);
     keep_free_lists_disabled();
     if (!is_complete) return false;
     if (Py_Version < PYTHON_3_13) return drain_arrays();
@@ -191,8 +211,10 @@ static bool disable_before_3_14(void) {
 
 static bool disable_since_3_14(void) {
     bool is_complete = (cpython.new_method = dlsym(RTLD_DEFAULT, "PyMethod_New"));
-    for (int kind = KIND_FLOAT; is_complete && kind <= KIND_DICT_KEYS; kind++) is_complete = finalize_list(kind);
-    for (int size = 1; is_complete && size <= MAX_TUPLE_SIZE; size++) is_complete = finalize_list(size);
+    for (int kind = KIND_FLOAT; is_complete && kind <= KIND_DICT_KEYS; kind++)
+        is_complete = finalize_list(kind);
+    for (int size = 1; is_complete && size <= MAX_TUPLE_SIZE; size++)
+        is_complete = finalize_list(size);
     return is_complete;
 }
 

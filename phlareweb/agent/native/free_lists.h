@@ -3,7 +3,7 @@
 #include "system.h"
 
 /* All of these need the GIL. */
-bool disable_free_lists(void); /* returns false if some remain in use */
+bool disable_free_lists(void);       /* returns false if some remain in use */
 void keep_free_lists_disabled(void); /* after each garbage collection */
 
 /* The length of the free list of dict keys if only `drain_dict_keys` keeps it empty. Otherwise it points to a zero. */

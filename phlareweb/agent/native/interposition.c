@@ -43,20 +43,30 @@ static void *dynamic_table(const elf_object *object, Elf64_Sxword tag) {
 
 /* ELF records the size of the symbol table only in its hash tables. */
 static uint32_t count_symbols(const elf_object *object) {
-    const struct { uint32_t buckets, symbols; } *classic = dynamic_table(object, DT_HASH);
+    const struct {
+        uint32_t buckets, symbols;
+    } *classic = dynamic_table(object, DT_HASH);
+
     if (classic) return classic->symbols;
-    const struct { uint32_t buckets, first_symbol, filter_words, shift, data[]; } *gnu =
-        dynamic_table(object, DT_GNU_HASH);
+
+    const struct {
+        uint32_t buckets, first_symbol, filter_words, shift, data[];
+    } *gnu = dynamic_table(object, DT_GNU_HASH);
+
     if (!gnu) return 0;
     const uint32_t *buckets = gnu->data + 2 * gnu->filter_words, *hashes = buckets + gnu->buckets;
     uint32_t last = 0;
-    for (uint32_t index = 0; index < gnu->buckets; index++) last = Py_MAX(last, buckets[index]);
+    for (uint32_t index = 0; index < gnu->buckets; index++)
+        last = Py_MAX(last, buckets[index]);
     if (!last) return 0;
-    while (!(hashes[last - gnu->first_symbol] & 1)) last++; /* the lowest bit ends a chain */
+    while (!(hashes[last - gnu->first_symbol] & 1))
+        last++; /* the lowest bit ends a chain */
     return last + 1;
 }
 
-static uintptr_t page_of(uintptr_t address) { return address & -(uintptr_t)sysconf(_SC_PAGESIZE); }
+static uintptr_t page_of(uintptr_t address) {
+    return address & -(uintptr_t)sysconf(_SC_PAGESIZE);
+}
 
 /* Returns the protection that the linker has given to an address in a completely loaded object. */
 static int protection_at(const elf_object *object, uintptr_t address) {
@@ -141,7 +151,9 @@ static int redirect_references(elf_object *object, size_t Py_UNUSED(size), void 
 }
 
 /* `dladdr` takes the lock that `dlopen` holds. */
-static void wait_for_running_dlopen(void) { dladdr((void *)interpose, &(Dl_info){0}); }
+static void wait_for_running_dlopen(void) {
+    dladdr((void *)interpose, &(Dl_info){0});
+}
 
 bool interpose(const struct interposer *interposers) {
     int error = dl_iterate_phdr(redirect_definitions, (void *)interposers);

@@ -6,7 +6,9 @@
 #include <sys/syscall.h>
 
 enum { CONTEXT_VARIABLES = 24, HAMT_ROOT = 16, BITMAP_NODE_BITMAP = 24, BITMAP_NODE_ITEMS = 32, ARRAY_NODE_ITEMS = 16 };
+
 enum { STATUS_ACTIVE = 0x10, MAX_GENERATOR_FRAME = 128 };
+
 enum { PAGE = 4096 /* the smallest */, READ_AHEAD = 256, WINDOWS = 16 };
 
 struct layout layout;
@@ -20,7 +22,10 @@ static uintptr_t runtime_address, runtime_size; /* of `_PyRuntime`, which contai
 static PyThreadState *(*gil_holder)(void);      /* Python 3.11 only */
 
 /* Copies of the memory that was read last. They are static because a signal handler may run on a small stack. */
-static struct window { uintptr_t start, end; } windows[WINDOWS];
+static struct window {
+    uintptr_t start, end;
+} windows[WINDOWS];
+
 static char copies[WINDOWS][PAGE];
 static unsigned windows_read;
 static enum access peek_access;
@@ -52,28 +57,40 @@ static inline bool peek_around(uintptr_t address, void *target, size_t size, siz
     return memcpy(target, (const void *)address, size);
 }
 
-bool peek(uintptr_t address, void *target, size_t size) { return peek_around(address, target, size, 0, READ_AHEAD); }
+bool peek(uintptr_t address, void *target, size_t size) {
+    return peek_around(address, target, size, 0, READ_AHEAD);
+}
 
 /* A frame's callers are mostly right below it. Since Python 3.12, some are above it on the C stack. */
-bool peek_frame(uintptr_t address, void *target, size_t size) { return peek_around(address, target, size, PAGE, PAGE); }
+bool peek_frame(uintptr_t address, void *target, size_t size) {
+    return peek_around(address, target, size, PAGE, PAGE);
+}
 
 static uintptr_t peek_word(uintptr_t address) {
     uintptr_t word;
     return peek(address, &word, sizeof word) ? word : 0;
 }
 
-static uintptr_t direct_word(uintptr_t address) { return word_at((const void *)address, 0); }
+static uintptr_t direct_word(uintptr_t address) {
+    return word_at((const void *)address, 0);
+}
 
 static uintptr_t innermost_frame(PyThreadState *state, uintptr_t (*read)(uintptr_t)) {
     uintptr_t frame = state ? read((uintptr_t)state + layout.thread_frame) : 0;
     return frame && layout.cframe_frame >= 0 ? read(frame + layout.cframe_frame) : frame;
 }
 
-const char *own_frame(void) { return (const char *)innermost_frame(PyThreadState_Get(), direct_word); }
+const char *own_frame(void) {
+    return (const char *)innermost_frame(PyThreadState_Get(), direct_word);
+}
 
-uintptr_t peek_innermost_frame(PyThreadState *state) { return innermost_frame(state, peek_word); }
+uintptr_t peek_innermost_frame(PyThreadState *state) {
+    return innermost_frame(state, peek_word);
+}
 
-uintptr_t peek_context(PyThreadState *state) { return peek_word((uintptr_t)state + layout.thread_context); }
+uintptr_t peek_context(PyThreadState *state) {
+    return peek_word((uintptr_t)state + layout.thread_context);
+}
 
 /* A context stores its variables in a hash array mapped trie. */
 uintptr_t peek_variable(uintptr_t context, struct variable variable) {
@@ -91,8 +108,7 @@ uintptr_t peek_variable(uintptr_t context, struct variable variable) {
         uint32_t bitmap = (uint32_t)int_at(header, BITMAP_NODE_BITMAP), bit = (uint32_t)1 << index;
         uintptr_t item[2]; /* a key and its value, or NULL and a child node */
         size_t position = (size_t)__builtin_popcount(bitmap & (bit - 1));
-        if (!(bitmap & bit) || !peek(node + BITMAP_NODE_ITEMS + position * sizeof item, item, sizeof item))
-            return 0;
+        if (!(bitmap & bit) || !peek(node + BITMAP_NODE_ITEMS + position * sizeof item, item, sizeof item)) return 0;
         if (item[0]) return item[0] == (uintptr_t)variable.key ? item[1] : 0;
         node = item[1];
     }
@@ -113,7 +129,9 @@ bool holds_gil(PyThreadState *state) {
     return read_word((uintptr_t)state + layout.thread_status) & STATUS_ACTIVE;
 }
 
-unsigned long native_id_of(PyThreadState *state) { return read_word((uintptr_t)state + layout.thread_native_id); }
+unsigned long native_id_of(PyThreadState *state) {
+    return read_word((uintptr_t)state + layout.thread_native_id);
+}
 
 enum thread_activity activity_of(pid_t tid) {
     char text[48] = {0}, *end;

@@ -13,7 +13,9 @@ extern struct layout {
 
 /* Offsets that are the same in all supported versions. */
 enum { OBJECT_TYPE = 8, OBJECT_SIZE = 16, BYTES_DATA = 32, FRAME_OBJECT_FRAME = 24, THREAD_NEXT = 8 };
+
 enum { MAX_FRAME_LOCALS = 96 };
+
 enum frame_owner { OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
 
 /* What CPython exports outside the stable ABI. */
@@ -26,7 +28,11 @@ extern struct python_api {
     void (*delete_current_thread)(void);
 } python;
 
-extern struct variable { PyObject *key; uint32_t hash; } labels_variable, span_variable, call_variable, link_variable;
+extern struct variable {
+    PyObject *key;
+    uint32_t hash;
+} labels_variable, span_variable, call_variable, link_variable;
+
 extern PyInterpreterState *profiled_interpreter;
 extern _Atomic(PyThreadState *) collecting_state; /* of the thread that runs the garbage collector */
 
@@ -43,13 +49,19 @@ static inline int32_t int_at(const void *structure, int offset) {
 }
 
 /* A frame's references are tagged since Python 3.14. */
-static inline uintptr_t reference_at(const void *frame, int offset) { return word_at(frame, offset) & ~(uintptr_t)3; }
+static inline uintptr_t reference_at(const void *frame, int offset) {
+    return word_at(frame, offset) & ~(uintptr_t)3;
+}
 
 /* The following need the GIL. */
 bool interpreter_open(const struct layout *offsets, PyObject *labels, PyObject *span, PyObject *call, PyObject *link);
 bool measure_layout(PyObject *generator, PyObject *first_argument, PyObject *frame); /* of the running generator */
+
 /* Another interpreter has its own GIL and objects. */
-static inline bool is_in_profiled_interpreter(void) { return PyInterpreterState_Get() == profiled_interpreter; }
+static inline bool is_in_profiled_interpreter(void) {
+    return PyInterpreterState_Get() == profiled_interpreter;
+}
+
 extern PyObject *is_own_error; /* the function of `errors.py` */
 bool ignore_error(void);       /* clears an own error; returns false if the program's exception is set */
 /* Replaces the C function of a method. The type and its instances stay the same objects. */
@@ -62,7 +74,11 @@ bool holds_gil(PyThreadState *state);
 unsigned long native_id_of(PyThreadState *state);
 
 enum thread_activity {
-    ACTIVITY_UNKNOWN, ACTIVITY_RUNNABLE, ACTIVITY_WAITS_FOR_GIL, ACTIVITY_WAITS_ON_FUTEX, ACTIVITY_SLEEPS,
+    ACTIVITY_UNKNOWN,
+    ACTIVITY_RUNNABLE,
+    ACTIVITY_WAITS_FOR_GIL,
+    ACTIVITY_WAITS_ON_FUTEX,
+    ACTIVITY_SLEEPS,
     ACTIVITY_WAITS_FOR_TIMER,
 };
 enum thread_activity activity_of(pid_t tid);
@@ -71,6 +87,7 @@ enum thread_activity activity_or_state_of(pid_t tid);
 /* Reads for one sample, through a cache that saves system calls. They need the log's lock. READ_DIRECTLY is for a
  * caller that holds the GIL at a point where Python code could run. */
 enum access { READ_SAFELY, READ_DIRECTLY };
+
 void begin_peeking(enum access access);
 bool peek(uintptr_t address, void *target, size_t size);
 bool peek_frame(uintptr_t address, void *target, size_t size);

@@ -19,9 +19,14 @@
 
 /* Methods have different calling conventions, but all take at most four word-sized arguments in registers. */
 typedef PyObject *(*method)(PyObject *self, void *, void *, void *);
+
 enum operation { ACQUIRE, ACQUIRE_AGAIN, RELEASE, RELEASE_ALL };
 
-static struct hold { PyObject *lock; int64_t since; int depth; } holds[HOLD_SLOTS];
+static struct hold {
+    PyObject *lock;
+    int64_t since;
+    int depth;
+} holds[HOLD_SLOTS];
 static struct budget wait_budget = {.free = 8}, hold_budget = {.free = 1};
 static PyObject *creation_site;
 static PyObject *ignored_globals[IGNORED_MODULES]; /* the namespaces of modules whose locks are not timed */
@@ -43,7 +48,9 @@ static bool is_caller_timed(void) {
     return true;
 }
 
-static struct hold *hold_of(PyObject *lock) { return &holds[((uintptr_t)lock >> 4) % HOLD_SLOTS]; }
+static struct hold *hold_of(PyObject *lock) {
+    return &holds[((uintptr_t)lock >> 4) % HOLD_SLOTS];
+}
 
 static PyObject *release(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
     struct hold *hold = hold_of(lock);
@@ -68,16 +75,18 @@ static PyObject *acquire(enum operation operation, method original, PyObject *lo
 
     int64_t end = read_clock(CLOCK_MONOTONIC);
     struct hold *hold = hold_of(lock);
-    if (result == Py_True && operation == ACQUIRE_AGAIN && hold->lock == lock) hold->depth++;
-    else if (result == Py_True) *hold = (struct hold){lock, end, 1};
+    if (result == Py_True && operation == ACQUIRE_AGAIN && hold->lock == lock)
+        hold->depth++;
+    else if (result == Py_True)
+        *hold = (struct hold){lock, end, 1};
     if (end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &wait_budget, lock, end - start);
     return result;
 }
 
-#define HOOK(name, timed, operation)                                           \
-    static method original_##name;                                             \
-    static PyObject *hook_##name(PyObject *lock, void *a, void *b, void *c) {  \
-        return timed(operation, original_##name, lock, a, b, c);               \
+#define HOOK(name, timed, operation)                                                                                   \
+    static method original_##name;                                                                                     \
+    static PyObject *hook_##name(PyObject *lock, void *a, void *b, void *c) {                                          \
+        return timed(operation, original_##name, lock, a, b, c);                                                       \
     }
 HOOK(lock_acquire, acquire, ACQUIRE)
 HOOK(lock_enter, acquire, ACQUIRE)
@@ -110,9 +119,8 @@ bool hook_locks(PyObject *lock, PyObject *rlock, PyObject *ignored, PyObject *si
         ignored_globals[index] = Py_NewRef(PyTuple_GetItem(ignored, index));
     creation_site = site == Py_None ? NULL : Py_NewRef(site);
     if (creation_site && !(hook_creation(lock) && hook_creation(rlock))) return false;
-    return REPLACE(lock, "release", release) && REPLACE(lock, "__exit__", exit) &&
-           REPLACE(lock, "acquire", acquire) && REPLACE(lock, "__enter__", enter) &&
-           REPLACE(rlock, "release", release) && REPLACE(rlock, "__exit__", exit) &&
-           REPLACE(rlock, "_release_save", release_save) &&
+    return REPLACE(lock, "release", release) && REPLACE(lock, "__exit__", exit) && REPLACE(lock, "acquire", acquire) &&
+           REPLACE(lock, "__enter__", enter) && REPLACE(rlock, "release", release) &&
+           REPLACE(rlock, "__exit__", exit) && REPLACE(rlock, "_release_save", release_save) &&
            REPLACE(rlock, "acquire", acquire) && REPLACE(rlock, "__enter__", enter);
 }

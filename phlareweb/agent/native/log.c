@@ -111,7 +111,9 @@ struct event *log_bytes(enum event_kind kind, pid_t thread, const char *payload,
     return event;
 }
 
-uint64_t log_bytes_read(void) { return log_header ? log_header->read : 0; }
+uint64_t log_bytes_read(void) {
+    return log_header ? log_header->read : 0;
+}
 
 bool has_reader_exited(void) {
     return log_header && log_header->reader_pid && kill((pid_t)log_header->reader_pid, 0) != 0 && errno == ESRCH;

@@ -10,11 +10,32 @@
 
 /* `decoding/events.py` documents the fields of each kind. The kinds from EVENT_CPU on are samples. */
 enum event_kind {
-    EVENT_RESET, EVENT_TEXT, EVENT_NAME, EVENT_FUNCTION, EVENT_DEFINITION, EVENT_SITE,
-    EVENT_CALL, EVENT_QUERY, EVENT_METER, EVENT_INTERVAL, EVENT_THREAD_NAME, EVENT_CPU_TIME, EVENT_SHRINK,
-    EVENT_WALL_AGAIN, EVENT_IMPORTS,
-    EVENT_CPU, EVENT_CALLER, EVENT_NATIVE, EVENT_WALL, EVENT_TASK, EVENT_STALL, EVENT_ALLOCATION, EVENT_LOCK_WAIT,
-    EVENT_LOCK_HOLD, EVENT_EXCEPTION, EVENT_CRASH,
+    EVENT_RESET,
+    EVENT_TEXT,
+    EVENT_NAME,
+    EVENT_FUNCTION,
+    EVENT_DEFINITION,
+    EVENT_SITE,
+    EVENT_CALL,
+    EVENT_QUERY,
+    EVENT_METER,
+    EVENT_INTERVAL,
+    EVENT_THREAD_NAME,
+    EVENT_CPU_TIME,
+    EVENT_SHRINK,
+    EVENT_WALL_AGAIN,
+    EVENT_IMPORTS,
+    EVENT_CPU,
+    EVENT_CALLER,
+    EVENT_NATIVE,
+    EVENT_WALL,
+    EVENT_TASK,
+    EVENT_STALL,
+    EVENT_ALLOCATION,
+    EVENT_LOCK_WAIT,
+    EVENT_LOCK_HOLD,
+    EVENT_EXCEPTION,
+    EVENT_CRASH,
 };
 
 struct call_identity {
@@ -43,6 +64,7 @@ struct call_slot {
 /* The reader writes this, without a lock. `decoding/budget.py` documents the fields. */
 struct sampling_plan {
     _Atomic int64_t is_active, other_cpu_period_ns;
+
     struct handler_plan {
         _Atomic int64_t labels; /* 0 ends the list */
         _Atomic int64_t cpu_period_ns, wall_period_ns, slow_after_ns;

@@ -93,7 +93,8 @@ static size_t cached_size(void *address) {
  * Such a point falls into an interval with a probability that is proportional to the interval's length. */
 static int64_t first_interval(int64_t mean) {
     double longest = 1.5 * (double)mean, interval;
-    do interval = (double)jittered(mean);
+    do
+        interval = (double)jittered(mean);
     while (interval < longest * random_fraction());
     return (int64_t)(interval * random_fraction());
 }
@@ -107,13 +108,16 @@ static inline int64_t sampled_bytes(struct countdown *countdown, size_t size) {
     int64_t mean = LOAD(budget_of(countdown)->distance), bytes = 0;
     if ((int64_t)size >= mean) return (int64_t)size;
     int64_t remaining = LOAD(countdown->distance) == mean ? LOAD(countdown->remaining) : first_interval(mean);
-    for (remaining -= (int64_t)size; remaining < 0; bytes += mean) remaining += jittered(mean);
+    for (remaining -= (int64_t)size; remaining < 0; bytes += mean)
+        remaining += jittered(mean);
     STORE(countdown->remaining, remaining);
     STORE(countdown->distance, mean);
     return bytes;
 }
 
-static inline bool is_pooled_size(size_t size) { return size - 1 < max_pooled_size; }
+static inline bool is_pooled_size(size_t size) {
+    return size - 1 < max_pooled_size;
+}
 
 static inline struct countdown *object_countdown(size_t size) {
     return is_pooled_size(size) ? &object_countdowns[(size - 1) / SIZE_CLASS_BYTES] : &thread_countdown;
@@ -211,7 +215,9 @@ static inline void *allocated_with(struct countdown *countdown, void *address, s
     return address;
 }
 
-static inline void *allocated(void *address, size_t size) { return allocated_with(&thread_countdown, address, size); }
+static inline void *allocated(void *address, size_t size) {
+    return allocated_with(&thread_countdown, address, size);
+}
 
 static void *reallocate(const struct allocator *allocator, void *context, void *block, size_t size) {
     bool is_large = size >= 2 * MIN_CACHED_SIZE; /* a smaller block may have been too small for the cache */
@@ -237,41 +243,47 @@ static void *reallocate(const struct allocator *allocator, void *context, void *
 }
 
 /* One allocator calls another for large blocks. Only the outer call counts. */
-#define OUTERMOST(plain, recorded)     \
-    if (is_in_allocator) return plain; \
-    is_in_allocator = true;            \
-    void *result = recorded;           \
-    is_in_allocator = false;           \
+#define OUTERMOST(plain, recorded)                                                                                     \
+    if (is_in_allocator) return plain;                                                                                 \
+    is_in_allocator = true;                                                                                            \
+    void *result = recorded;                                                                                           \
+    is_in_allocator = false;                                                                                           \
     return result
 #define ALLOCATE(call, size) OUTERMOST(call, allocated(call, size))
 
 /* The hooks keep the original's context, so a thread that allocates while they are installed sees a valid pair. The
  * slow paths are separate functions, so that the fast paths save no registers. */
-#define HOOKS(n)                                                                                                \
-    static void *calloc_##n(void *context, size_t count, size_t size) {                                         \
-        ALLOCATE(originals[n].calloc(context, count, size), count * size);                                      \
-    }                                                                                                           \
-    static void *realloc_##n(void *context, void *block, size_t size) {                                         \
-        OUTERMOST(originals[n].realloc(context, block, size), reallocate(&originals[n], context, block, size)); \
+#define HOOKS(n)                                                                                                       \
+    static void *calloc_##n(void *context, size_t count, size_t size) {                                                \
+        ALLOCATE(originals[n].calloc(context, count, size), count * size);                                             \
+    }                                                                                                                  \
+    static void *realloc_##n(void *context, void *block, size_t size) {                                                \
+        OUTERMOST(originals[n].realloc(context, block, size), reallocate(&originals[n], context, block, size));        \
     }
-#define PYTHON_HOOKS(n)                                                                  \
-    HOOKS(n)                                                                             \
-    static __attribute__((noinline)) void free_tracked_##n(void *context, void *block) { \
-        record_free(block);                                                              \
-        originals[n].free(context, block);                                               \
-    }                                                                                    \
-    static void free_##n(void *context, void *block) {                                   \
-        if (may_be_tracked(block)) free_tracked_##n(context, block);                     \
-        else originals[n].free(context, block);                                          \
+#define PYTHON_HOOKS(n)                                                                                                \
+    HOOKS(n)                                                                                                           \
+    static __attribute__((noinline)) void free_tracked_##n(void *context, void *block) {                               \
+        record_free(block);                                                                                            \
+        originals[n].free(context, block);                                                                             \
+    }                                                                                                                  \
+    static void free_##n(void *context, void *block) {                                                                 \
+        if (may_be_tracked(block))                                                                                     \
+            free_tracked_##n(context, block);                                                                          \
+        else                                                                                                           \
+            originals[n].free(context, block);                                                                         \
     }
 PYTHON_HOOKS(0)
 PYTHON_HOOKS(1)
 PYTHON_HOOKS(2)
 HOOKS(3)
 
-static void *malloc_0(void *context, size_t size) { ALLOCATE(originals[0].malloc(context, size), size); }
+static void *malloc_0(void *context, size_t size) {
+    ALLOCATE(originals[0].malloc(context, size), size);
+}
 
-static void *malloc_3(void *context, size_t size) { ALLOCATE(originals[3].malloc(context, size), size); }
+static void *malloc_3(void *context, size_t size) {
+    ALLOCATE(originals[3].malloc(context, size), size);
+}
 
 static __attribute__((noinline)) void *malloc_with_gil(void *context, size_t size, const struct allocator *allocator) {
     if (*free_dict_key_count && allocator == &originals[2]) drain_dict_keys();
@@ -294,9 +306,10 @@ static void free_3(void *context, void *block, size_t size) {
     ((void (*)(void *, void *, size_t))(void (*)(void))originals[3].free)(context, block, size);
 }
 
-#define HOOKED(n)                                                                 \
-    (struct allocator){originals[n].context, malloc_##n, calloc_##n, realloc_##n, \
-                       (void (*)(void *, void *))(void (*)(void))free_##n}
+#define HOOKED(n)                                                                                                      \
+    (struct allocator) {                                                                                               \
+        originals[n].context, malloc_##n, calloc_##n, realloc_##n, (void (*)(void *, void *))(void (*)(void))free_##n  \
+    }
 
 /* Debug hooks and tracemalloc have a context, and PYTHONMALLOC=malloc uses the raw allocator for objects. */
 static bool is_pooled(const struct allocator *allocator) {
@@ -308,7 +321,8 @@ bool hook_python_allocators(void) {
     void (*set)(int domain, struct allocator *) = dlsym(RTLD_DEFAULT, "PyMem_SetAllocator");
     if (block_table) return true;
     if (!get || !set || !blocks_open()) return false;
-    for (int domain = 0; domain < PYTHON_DOMAINS; domain++) get(domain, &originals[domain]);
+    for (int domain = 0; domain < PYTHON_DOMAINS; domain++)
+        get(domain, &originals[domain]);
     if (is_pooled(&originals[1]) && is_pooled(&originals[2])) max_pooled_size = MAX_POOLED_SIZE;
     set(0, &HOOKED(0));
     set(1, &HOOKED(1));
@@ -348,17 +362,25 @@ static inline void *reused(void *address) {
     return address;
 }
 
-#define C_ALLOCATE(call, size)             \
-    if (!samples_c_allocator) return call; \
+#define C_ALLOCATE(call, size)                                                                                         \
+    if (!samples_c_allocator) return call;                                                                             \
     OUTERMOST(call, allocated(reused(call), size))
 
-static void *c_malloc(size_t size) { C_ALLOCATE(c_allocator.malloc(size), size); }
+static void *c_malloc(size_t size) {
+    C_ALLOCATE(c_allocator.malloc(size), size);
+}
 
-static void *c_calloc(size_t count, size_t size) { C_ALLOCATE(c_allocator.calloc(count, size), count * size); }
+static void *c_calloc(size_t count, size_t size) {
+    C_ALLOCATE(c_allocator.calloc(count, size), count * size);
+}
 
-static void *c_valloc(size_t size) { C_ALLOCATE(c_allocator.valloc(size), size); }
+static void *c_valloc(size_t size) {
+    C_ALLOCATE(c_allocator.valloc(size), size);
+}
 
-static void *c_memalign(size_t alignment, size_t size) { C_ALLOCATE(c_allocator.memalign(alignment, size), size); }
+static void *c_memalign(size_t alignment, size_t size) {
+    C_ALLOCATE(c_allocator.memalign(alignment, size), size);
+}
 
 static void *c_aligned_alloc(size_t alignment, size_t size) {
     C_ALLOCATE(c_allocator.aligned_alloc(alignment, size), size);
@@ -393,8 +415,9 @@ static void c_free(void *block) {
 
 bool hook_c_allocator(void) {
     static const struct interposer interposers[] = {
-        INTERPOSER(malloc), INTERPOSER(calloc), INTERPOSER(realloc), INTERPOSER(free), INTERPOSER(posix_memalign),
-        INTERPOSER(aligned_alloc), INTERPOSER(memalign), INTERPOSER(valloc), {NULL, NULL, NULL},
+        INTERPOSER(malloc),   INTERPOSER(calloc),         INTERPOSER(realloc),
+        INTERPOSER(free),     INTERPOSER(posix_memalign), INTERPOSER(aligned_alloc),
+        INTERPOSER(memalign), INTERPOSER(valloc),         {NULL, NULL, NULL},
     };
     static bool has_tried;
     static int error = EINVAL;
@@ -433,7 +456,9 @@ static void *calloc_or_hand_over(void *context, size_t count, size_t size) {
     return block ? block : handover.original.calloc(context, count, size);
 }
 
-void accept_handover(void) { handover.receiver = current_tid(); }
+void accept_handover(void) {
+    handover.receiver = current_tid();
+}
 
 bool start_with_handover(struct hidden_thread *thread, void *(*function)(void *), atomic_bool *is_ready) {
     void (*get)(int domain, struct allocator *) = dlsym(RTLD_DEFAULT, "PyMem_GetAllocator");

@@ -31,7 +31,9 @@ static int64_t polling_until, twice_until;
 static int64_t interval_ns = POLL_NS; /* the mean time between two polls */
 
 /* A process starts with polling, because a fork that runs one job may end before the test has enough data. */
-void start_polling(int64_t now) { polling_until = Py_MAX(polling_until, now + POLLING_NS); }
+void start_polling(int64_t now) {
+    polling_until = Py_MAX(polling_until, now + POLLING_NS);
+}
 
 void sample_twice_until(int64_t end) {
     twice_until = Py_MAX(twice_until, end);

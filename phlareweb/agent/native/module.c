@@ -17,8 +17,9 @@
 #include "stalls.h"
 #include "tasks.h"
 
-#define FUNCTION(name) static PyObject *py_##name(PyObject *module Py_GCC_ATTRIBUTE((unused)), \
-                                                  PyObject *arguments Py_GCC_ATTRIBUTE((unused)))
+#define FUNCTION(name)                                                                                                 \
+    static PyObject *py_##name(PyObject *module Py_GCC_ATTRIBUTE((unused)),                                            \
+                               PyObject *arguments Py_GCC_ATTRIBUTE((unused)))
 
 static PyObject *ensure_started, *reattach;
 static atomic_bool is_abandoned;
@@ -119,7 +120,8 @@ FUNCTION(open_log) {
     int file = log_open(), error = errno;
     stacks_reset();
     memory_reset();
-    FOR_EACH_THREAD(thread) thread->wall.is_logged = false;
+    FOR_EACH_THREAD(thread)
+        thread->wall.is_logged = false;
     struct event *event = log_append(EVENT_INTERVAL, 0, 0);
     if (event) event->value = read_clock(CLOCK_MONOTONIC);
     publish_running_calls();
@@ -182,9 +184,13 @@ FUNCTION(expect_spans) {
     return Py_NewRef(Py_None);
 }
 
-FUNCTION(encode_tables) { return encode_tables(arguments); }
+FUNCTION(encode_tables) {
+    return encode_tables(arguments);
+}
 
-FUNCTION(count_threads) { return PyLong_FromLong(sampling_thread.exists + task_thread.exists); }
+FUNCTION(count_threads) {
+    return PyLong_FromLong(sampling_thread.exists + task_thread.exists);
+}
 
 FUNCTION(register_thread) {
     if (is_recording) ensure_signal_stack();
@@ -226,9 +232,13 @@ static PyObject *py_count_query(PyObject *Py_UNUSED(module), PyObject *const *ar
     return !PyErr_Occurred() && count_query(start_ns, statement, suspended, outcome) ? Py_NewRef(Py_None) : NULL;
 }
 
-FUNCTION(call_site) { return PyLong_FromUnsignedLong(calling_site()); }
+FUNCTION(call_site) {
+    return PyLong_FromUnsignedLong(calling_site());
+}
 
-FUNCTION(capture_link) { return capture_link(); }
+FUNCTION(capture_link) {
+    return capture_link();
+}
 
 static PyObject *py_run_linked(PyObject *Py_UNUSED(module), PyObject *arguments, PyObject *keywords) {
     return run_linked(arguments, keywords);
@@ -296,7 +306,9 @@ FUNCTION(hook_fatal_signals) {
     return Py_NewRef(Py_None);
 }
 
-FUNCTION(hook_exit) { return PyBool_FromLong(hook_exit()); }
+FUNCTION(hook_exit) {
+    return PyBool_FromLong(hook_exit());
+}
 
 FUNCTION(send_exit_status) {
     int connection, timeout_ms;
@@ -329,11 +341,17 @@ FUNCTION(observe_queries) {
     return PyBool_FromLong(observe_queries(type, name, observer, variable));
 }
 
-FUNCTION(hook_allocators) { return PyBool_FromLong(hook_python_allocators()); }
+FUNCTION(hook_allocators) {
+    return PyBool_FromLong(hook_python_allocators());
+}
 
-FUNCTION(disable_free_lists) { return PyBool_FromLong(disable_free_lists()); }
+FUNCTION(disable_free_lists) {
+    return PyBool_FromLong(disable_free_lists());
+}
 
-FUNCTION(hook_c_allocator) { return none_or_os_error(hook_c_allocator()); }
+FUNCTION(hook_c_allocator) {
+    return none_or_os_error(hook_c_allocator());
+}
 
 FUNCTION(hook_numpy) {
     bool is_hooked = hook_numpy_allocator(arguments);
@@ -403,7 +421,11 @@ static PyMethodDef methods[] = {
 };
 
 static struct PyModuleDef definition = {
-    PyModuleDef_HEAD_INIT, .m_name = "phlareweb.agent._native", .m_methods = methods,
+    PyModuleDef_HEAD_INIT,
+    .m_name = "phlareweb.agent._native",
+    .m_methods = methods,
 };
 
-__attribute__((visibility("default"))) PyObject *PyInit__native(void) { return PyModuleDef_Init(&definition); }
+__attribute__((visibility("default"))) PyObject *PyInit__native(void) {
+    return PyModuleDef_Init(&definition);
+}

@@ -6,9 +6,13 @@
 
 /* Field numbers of `perftools.profiles.Profile`. */
 enum { SAMPLE_TYPE = 1, SAMPLE, MAPPING, LOCATION, FUNCTION, STRING, PERIOD_TYPE = 11 };
+
 enum { LENGTH_DELIMITED = 2, MAX_VARINT_SIZE = 10, CACHED_FRAME_BITS = 10 };
 
-struct buffer { char *data; size_t size, capacity; };
+struct buffer {
+    char *data;
+    size_t size, capacity;
+};
 
 /* MESSAGE is the entry of a table that is being built, and NESTED is a field of that entry. */
 enum part { HEAD, LOCATIONS, FUNCTIONS, STRINGS, STACKS, MESSAGE, NESTED, PARTS };
@@ -18,8 +22,12 @@ struct encoder {
     PyObject *location_indexes, *function_indexes, *string_indexes;
     PyObject *system_names, *is_own_file, *empty_string;
     bool has_own_files, has_failed;
+
     /* Equal frames are mostly one object, which is found here without hashing its content. */
-    struct cached_frame { PyObject *frame; uint64_t id; } frames[1 << CACHED_FRAME_BITS];
+    struct cached_frame {
+        PyObject *frame;
+        uint64_t id;
+    } frames[1 << CACHED_FRAME_BITS];
 };
 
 static bool check(struct encoder *encoder, bool has_succeeded) {
@@ -53,7 +61,8 @@ static void put_raw(struct encoder *encoder, enum part part, const char *data, s
 static void put_varint(struct encoder *encoder, enum part part, uint64_t value) {
     struct buffer *buffer = &encoder->parts[part];
     if (!reserve(encoder, buffer, MAX_VARINT_SIZE)) return;
-    for (; value > 0x7F; value >>= 7) buffer->data[buffer->size++] = (char)(value | 0x80);
+    for (; value > 0x7F; value >>= 7)
+        buffer->data[buffer->size++] = (char)(value | 0x80);
     buffer->data[buffer->size++] = (char)value;
 }
 
@@ -176,7 +185,8 @@ static void put_sample(struct encoder *encoder, const char *location_ids, PyObje
 static void put_mapping(struct encoder *encoder, PyObject *name) {
     put_integer(encoder, MESSAGE, 1, 1);
     put_integer(encoder, MESSAGE, 5, string_index(encoder, name));
-    for (unsigned flag = 7; flag <= 9; flag++) put_integer(encoder, MESSAGE, flag, true);
+    for (unsigned flag = 7; flag <= 9; flag++)
+        put_integer(encoder, MESSAGE, flag, true);
     put_message(encoder, HEAD, MAPPING, MESSAGE);
 }
 
@@ -211,7 +221,8 @@ PyObject *encode_tables(PyObject *arguments) {
         const struct buffer *encoded = &encoder.parts[HEAD];
         if (!encoder.has_failed) result = PyBytes_FromStringAndSize(encoded->data, (Py_ssize_t)encoded->size);
     }
-    for (enum part part = HEAD; part < PARTS; part++) PyMem_Free(encoder.parts[part].data);
+    for (enum part part = HEAD; part < PARTS; part++)
+        PyMem_Free(encoder.parts[part].data);
     Py_XDECREF(encoder.string_indexes);
     Py_XDECREF(encoder.function_indexes);
     Py_XDECREF(encoder.location_indexes);

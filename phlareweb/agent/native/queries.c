@@ -9,7 +9,11 @@
 
 enum { SITE_BITS = 14, SITE_SLOTS = 1 << SITE_BITS, MAX_SITES = SITE_SLOTS / 2 /* as in `decoding/events.py` */ };
 
-static struct site { uint64_t fingerprint; uint32_t id; } *sites;
+static struct site {
+    uint64_t fingerprint;
+    uint32_t id;
+} *sites;
+
 static uint32_t site_count, last_id, generation;
 /* By address. Fingerprints are made of addresses, and these references keep those from being reused. */
 static PyObject *pinned_code;
@@ -23,7 +27,8 @@ bool queries_open(PyObject *ids, PyObject *awaiting) {
 }
 
 static const char *caller_of(const char *frame) {
-    do frame = (const char *)word_at(frame, layout.frame_previous);
+    do
+        frame = (const char *)word_at(frame, layout.frame_previous);
     while (frame && frame[layout.frame_owner] >= OWNED_BY_INTERPRETER);
     return frame;
 }
@@ -71,8 +76,10 @@ static struct stack_link own_link(void) {
 }
 
 static uint32_t site_of(const char *frame, struct stack_link link) {
-    uint64_t fingerprint = fingerprint_of(frame) + 2 * (uint64_t)link.site + link.is_task, slot = fingerprint % SITE_SLOTS;
-    while (sites[slot].id && sites[slot].fingerprint != fingerprint) slot = (slot + 1) % SITE_SLOTS;
+    uint64_t fingerprint = fingerprint_of(frame) + 2 * (uint64_t)link.site + link.is_task,
+             slot = fingerprint % SITE_SLOTS;
+    while (sites[slot].id && sites[slot].fingerprint != fingerprint)
+        slot = (slot + 1) % SITE_SLOTS;
     if (sites[slot].id) return sites[slot].id;
     pin_code(frame);
     log_lock();

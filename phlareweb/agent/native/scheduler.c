@@ -54,9 +54,9 @@ static struct {
     int64_t background_at, background_due; /* the last and the next cycle for threads outside calls */
     struct window window;
     double utilization;
-    int64_t idle_since; /* the last change outside calls */
-    int64_t called_at;  /* the last cycle before or in which a call ran */
-    atomic_bool has_dozed; /* since the last cycle */
+    int64_t idle_since;                /* the last change outside calls */
+    int64_t called_at;                 /* the last cycle before or in which a call ran */
+    atomic_bool has_dozed;             /* since the last cycle */
     uint64_t calls_begun, calls_ended; /* at the last cycle */
     uint64_t bytes_read;
     int unread_intervals;
@@ -64,8 +64,10 @@ static struct {
 } state;
 
 static struct window open_window(int64_t now) {
-    return (struct window){.start = now, .own_ns = read_clock(CLOCK_THREAD_CPUTIME_ID),
-                           .process_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID), .sleeps = count_sleeps()};
+    return (struct window){.start = now,
+                           .own_ns = read_clock(CLOCK_THREAD_CPUTIME_ID),
+                           .process_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID),
+                           .sleeps = count_sleeps()};
 }
 
 /* Such a process only does housekeeping, which is not worth polling for, even if the ticks miss it. */
@@ -192,7 +194,8 @@ static int64_t run_cycle(int64_t now) {
  * always hit or miss the same part of a request. */
 static int64_t resume_cycles(int64_t now) {
     int64_t due = state.cycle_at + jittered(state.pause_ns), skipped = 0;
-    for (; due < now; due += jittered(state.pause_ns), skipped++) state.cycle_at = due;
+    for (; due < now; due += jittered(state.pause_ns), skipped++)
+        state.cycle_at = due;
     log_lock();
     if (!is_budgeted) skip_wall_cycles(state.cycle_at, skipped);
     log_unlock();

@@ -14,14 +14,21 @@
 
 /* Offsets that are the same in all supported versions. */
 enum { UNICODE_STATE = 32, CODE_FLAGS = 48, CODE_FILE = 112, CODE_QUALIFIED_NAME = 128, CODE_LINE_TABLE = 136 };
+
 enum { UNICODE_ASCII = 0x40, CODE_IS_FUNCTION = 0x2 /* CO_NEWLOCALS */ };
+
 enum { CODE_HEADER = 200, MAX_NAME = 1024, MAX_LINE_TABLE = 1 << 20, MAX_RENDERERS = 4 };
+
 enum { FIRST_ROOT_FRAME = MAX_FRAMES - ROOT_FRAMES };
+
 enum { MAX_READS = 5 }; /* of a stack that may be torn */
+
 enum { FUNCTION_SLOTS = 1 << 13, INTERVALS_PER_RESET = 60 };
+
 /* Reading the code objects is most of the cost of a sample. A function that has existed for this many intervals is
  * unlikely to be freed, so its code object is read only once per interval. */
 enum { LONG_LIVED_INTERVALS = 2 };
+
 /* Under a budget, this many intervals count as one. Each of the few samples would otherwise read all its code. */
 enum { BUDGETED_INTERVALS = 10 };
 
@@ -29,13 +36,14 @@ enum { BUDGETED_INTERVALS = 10 };
 #define SITE_MARKER UINT32_MAX
 #define TASK_MARKER (UINT32_MAX - 1)
 #define THREAD_MARKER (UINT32_MAX - 2)
+
 enum { LINK_BITS = 8, THREAD_LINK_BITS = 12 };
 
 struct function {
     uintptr_t code;
     uint32_t fingerprint; /* tells a new code object from a freed one at the same address */
     uint32_t id;
-    int32_t first_traceable, size; /* in bytes of instructions */
+    int32_t first_traceable, size;     /* in bytes of instructions */
     uint16_t long_lived_from, read_in; /* values of `intervals` */
 };
 
@@ -44,13 +52,22 @@ PyTypeObject *call_type;
 static _Atomic uintptr_t renderers[MAX_RENDERERS];
 static struct function *functions;
 static uint32_t function_count, intervals;
+
 /* By the context that a running greenlet shares with its parent. After a collision, one greenlet has no callers. */
-static struct link { uintptr_t context, parent_frame; uint32_t site, generation; } links[1 << LINK_BITS];
+static struct link {
+    uintptr_t context, parent_frame;
+    uint32_t site, generation;
+} links[1 << LINK_BITS];
 /* By thread state. After a collision, one job has no callers. */
 static struct stack_link thread_links[1 << THREAD_LINK_BITS];
 
 /* Scratch space, protected by the lock: a signal handler may run on a small stack. */
-static struct frame { uintptr_t code, instruction; uint32_t template_line; bool is_generator; } frames[MAX_FRAMES];
+static struct frame {
+    uintptr_t code, instruction;
+    uint32_t template_line;
+    bool is_generator;
+} frames[MAX_FRAMES];
+
 static int depth; /* of the stack. The last ROOT_FRAMES entries of `frames` are a ring of the outermost frames. */
 static struct iovec code_addresses[MAX_FRAMES];
 static char codes[MAX_FRAMES][CODE_HEADER];
@@ -59,7 +76,8 @@ static uint64_t locations[MAX_FRAMES + 1];
 
 void add_renderer(PyObject *code) {
     int index = 0;
-    while (index < MAX_RENDERERS - 1 && renderers[index]) index++;
+    while (index < MAX_RENDERERS - 1 && renderers[index])
+        index++;
     renderers[index] = (uintptr_t)Py_NewRef(code);
 }
 
@@ -84,12 +102,16 @@ void begin_stack(enum access access) {
     callers.site = 0;
 }
 
-void add_link(struct stack_link link) { callers = link; }
+void add_link(struct stack_link link) {
+    callers = link;
+}
 
 void add_frame(const char *frame) {
     *frame_at(depth++) = (struct frame){
-        reference_at(frame, layout.frame_code), word_at(frame, layout.frame_instruction),
-        template_line_of(frame), frame[layout.frame_owner] == OWNED_BY_GENERATOR,
+        reference_at(frame, layout.frame_code),
+        word_at(frame, layout.frame_instruction),
+        template_line_of(frame),
+        frame[layout.frame_owner] == OWNED_BY_GENERATOR,
     };
 }
 
@@ -131,7 +153,8 @@ static bool log_line_table(uintptr_t bytes) {
 /* Returns the slot of a code object's address, which is empty if the address is new. */
 static struct function *function_at(uintptr_t address) {
     size_t slot = hash_bits(address, 32) % FUNCTION_SLOTS;
-    while (functions[slot].code && functions[slot].code != address) slot = (slot + 1) % FUNCTION_SLOTS;
+    while (functions[slot].code && functions[slot].code != address)
+        slot = (slot + 1) % FUNCTION_SLOTS;
     return &functions[slot];
 }
 
@@ -296,7 +319,9 @@ struct stack_link peek_link(PyThreadState *state, uintptr_t context) {
 
 /* A generator that yields while another thread reads its frame has no caller any more. But neither has one that
  * native code drives, so such a stack is accepted in the end. */
-static bool may_be_torn(pid_t thread) { return depth && frame_at(depth - 1)->is_generator && thread != current_tid(); }
+static bool may_be_torn(pid_t thread) {
+    return depth && frame_at(depth - 1)->is_generator && thread != current_tid();
+}
 
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access) {
     for (int reads = 1;; reads++) {
@@ -325,4 +350,6 @@ void stacks_expire(void) {
     if (++intervals >= INTERVALS_PER_RESET) stacks_reset();
 }
 
-bool stacks_open(void) { return functions || (functions = map_zeroed(FUNCTION_SLOTS * sizeof *functions)); }
+bool stacks_open(void) {
+    return functions || (functions = map_zeroed(FUNCTION_SLOTS * sizeof *functions));
+}

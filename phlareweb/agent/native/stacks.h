@@ -15,6 +15,7 @@ struct call_head {
     struct call_identity identity;
     PyObject *block; /* the value of the labels variable when it began; never freed */
 };
+
 extern PyTypeObject *call_type;
 
 /* The stack that started a child task or a pool's job, see `stack_links.py`. Python holds it as a `bytes` object. */
@@ -27,7 +28,7 @@ struct stack_link {
 };
 
 bool stacks_open(void);
-void add_renderer(PyObject *code);             /* see `template_frames.py`; needs the GIL */
+void add_renderer(PyObject *code);            /* see `template_frames.py`; needs the GIL */
 uint32_t template_line_of(const char *frame); /* the definition of the node that a frame renders, or 0 */
 
 /* The following need the lock. */
@@ -46,13 +47,13 @@ struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state
 
 /* The steps of `log_stack`, for stacks that are not a thread's. */
 void begin_stack(enum access access);
-void add_frame(const char *frame);      /* the caller of the frame that was added last */
+void add_frame(const char *frame);     /* the caller of the frame that was added last */
 bool add_frames_from(uintptr_t frame); /* with all its callers */
 void add_link(struct stack_link link); /* the callers of the outermost frame */
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
 uint64_t hash_of_sample(const struct event *event); /* of its labels and stack, which must be the one read last */
 
-bool is_in_span(PyThreadState *state); /* which may be NULL or belong to another thread */
-struct call_head peek_call(uintptr_t context); /* zeros if no call is running */
+bool is_in_span(PyThreadState *state);                           /* which may be NULL or belong to another thread */
+struct call_head peek_call(uintptr_t context);                   /* zeros if no call is running */
 struct call_identity log_call_labels(struct call_identity call); /* returns the value for `event.call` */
-bool log_string(enum event_kind kind, uintptr_t string); /* 0 is the empty string */
+bool log_string(enum event_kind kind, uintptr_t string);         /* 0 is the empty string */

@@ -16,11 +16,15 @@
 
 /* Offsets in PyContext, the same in all supported versions. */
 enum { CONTEXT_PREVIOUS = 16, CONTEXT_IS_ENTERED = 40 };
+
 /* `stalls.StallCause` has the same values. */
 enum stall_cause { CAUSE_CODE, CAUSE_GARBAGE_COLLECTION, CAUSE_GIL };
 
 /* PyThreadState.context and .context_ver */
-struct context_state { uintptr_t context; uint64_t version; };
+struct context_state {
+    uintptr_t context;
+    uint64_t version;
+};
 
 static struct loop {
     /* Written with the GIL. */
@@ -38,13 +42,14 @@ static struct loop {
         int64_t elapsed_ns, blocked_ns, logged_ns;
     } callback;
 } loops[MAX_LOOPS];
+
 static atomic_int loop_slots; /* slots in use are below this index */
 
 atomic_bool is_polling_loops;
 
 static _Atomic int64_t period_ns;
 static int64_t polled_at;
-static bool has_running_callback; /* at the last poll */
+static bool has_running_callback;  /* at the last poll */
 static bool has_slept_in_callback; /* without ending the idle time */
 
 static struct context_state read_context(PyThreadState *state) {

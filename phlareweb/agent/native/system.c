@@ -17,7 +17,9 @@ pid_t process_id;
 
 static _Atomic uint64_t random_state;
 
-pid_t current_tid(void) { return (pid_t)syscall(SYS_gettid); }
+pid_t current_tid(void) {
+    return (pid_t)syscall(SYS_gettid);
+}
 
 void system_reset(void) {
     process_id = getpid();
@@ -34,9 +36,13 @@ double random_fraction(void) {
 }
 
 /* Rounds up or down so that the expected result is `value`. */
-int64_t round_randomly(double value) { return (int64_t)(value + random_fraction()); }
+int64_t round_randomly(double value) {
+    return (int64_t)(value + random_fraction());
+}
 
-int64_t jittered(int64_t mean) { return (int64_t)((double)mean * (0.5 + random_fraction())); }
+int64_t jittered(int64_t mean) {
+    return (int64_t)((double)mean * (0.5 + random_fraction()));
+}
 
 void *map_zeroed(size_t size) {
     void *mapping = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
@@ -66,9 +72,11 @@ bool write_memory(void *address, const void *source, size_t size) {
 
 bool read_thread_file(pid_t tid, const char *name, char *text, size_t size) {
     char path[48] = "/proc/self/task/", *end = path + strlen(path);
-    for (pid_t rest = tid; rest; rest /= 10) end++;
+    for (pid_t rest = tid; rest; rest /= 10)
+        end++;
     strcpy(end, name);
-    for (pid_t rest = tid; rest; rest /= 10) *--end = (char)('0' + rest % 10);
+    for (pid_t rest = tid; rest; rest /= 10)
+        *--end = (char)('0' + rest % 10);
     /* libc's wrappers are cancellation points: pthread_cancel would end this thread while it holds the lock. */
     int file = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC);
     if (file < 0) return false;

@@ -25,12 +25,19 @@
 #define THREAD_LOCAL __thread
 #endif
 
-static inline uint64_t hash_bits(uint64_t value, int bits) { return value * 0x9E3779B97F4A7C15 >> (64 - bits); }
+static inline uint64_t hash_bits(uint64_t value, int bits) {
+    return value * 0x9E3779B97F4A7C15 >> (64 - bits);
+}
 
 /* The kernel's encoding of a thread's clocks; 0 is the calling thread. pthread_getcpuclockid is undefined for a thread
  * that has ended. The tick clock, CPUCLOCK_PROF, advances in whole ticks. */
-static inline clockid_t cpu_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 6); }
-static inline clockid_t tick_clock_of(pid_t tid) { return (clockid_t)(~(unsigned)tid << 3 | 4); }
+static inline clockid_t cpu_clock_of(pid_t tid) {
+    return (clockid_t)(~(unsigned)tid << 3 | 6);
+}
+
+static inline clockid_t tick_clock_of(pid_t tid) {
+    return (clockid_t)(~(unsigned)tid << 3 | 4);
+}
 
 /* Returns nanoseconds, or -1. */
 static inline int64_t read_clock(clockid_t clock) {

@@ -17,19 +17,22 @@
 #define MAX_TASKS 50
 #define MAX_CPU_SHARE 0.002
 #define MAX_PAUSE_NS (500 * MILLISECOND)
-#define BACKGROUND_PAUSE_NS SECOND /* under a budget, between two samples of the tasks outside calls */
+#define BACKGROUND_PAUSE_NS SECOND        /* under a budget, between two samples of the tasks outside calls */
 #define DECLARED_STACK_BYTES (512 * 1024) /* of the thread's stack, for Python's check of recursion */
 #define MAX_BUSY_CALLS 512
 #define MAX_LINK_DEPTH 8 /* as in `stack_links.py` */
+
 enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };
 
 static int64_t period_ns;
 static PyTypeObject *task_type, *future_type;
-static PyObject *waiter_descriptor; /* Task._fut_waiter, which a subclass could override with Python code */
+static PyObject *waiter_descriptor;       /* Task._fut_waiter, which a subclass could override with Python code */
 static PyObject *task_set, *greenlet_set; /* of weak references; or None */
+
 static struct {
     PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name, *__qualname__;
 } names;
+
 /* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
 static int task_list_offset;
 static const char *chain[MAX_DEPTH]; /* the frames of one task, the outermost first */
@@ -37,11 +40,11 @@ static int (*declare_stack)(PyThreadState *, void *start, size_t size); /* NULL 
 static atomic_bool has_state, has_greenlets;
 
 static struct {
-    int64_t at, background_at;           /* the last cycle, and the last that sampled the tasks outside calls */
+    int64_t at, background_at;               /* the last cycle, and the last that sampled the tasks outside calls */
     int64_t call_weight_ns, other_weight_ns; /* of a task in a call and outside; 0 if this cycle skips them */
     int64_t dozed_ns; /* the time since the previous cycle in which cycles were skipped and no call ran */
     uint64_t tasks, stride;
-    uint64_t stacks_hash; /* of the samples outside calls, in any order */
+    uint64_t stacks_hash;                /* of the samples outside calls, in any order */
     uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
     int busy_count;
 } cycle;
@@ -53,13 +56,17 @@ static void visit_referents(PyObject *object, visitproc visit, void *argument) {
 
 /* Releases the result of a getter, whose object keeps it alive. Returns NULL for None and for errors. */
 static PyObject *borrowed(PyObject *value) {
-    if (value) Py_DECREF(value);
-    else PyErr_Clear();
+    if (value)
+        Py_DECREF(value);
+    else
+        PyErr_Clear();
     return value == Py_None ? NULL : value;
 }
 
 /* Returns a borrowed reference or NULL. The attribute must be implemented in C. */
-static PyObject *attribute(PyObject *object, PyObject *name) { return borrowed(PyObject_GenericGetAttr(object, name)); }
+static PyObject *attribute(PyObject *object, PyObject *name) {
+    return borrowed(PyObject_GenericGetAttr(object, name));
+}
 
 static bool has_type_name(PyObject *object, const char *name) {
     return strcmp((const char *)word_at(Py_TYPE(object), TYPE_NAME), name) == 0;
@@ -75,7 +82,10 @@ static PyObject *awaited_attribute(PyObject *object) {
 /* Stores `object` if it has a frame, or else the generator or coroutine that it wraps. */
 static int find_generator(PyObject *object, void *found) {
     static const char *const wrappers[] = {
-        "async_generator_asend", "async_generator_athrow", "coroutine_wrapper", "anext_awaitable",
+        "async_generator_asend",
+        "async_generator_athrow",
+        "coroutine_wrapper",
+        "anext_awaitable",
     };
     if (awaited_attribute(object)) *(PyObject **)found = object;
     for (size_t index = 0; !*(PyObject **)found && index < sizeof wrappers / sizeof *wrappers; index++)
@@ -96,18 +106,27 @@ static int find_awaiting_frames(PyObject *coroutine) {
     return depth;
 }
 
-struct task_fields { PyObject *context, *coroutine, *name, *dict, *future; bool is_in_running_loop; };
+struct task_fields {
+    PyObject *context, *coroutine, *name, *dict, *future;
+    bool is_in_running_loop;
+};
 
 /* The fields are recognized by their types, because their offsets differ between versions. */
 static int find_task_field(PyObject *value, void *argument) {
     struct task_fields *fields = argument;
     PyTypeObject *type = Py_TYPE(value);
-    if (type == python.context_type) fields->context = fields->context ? fields->context : value;
-    else if (type == python.coroutine_type) fields->coroutine = value;
-    else if (type == &PyUnicode_Type) fields->name = fields->name ? fields->name : value;
-    else if (type == &PyDict_Type) fields->dict = value;
-    else if (is_running_loop(value)) fields->is_in_running_loop = true;
-    else if (PyType_IsSubtype(type, future_type)) fields->future = value;
+    if (type == python.context_type)
+        fields->context = fields->context ? fields->context : value;
+    else if (type == python.coroutine_type)
+        fields->coroutine = value;
+    else if (type == &PyUnicode_Type)
+        fields->name = fields->name ? fields->name : value;
+    else if (type == &PyDict_Type)
+        fields->dict = value;
+    else if (is_running_loop(value))
+        fields->is_in_running_loop = true;
+    else if (PyType_IsSubtype(type, future_type))
+        fields->future = value;
     return 0;
 }
 
@@ -177,7 +196,8 @@ static void sample_task(PyObject *task) {
     bool waits_for_tasks = represents_tasks(awaited_future(task, &fields));
     log_lock();
     begin_stack(READ_DIRECTLY);
-    while (depth--) add_frame(chain[depth]);
+    while (depth--)
+        add_frame(chain[depth]);
     struct stack_link link = peek_link(NULL, (uintptr_t)fields.context);
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
     log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, waits_for_tasks);
@@ -201,7 +221,9 @@ static void sample_greenlet(PyObject *greenlet) {
     log_unlock();
 }
 
-static void count_task(PyObject *Py_UNUSED(task)) { cycle.tasks++; }
+static void count_task(PyObject *Py_UNUSED(task)) {
+    cycle.tasks++;
+}
 
 static void for_each_in_set(PyObject *set, void (*function)(PyObject *)) {
     PyObject *reference;
@@ -212,7 +234,9 @@ static void for_each_in_set(PyObject *set, void (*function)(PyObject *)) {
     }
 }
 
-static uintptr_t task_of_link(uintptr_t link) { return link + 2 * sizeof link - word_at(task_type, TYPE_BASIC_SIZE); }
+static uintptr_t task_of_link(uintptr_t link) {
+    return link + 2 * sizeof link - word_at(task_type, TYPE_BASIC_SIZE);
+}
 
 /* The list's offset changes between patch releases. It is the word that points to a task which points back. */
 static void find_task_list(uintptr_t state) {
@@ -290,7 +314,8 @@ static bool sleep_until_cycle(int64_t pause_ns, int64_t idle_ns) {
     cycle.dozed_ns = 0;
     if (doze_ns > pause_ns) {
         if (!sleep_unless_stopped(&task_thread, jittered(doze_ns))) return false;
-        for (now = read_clock(CLOCK_MONOTONIC); due < now; due += jittered(pause_ns)) cycle.dozed_ns = due - cycle.at;
+        for (now = read_clock(CLOCK_MONOTONIC); due < now; due += jittered(pause_ns))
+            cycle.dozed_ns = due - cycle.at;
         if (atomic_exchange(&task_thread.is_dozing, false)) return true;
     }
     return sleep_unless_stopped(&task_thread, due - now);
@@ -344,7 +369,8 @@ bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *gree
     /* Creating a thread state takes a lock that Python 3.11 does not reset in time in a fork. tracemalloc needs the GIL
      * meanwhile. */
     Py_BEGIN_ALLOW_THREADS
-    while (!has_state) nanosleep(&(struct timespec){0, 50 * MICROSECOND}, NULL);
+    while (!has_state)
+        nanosleep(&(struct timespec){0, 50 * MICROSECOND}, NULL);
     Py_END_ALLOW_THREADS
     return true;
 }

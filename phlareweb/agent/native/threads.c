@@ -17,14 +17,20 @@ _Atomic uint64_t calls_begun, calls_ended;
 struct thread *threads;
 int thread_slots;
 
-static THREAD_LOCAL struct { struct thread *thread; unsigned table; } registration;
+static THREAD_LOCAL struct {
+    struct thread *thread;
+    unsigned table;
+} registration;
+
 static atomic_uint table = 1; /* changes when all threads are removed */
 static void (*before_exit)(struct thread *);
 static pthread_key_t exit_key;
-static int64_t explained_ns;            /* the process's CPU time before the start, plus that of registered threads */
+static int64_t explained_ns; /* the process's CPU time before the start, plus that of registered threads */
 static int64_t reported_unexplained_ns;
 
-struct thread *this_thread(void) { return registration.table == table ? registration.thread : NULL; }
+struct thread *this_thread(void) {
+    return registration.table == table ? registration.thread : NULL;
+}
 
 int64_t begin_pause(struct hidden_thread *thread, int64_t pause_ns, int64_t idle_ns) {
     int64_t doze_ns = Py_MIN(idle_ns / DOZE_DIVISOR, MAX_DOZE_NS);
@@ -224,7 +230,8 @@ int64_t update_cpu_clocks(int64_t now) {
 
 void log_thread_times(void) {
     int64_t unexplained_ns = update_cpu_clocks(read_clock(CLOCK_MONOTONIC));
-    FOR_EACH_THREAD(thread) log_times(thread, false);
+    FOR_EACH_THREAD(thread)
+        log_times(thread, false);
     /* The clocks are not read at one instant, so a small difference means nothing. */
     if (unexplained_ns - reported_unexplained_ns < MILLISECOND) return;
     struct event *event = log_append(EVENT_CPU_TIME, 0, 0);

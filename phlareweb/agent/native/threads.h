@@ -16,19 +16,29 @@ struct thread {
     int64_t ticked_ns; /* its tick clock at the last timer signal */
     int64_t samples;
     double thinning_phase; /* of its CPU samples outside calls */
+
     struct tick_audit {
         int64_t cpu_ns, ticked_ns; /* both clocks at the last comparison */
         int64_t missed_ns;         /* CPU time that neither ticks nor polls have sampled */
         int64_t excess_ns;         /* missed CPU time beyond the tolerated share */
     } audit;
+
     struct phase {
         struct tick_pattern pattern;
-        atomic_bool has_periodic_ticks;                              /* since the last check */
-        struct phase_check { int64_t at, cpu_ns, ticked_ns; } check; /* its clocks at the last check for a phase lock */
-        _Atomic int64_t locked_until;                                /* it counts as phase-locked until then */
-        int64_t polled_cpu_ns;                                       /* its CPU clock at the last poll */
+        atomic_bool has_periodic_ticks; /* since the last check */
+
+        struct phase_check {
+            int64_t at, cpu_ns, ticked_ns;
+        } check; /* its clocks at the last check for a phase lock */
+
+        _Atomic int64_t locked_until; /* it counts as phase-locked until then */
+        int64_t polled_cpu_ns;        /* its CPU clock at the last poll */
     } phase;
-    struct core_waits { int64_t waited_ns, turns; } core_waits; /* at the last reading */
+
+    struct core_waits {
+        int64_t waited_ns, turns;
+    } core_waits; /* at the last reading */
+
     struct meter {
         uint64_t call;
         int64_t used_ns, since_ns; /* not yet logged; the CPU clock when that was updated */
@@ -37,14 +47,16 @@ struct thread {
          * a route whose other time is exact, so none is taken. */
         atomic_bool is_switching;
     } meter;
+
     /* While this context is current, the thread only waits for the asyncio tasks of its call. */
     struct task_wait {
         uint64_t call;     /* 0: the thread does not wait */
         uintptr_t context; /* only compared, so it may be stale */
         uint32_t site;     /* the stack that waits */
     } task_wait;
+
     struct wall_sample {
-        int64_t at, cpu_ns; /* both clocks at the last sample */
+        int64_t at, cpu_ns;  /* both clocks at the last sample */
         uint64_t stack_hash; /* of the last sample outside a call */
         bool is_logged, has_call;
         int64_t repeated_ns, repeats; /* not yet logged */
@@ -57,13 +69,13 @@ extern _Atomic uint64_t calls_begun, calls_ended;
 extern struct thread *threads;
 extern int thread_slots; /* slots in use are below this index */
 
-#define FOR_EACH_THREAD(thread) \
-    for (struct thread *thread = threads; thread < threads + thread_slots; thread++) \
+#define FOR_EACH_THREAD(thread)                                                                                        \
+    for (struct thread *thread = threads; thread < threads + thread_slots; thread++)                                   \
         if (thread->tid && !thread->is_profiler)
 
 bool threads_open(void (*on_exit)(struct thread *));
 void threads_reset_after_fork(void);
-struct thread *this_thread(void); /* NULL unless it has registered itself */
+struct thread *this_thread(void);                      /* NULL unless it has registered itself */
 struct thread *register_this_thread(bool is_profiler); /* NULL unless the process is recording */
 void register_unknown_threads(void);
 /* Returns the mean time until a thread's next cycle: `pause_ns`, or more if it may doze after being idle so long. */
@@ -76,7 +88,7 @@ void register_python_threads(void);
 void set_thread_state(struct thread *thread, PyThreadState *state);
 bool has_thread_state(struct thread *thread);
 bool is_waiting_for_tasks(const struct thread *thread, uint64_t call); /* needs `begin_peeking` */
-bool update_cpu_clock(struct thread *thread, int64_t now); /* returns false if the thread has ended */
+bool update_cpu_clock(struct thread *thread, int64_t now);             /* returns false if the thread has ended */
 int64_t update_cpu_clocks(int64_t now); /* returns the CPU time so far that no registered thread explains */
 void log_thread_times(void);
 void log_repeated_wall_time(struct thread *thread, int64_t cycle);

@@ -19,7 +19,8 @@ static bool has_period(const uint32_t *starts, uint32_t period) {
     int congruent_pairs = 0;
     for (int burst = 0; burst < BURSTS_PER_TEST; burst++) {
         residues[burst] = starts[burst] % period;
-        for (int earlier = 0; earlier < burst; earlier++) congruent_pairs += residues[earlier] == residues[burst];
+        for (int earlier = 0; earlier < burst; earlier++)
+            congruent_pairs += residues[earlier] == residues[burst];
     }
     return congruent_pairs >= MIN_CONGRUENT_SHARE * PAIRS;
 }
@@ -32,7 +33,9 @@ static bool is_periodic(const uint32_t *starts) {
     return false;
 }
 
-static int64_t ticks_between(int64_t start, int64_t end) { return (end - start + tick_ns / 2) / tick_ns; }
+static int64_t ticks_between(int64_t start, int64_t end) {
+    return (end - start + tick_ns / 2) / tick_ns;
+}
 
 bool record_tick(struct tick_pattern *pattern, int64_t now, int ticks) {
     bool starts_burst = ticks_between(pattern->ticked_at, now) > ticks;

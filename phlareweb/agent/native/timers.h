@@ -4,7 +4,10 @@
 
 #include <signal.h>
 
-struct cpu_timer { timer_t id; bool exists; };
+struct cpu_timer {
+    timer_t id;
+    bool exists;
+};
 
 extern int64_t tick_ns;
 

@@ -58,8 +58,8 @@ static bool sample_thread(struct thread *thread, struct wall_cycle cycle) {
     if (event->call.id) event->detail |= (uint16_t)(activity_or_state_of(thread->tid) << 1);
     event->reference = (uint64_t)now;
     uint64_t previous_hash = last->stack_hash, hash = event->call.id ? previous_hash : hash_of_sample(event);
-    *last = (struct wall_sample){.at = last->at, .cpu_ns = thread->cpu_ns, .stack_hash = hash, .is_logged = true,
-                                 .has_call = event->call.id};
+    *last = (struct wall_sample){
+        .at = last->at, .cpu_ns = thread->cpu_ns, .stack_hash = hash, .is_logged = true, .has_call = event->call.id};
     return hash != previous_hash;
 }
 
@@ -68,8 +68,7 @@ bool sample_wall_time(struct wall_cycle cycle) {
     /* Requests need the lock too, so it is released after each thread. */
     for (struct thread *thread = threads; thread < threads + thread_slots; thread++) {
         log_lock();
-        if (thread->tid && thread->state && !thread->is_profiler)
-            has_moved |= sample_thread(thread, cycle);
+        if (thread->tid && thread->state && !thread->is_profiler) has_moved |= sample_thread(thread, cycle);
         log_unlock();
     }
     return has_moved;

@@ -5,6 +5,7 @@
 /* Without a budget, a cycle samples all threads. With one, it samples either those in calls or the others. */
 struct wall_cycle {
     enum { ALL_THREADS, THREADS_IN_CALLS, THREADS_OUTSIDE_CALLS } scope;
+
     int64_t now, weight_ns;
 };
 

@@ -16,19 +16,16 @@ __attribute__((constructor)) static void prepare(void) {
 }
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
-    if (!right_time)
-        prepare(); /* Other libraries may ask before it is this one's turn. */
+    if (!right_time) prepare(); /* Other libraries may ask before it is this one's turn. */
     int failed = right_time(clock, now);
-    if (!failed && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE))
-        now->tv_sec += ahead;
+    if (!failed && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) now->tv_sec += ahead;
     return failed;
 }
 
 int gettimeofday(struct timeval *restrict now, void *restrict zone) {
     struct timespec precise;
     (void)zone;
-    if (clock_gettime(CLOCK_REALTIME, &precise))
-        return -1;
+    if (clock_gettime(CLOCK_REALTIME, &precise)) return -1;
     now->tv_sec = precise.tv_sec;
     now->tv_usec = precise.tv_nsec / 1000;
     return 0;
@@ -37,7 +34,6 @@ int gettimeofday(struct timeval *restrict now, void *restrict zone) {
 time_t time(time_t *kept) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
-    if (kept)
-        *kept = now.tv_sec;
+    if (kept) *kept = now.tv_sec;
     return now.tv_sec;
 }

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 enum { ALIGNMENT = 256, LARGE = 16 << 20, SLOTS = 512, THREADS = 4 };
+
 /* In the order of WAYS in `native_heap.py`. */
 enum way { MALLOC, CALLOC, GROWN, SHRUNK, POSIX_MEMALIGN, ALIGNED_ALLOC, MEMALIGN, VALLOC, IN_LIBC, POINTER, WAYS };
 
@@ -28,22 +29,36 @@ static void *aligned(void *block) {
 void *allocate(enum way way, size_t size) {
     void *block = NULL;
     switch (way) {
-    case MALLOC: return malloc(size);
-    case CALLOC: return calloc(size / 8, 8);
-    case GROWN: return realloc(realloc(malloc(8), size / 2), size);
-    case SHRUNK: return realloc(malloc(2 * size), size);
-    case POSIX_MEMALIGN: return posix_memalign(&block, ALIGNMENT, size) ? NULL : aligned(block);
-    case ALIGNED_ALLOC: return aligned(aligned_alloc(ALIGNMENT, size));
-    case MEMALIGN: return aligned(memalign(ALIGNMENT, size));
-    case VALLOC: return aligned(valloc(size));
-    case IN_LIBC: return asprintf((char **)&block, "%*s", (int)size - 1, "") < 0 ? NULL : block;
-    default: return allocate_function(size);
+    case MALLOC:
+        return malloc(size);
+    case CALLOC:
+        return calloc(size / 8, 8);
+    case GROWN:
+        return realloc(realloc(malloc(8), size / 2), size);
+    case SHRUNK:
+        return realloc(malloc(2 * size), size);
+    case POSIX_MEMALIGN:
+        return posix_memalign(&block, ALIGNMENT, size) ? NULL : aligned(block);
+    case ALIGNED_ALLOC:
+        return aligned(aligned_alloc(ALIGNMENT, size));
+    case MEMALIGN:
+        return aligned(memalign(ALIGNMENT, size));
+    case VALLOC:
+        return aligned(valloc(size));
+    case IN_LIBC:
+        return asprintf((char **)&block, "%*s", (int)size - 1, "") < 0 ? NULL : block;
+    default:
+        return allocate_function(size);
     }
 }
 
-static void *allocate_large(void *unused) { return (void)unused, malloc(LARGE); }
+static void *allocate_large(void *unused) {
+    return (void)unused, malloc(LARGE);
+}
 
-static void *release(void *block) { return free_function(block), NULL; }
+static void *release(void *block) {
+    return free_function(block), NULL;
+}
 
 static void *in_thread(void *(*function)(void *), void *argument) {
     pthread_t thread;
@@ -52,9 +67,13 @@ static void *in_thread(void *(*function)(void *), void *argument) {
     return argument;
 }
 
-void *allocate_in_thread(void) { return in_thread(allocate_large, NULL); }
+void *allocate_in_thread(void) {
+    return in_thread(allocate_large, NULL);
+}
 
-void free_in_thread(void *block) { in_thread(release, block); }
+void free_in_thread(void *block) {
+    in_thread(release, block);
+}
 
 /* Returns a block that has survived a failed `realloc`. */
 void *fail_to_allocate(size_t too_much) {
@@ -72,7 +91,9 @@ static _Atomic(int *) slots[SLOTS];
 static pthread_t threads[THREADS];
 static atomic_bool is_stopping;
 
-static size_t random_size(unsigned *seed) { return (size_t)ALIGNMENT << rand_r(seed) % 12; }
+static size_t random_size(unsigned *seed) {
+    return (size_t)ALIGNMENT << rand_r(seed) % 12;
+}
 
 void churn(unsigned seed, int steps) {
     while (steps--) {
@@ -88,7 +109,8 @@ void churn(unsigned seed, int steps) {
 }
 
 static void *churn_until_stopped(void *seed) {
-    for (unsigned step = 0; !is_stopping; step++) churn((unsigned)(uintptr_t)seed + THREADS * step, 100);
+    for (unsigned step = 0; !is_stopping; step++)
+        churn((unsigned)(uintptr_t)seed + THREADS * step, 100);
     return NULL;
 }
 
@@ -100,11 +122,13 @@ void start_threads(void) {
 
 void stop_threads(void) {
     is_stopping = true;
-    for (int index = 0; index < THREADS; index++) pthread_join(threads[index], NULL);
+    for (int index = 0; index < THREADS; index++)
+        pthread_join(threads[index], NULL);
 }
 
 void empty_slots(void) {
-    for (int slot = 0; slot < SLOTS; slot++) free(atomic_exchange(&slots[slot], NULL));
+    for (int slot = 0; slot < SLOTS; slot++)
+        free(atomic_exchange(&slots[slot], NULL));
 }
 
 /* The child tells Python nothing. */
@@ -115,7 +139,8 @@ int fork_and_exec(void) {
         churn(1, 100);
         _exit(execlp("true", "true", NULL));
     }
-    while (waitpid(child, &status, 0) < 0) assert(errno == EINTR);
+    while (waitpid(child, &status, 0) < 0)
+        assert(errno == EINTR);
     return status;
 }
 
@@ -132,4 +157,6 @@ __attribute__((constructor)) static void initialize(void) {
     pthread_atfork(NULL, NULL, renew_state);
 }
 
-__attribute__((destructor)) static void finalize(void) { renew_state(); }
+__attribute__((destructor)) static void finalize(void) {
+    renew_state();
+}
