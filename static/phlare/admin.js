@@ -3,14 +3,18 @@ import { closableMenu } from './settings_menu.js';
 import { timeZoneButton } from './time_zone.js';
 
 /** The keys under which the pages (theme.js) and django-unfold store the theme. */
-const PAGES = 'phlare-theme', ADMIN = 'adminTheme';
+const PAGES = 'phlare-theme',
+  ADMIN = 'adminTheme';
 const isChosen = (theme) => theme === 'dark' || theme === 'light';
 
 /** Clickable elements of django-unfold that are not buttons, so the keyboard does not reach them. */
 const CONTROLS = '[x-on\\:click]:not(a[href], button, input, #changelist-filter-close)';
 /** Accessible names of icon buttons, by icon name. */
 const SYMBOL_NAMES = {
-  dock_to_right: 'Toggle sidebar', close: 'Close sidebar', more_vert: 'More', visibility: 'Show password',
+  dock_to_right: 'Toggle sidebar',
+  close: 'Close sidebar',
+  more_vert: 'More',
+  visibility: 'Show password',
 };
 const MENUS = 'nav, #changelist-filter';
 /** The last opened menu and its button. */
@@ -25,7 +29,9 @@ try {
     if (isChosen(theme)) localStorage.setItem(PAGES, theme);
     else localStorage.removeItem(PAGES);
   });
-} catch { /* without storage the system theme is used */ }
+} catch {
+  /* without storage the system theme is used */
+}
 
 document.addEventListener('DOMContentLoaded', () => {
   timeZoneButton();
@@ -42,7 +48,8 @@ document.addEventListener('alpine:initialized', () => {
   }
   for (const symbol of document.querySelectorAll('.material-symbols-outlined:not([role])')) {
     // Hide icons next to text from screen readers.
-    if (symbol.parentElement.textContent.trim() !== symbol.textContent.trim()) symbol.setAttribute('aria-hidden', 'true');
+    if (symbol.parentElement.textContent.trim() !== symbol.textContent.trim())
+      symbol.setAttribute('aria-hidden', 'true');
   }
 });
 
@@ -60,23 +67,30 @@ document.addEventListener('keydown', (event) => {
 });
 
 // Opening a menu by keyboard moves the focus into it.
-document.addEventListener('click', (event) => {
-  const opener = event.target.closest?.(CONTROLS);
-  if (!opener) return;
-  const before = new Set([...document.querySelectorAll(MENUS)].filter((menu) => menu.checkVisibility()));
-  requestAnimationFrame(() => requestAnimationFrame(() => {
-    const menu = [...document.querySelectorAll(MENUS)].find((one) => !before.has(one) && one.checkVisibility());
-    if (!menu) return;
-    opened = { menu, opener };
-    if (!event.detail) menu.querySelector('a[href], button, input, select, [role=button]')?.focus();
-  }));
-}, true);
+document.addEventListener(
+  'click',
+  (event) => {
+    const opener = event.target.closest?.(CONTROLS);
+    if (!opener) return;
+    const before = new Set([...document.querySelectorAll(MENUS)].filter((menu) => menu.checkVisibility()));
+    requestAnimationFrame(() =>
+      requestAnimationFrame(() => {
+        const menu = [...document.querySelectorAll(MENUS)].find((one) => !before.has(one) && one.checkVisibility());
+        if (!menu) return;
+        opened = { menu, opener };
+        if (!event.detail) menu.querySelector('a[href], button, input, select, [role=button]')?.focus();
+      }),
+    );
+  },
+  true,
+);
 
 document.addEventListener('click', async (event) => {
   const button = event.target.closest?.('.admin-copy');
   if (!button) return;
   event.preventDefault();
-  const token = document.getElementById('token'), message = document.getElementById('copied');
+  const token = document.getElementById('token'),
+    message = document.getElementById('copied');
   try {
     await navigator.clipboard.writeText(token.textContent);
     message.textContent = 'Copied';

@@ -21,7 +21,9 @@ export const actions = (...items) => element('span', { class: 'alert-actions' },
 
 /** Annotations as paragraphs. The runbook annotation, which is shown as a link, is omitted. */
 function annotationTexts(annotations, runbookUrl) {
-  const named = Object.entries(annotations).filter(([name, text]) => !PROSE.includes(name) && text.trim() && text.trim() !== runbookUrl);
+  const named = Object.entries(annotations).filter(
+    ([name, text]) => !PROSE.includes(name) && text.trim() && text.trim() !== runbookUrl,
+  );
   return [
     ...PROSE.filter((name) => annotations[name]).map((name) => element('p', {}, annotations[name])),
     ...named.map(([name, text]) => element('p', { class: 'dim' }, `${name}: ${text}`)),
@@ -33,47 +35,143 @@ export class AlertCards {
    * `onsilence(labels)`: silence the alerts with these labels. `onexpire(silence)`: expire the silence. `onexpand()`:
    * redraw.
    */
-  constructor(callbacks) { Object.assign(this, callbacks, { expanded: new Set() }); }
+  constructor(callbacks) {
+    Object.assign(this, callbacks, { expanded: new Set() });
+  }
 
   /** The card of one group. It has buttons for silences only if `maySilence`. */
   card(group, maySilence) {
-    const { id, name, query, alerts, annotations, labels: { alertname, severity, phlare_measure: measure, ...labels } } = group;
+    const {
+      id,
+      name,
+      query,
+      alerts,
+      annotations,
+      labels: { alertname, severity, phlare_measure: measure, ...labels },
+    } = group;
     const [first] = alerts;
     const shared = (field) => (alerts.every((one) => one[field] === first[field]) ? first[field] : '');
     const common = { runbook: shared('runbook_url'), explore: shared('explore') };
-    const counts = ['firing', 'pending', 'silenced'].map((status) => [status, alerts.filter((one) => one.status === status).length]);
+    const counts = ['firing', 'pending', 'silenced'].map((status) => [
+      status,
+      alerts.filter((one) => one.status === status).length,
+    ]);
     const silences = new Map(alerts.filter((one) => one.silence).map(({ silence }) => [silence.id, silence]));
-    const rows = alerts.length === 1 ? [{ ...first, labels }] : alerts.slice(0, this.expanded.has(id) ? Infinity : MAX_ROWS);
-    return element('article', { id: `rule-${id}`, class: `panel alert-group severity-${first.status === 'silenced' ? 'silenced' : first.level}` },
-      element('header', {},
-        element('h3', {}, name), first.severity ? element('span', { class: 'badge' }, first.severity) : null,
-        element('span', { class: 'dim' }, counts.filter(([, count]) => count).map(([status, count]) => `${count} ${status}`).join(', ')),
-        actions(runbookLink(common.runbook), profilesLink(common.explore), link('Graph', graphAddress(query)),
-          maySilence && first.status !== 'silenced' && this.silenceButton(group.labels, name, alerts.length > 1 ? 'Silence all' : 'Silence'))),
-      annotationTexts(annotations, common.runbook), alerts.length > 1 && labelList(labels),
-      element('table', { class: 'cards-on-phones' },
-        element('thead', { class: 'hidden-label' }, element('tr', {}, ['State', 'Labels', 'Value', 'Began', 'Actions'].map((text) => element('th', { scope: 'col' }, text)))),
-        element('tbody', {}, rows.map((one) => this.row(group, one, common, maySilence && alerts.length > 1)))),
-      rows.length < alerts.length && element('button', { onclick: () => { this.expanded.add(id); this.onexpand(); } }, `Show all ${counted(alerts.length, 'alert')}`),
-      [...silences.values()].map((silence) => this.silenceNote(silence, maySilence)));
+    const rows =
+      alerts.length === 1 ? [{ ...first, labels }] : alerts.slice(0, this.expanded.has(id) ? Infinity : MAX_ROWS);
+    return element(
+      'article',
+      {
+        id: `rule-${id}`,
+        class: `panel alert-group severity-${first.status === 'silenced' ? 'silenced' : first.level}`,
+      },
+      element(
+        'header',
+        {},
+        element('h3', {}, name),
+        first.severity ? element('span', { class: 'badge' }, first.severity) : null,
+        element(
+          'span',
+          { class: 'dim' },
+          counts
+            .filter(([, count]) => count)
+            .map(([status, count]) => `${count} ${status}`)
+            .join(', '),
+        ),
+        actions(
+          runbookLink(common.runbook),
+          profilesLink(common.explore),
+          link('Graph', graphAddress(query)),
+          maySilence &&
+            first.status !== 'silenced' &&
+            this.silenceButton(group.labels, name, alerts.length > 1 ? 'Silence all' : 'Silence'),
+        ),
+      ),
+      annotationTexts(annotations, common.runbook),
+      alerts.length > 1 && labelList(labels),
+      element(
+        'table',
+        { class: 'cards-on-phones' },
+        element(
+          'thead',
+          { class: 'hidden-label' },
+          element(
+            'tr',
+            {},
+            ['State', 'Labels', 'Value', 'Began', 'Actions'].map((text) => element('th', { scope: 'col' }, text)),
+          ),
+        ),
+        element(
+          'tbody',
+          {},
+          rows.map((one) => this.row(group, one, common, maySilence && alerts.length > 1)),
+        ),
+      ),
+      rows.length < alerts.length &&
+        element(
+          'button',
+          {
+            onclick: () => {
+              this.expanded.add(id);
+              this.onexpand();
+            },
+          },
+          `Show all ${counted(alerts.length, 'alert')}`,
+        ),
+      [...silences.values()].map((silence) => this.silenceNote(silence, maySilence)),
+    );
   }
 
-  row(group, { status, labels, annotations, value, active_ms: activeMs, runbook_url: runbook, explore }, common, maySilence) {
-    return element('tr', {},
-      cell(statusBadge(status)), cell(labelList(labels), annotationTexts(annotations, runbook)),
-      numberCell(value === null || group.labels.phlare_measure ? '' : element('span', { title: value }, `value ${valueText(value)}`)),
+  row(
+    group,
+    { status, labels, annotations, value, active_ms: activeMs, runbook_url: runbook, explore },
+    common,
+    maySilence,
+  ) {
+    return element(
+      'tr',
+      {},
+      cell(statusBadge(status)),
+      cell(labelList(labels), annotationTexts(annotations, runbook)),
+      numberCell(
+        value === null || group.labels.phlare_measure
+          ? ''
+          : element('span', { title: value }, `value ${valueText(value)}`),
+      ),
       numberCell(element('span', { title: dateTime(activeMs) }, `began ${since(activeMs)}`)),
-      cell(actions(!common.runbook && runbookLink(runbook), !common.explore && profilesLink(explore),
-        maySilence && status !== 'silenced' && this.silenceButton({ ...group.labels, ...labels }, Object.values(labels).join(' '), 'Silence', 'quiet'))));
+      cell(
+        actions(
+          !common.runbook && runbookLink(runbook),
+          !common.explore && profilesLink(explore),
+          maySilence &&
+            status !== 'silenced' &&
+            this.silenceButton({ ...group.labels, ...labels }, Object.values(labels).join(' '), 'Silence', 'quiet'),
+        ),
+      ),
+    );
   }
 
   silenceButton(labels, subject, text, style = null) {
-    return element('button', { class: style, 'aria-label': `${text}: ${subject}`, 'data-key': JSON.stringify([text, labels]), onclick: () => this.onsilence(labels) }, text);
+    return element(
+      'button',
+      {
+        class: style,
+        'aria-label': `${text}: ${subject}`,
+        'data-key': JSON.stringify([text, labels]),
+        onclick: () => this.onsilence(labels),
+      },
+      text,
+    );
   }
 
   silenceNote(silence, mayExpire) {
     const { until_ms: untilMs, created_by: author, comment } = silence;
-    return element('p', { class: 'silence-note' }, `Silenced until ${dateTime(untilMs)}${author && ` by ${author}`}${comment && `: ${comment}`}`,
-      mayExpire && element('button', { 'data-key': silence.id, onclick: () => this.onexpire(silence) }, 'Expire silence'));
+    return element(
+      'p',
+      { class: 'silence-note' },
+      `Silenced until ${dateTime(untilMs)}${author && ` by ${author}`}${comment && `: ${comment}`}`,
+      mayExpire &&
+        element('button', { 'data-key': silence.id, onclick: () => this.onexpire(silence) }, 'Expire silence'),
+    );
   }
 }

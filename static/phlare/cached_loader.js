@@ -30,5 +30,7 @@ export class CachedLoader extends Loader {
   }
 
   /** Invalidate the cache, so that the next call loads again. */
-  forget() { this.key = null; }
+  forget() {
+    this.key = null;
+  }
 }

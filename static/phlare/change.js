@@ -24,7 +24,8 @@ export function changeOf(left, right, leftTotal, rightTotal, mode) {
 export const degreeOf = (ratio) => (ratio === Infinity ? 1 : ratio > 0 ? ratio / (1 + ratio) : ratio);
 
 /** The value of one side. @param {Mode} mode */
-export const sideText = (value, whole, mode, unit) => (mode === 'share' ? percent(value / (whole || 1)) : quantity(value, unit));
+export const sideText = (value, whole, mode, unit) =>
+  mode === 'share' ? percent(value / (whole || 1)) : quantity(value, unit);
 
 /**
  * Format a change in the compared unit and relative to A.
@@ -34,6 +35,12 @@ export const sideText = (value, whole, mode, unit) => (mode === 'share' ? percen
  */
 export function changeTexts({ kind, change, ratio }, mode, unit) {
   if (kind === 'same') return ['0', ''];
-  const size = signed(change, (value) => (mode === 'share' ? percent(value).replace('%', 'pp') : quantity(value, unit)));
-  return [size, { new: 'new', gone: 'removed' }[kind] ?? (ratio >= MIN_FACTOR_GROWTH ? `×${quantity(1 + ratio, '')}` : signed(ratio, percent))];
+  const size = signed(change, (value) =>
+    mode === 'share' ? percent(value).replace('%', 'pp') : quantity(value, unit),
+  );
+  return [
+    size,
+    { new: 'new', gone: 'removed' }[kind] ??
+      (ratio >= MIN_FACTOR_GROWTH ? `×${quantity(1 + ratio, '')}` : signed(ratio, percent)),
+  ];
 }

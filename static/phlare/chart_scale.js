@@ -6,7 +6,10 @@ const BASES = { bytes: [1, 2 ** 10, 2 ** 20, 2 ** 30, 2 ** 40], nanoseconds: [1,
 /** The smallest round value of at least `value`: 1, 2, 5, 10, 20 ... of a base unit such as seconds, minutes or KiB. */
 export function niceStep(value, unit = '') {
   const bases = BASES[unit] ?? [1];
-  const at = Math.max(0, bases.findLastIndex((one) => value >= one));
+  const at = Math.max(
+    0,
+    bases.findLastIndex((one) => value >= one),
+  );
   const rest = value / bases[at];
   const power = 10 ** Math.floor(Math.log10(rest));
   const digit = rest / power;
@@ -31,11 +34,18 @@ export function layOut(series) {
   const place = new Map(times.map((time, index) => [time, index]));
   const values = series.map((one) => {
     const column = new Float64Array(times.length);
-    one.timestamps_ms.forEach((time, index) => { column[place.get(time)] = one.values[index]; });
+    one.timestamps_ms.forEach((time, index) => {
+      column[place.get(time)] = one.values[index];
+    });
     return column;
   });
   const sum = new Float64Array(times.length);
-  const tops = values.map((column) => { column.forEach((value, index) => { sum[index] += value; }); return sum.slice(); });
+  const tops = values.map((column) => {
+    column.forEach((value, index) => {
+      sum[index] += value;
+    });
+    return sum.slice();
+  });
   return { times, values, tops };
 }
 
@@ -48,7 +58,11 @@ export const barAt = (times, step, ms) => times.findIndex((time) => time - step 
  * @returns [{index, sum, largest, share}]
  */
 export function summary(values, sums = []) {
-  const rows = values.map((column, index) => ({ index, sum: sums[index] ?? column.reduce((a, b) => a + b, 0), largest: column.reduce((a, b) => Math.max(a, b), 0) }));
+  const rows = values.map((column, index) => ({
+    index,
+    sum: sums[index] ?? column.reduce((a, b) => a + b, 0),
+    largest: column.reduce((a, b) => Math.max(a, b), 0),
+  }));
   const whole = rows.reduce((sum, row) => sum + row.sum, 0);
   for (const row of rows) row.share = whole ? row.sum / whole : 0;
   return rows.sort((a, b) => b.sum - a.sum || a.index - b.index);

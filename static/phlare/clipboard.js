@@ -6,7 +6,9 @@ export async function copyText(text) {
   try {
     await navigator.clipboard.writeText(text);
     return true;
-  } catch { return copySelected(text); }
+  } catch {
+    return copySelected(text);
+  }
 }
 
 function copySelected(text) {

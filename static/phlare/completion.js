@@ -12,7 +12,10 @@ export class Completion {
     Object.assign(this, { input, list, language, offered: [], active: -1, at: null, lists: new Map() });
     input.addEventListener('input', () => this.offer());
     input.addEventListener('click', () => this.offer());
-    input.addEventListener('blur', () => { this.lists.clear(); this.close(); });
+    input.addEventListener('blur', () => {
+      this.lists.clear();
+      this.close();
+    });
     input.addEventListener('keydown', (event) => this.key(event));
   }
 
@@ -24,7 +27,9 @@ export class Completion {
     let all = [];
     try {
       all = await this.language.suggestions(at, (key, read) => this.cached(key, read));
-    } catch { /* completion is optional; running the query reports the error */ }
+    } catch {
+      /* completion is optional; running the query reports the error */
+    }
     if (this.pendingContext !== context || document.activeElement !== input) return;
     const place = (text) => text.toLowerCase().indexOf(at.typed.toLowerCase());
     const found = all.filter((text) => place(text) >= 0 && text !== at.typed);
@@ -40,22 +45,39 @@ export class Completion {
 
   show(offered, at) {
     Object.assign(this, { offered, at, active: -1 });
-    this.list.replaceChildren(...offered.map((text, index) => element('li', {
-      role: 'option', id: `${this.list.id}-${index}`, 'aria-selected': false,
-      onpointerdown: (event) => { event.preventDefault(); this.take(index); },
-    }, text || '(empty)')));
+    this.list.replaceChildren(
+      ...offered.map((text, index) =>
+        element(
+          'li',
+          {
+            role: 'option',
+            id: `${this.list.id}-${index}`,
+            'aria-selected': false,
+            onpointerdown: (event) => {
+              event.preventDefault();
+              this.take(index);
+            },
+          },
+          text || '(empty)',
+        ),
+      ),
+    );
     this.list.hidden = !offered.length;
     this.input.ariaExpanded = offered.length > 0;
     this.input.removeAttribute('aria-activedescendant');
   }
 
-  close() { this.pendingContext = null; this.show([], null); }
+  close() {
+    this.pendingContext = null;
+    this.show([], null);
+  }
 
   take(index) {
     const { text, caret } = this.language.complete(this.input.value, this.at, this.offered[index]);
     this.input.value = text;
     this.input.setSelectionRange(caret, caret);
-    if (this.at.kind === 'name') this.offer(); else this.close();
+    if (this.at.kind === 'name') this.offer();
+    else this.close();
   }
 
   key(event) {
@@ -64,7 +86,9 @@ export class Completion {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     if (step) {
       this.active = (Math.max(this.active, step < 0 ? 0 : -1) + step + offered.length) % offered.length;
-      [...list.children].forEach((item, index) => { item.ariaSelected = index === this.active; });
+      [...list.children].forEach((item, index) => {
+        item.ariaSelected = index === this.active;
+      });
       list.children[this.active].scrollIntoView({ block: 'nearest' });
       input.setAttribute('aria-activedescendant', list.children[this.active].id);
     } else if (event.key === 'Escape') this.close();

@@ -5,7 +5,10 @@ import { getPartial } from './page.js';
 import { parseTime, rangeText, resolve } from './time_range.js';
 
 /** Time ranges to search for profiles, in this order. */
-const WINDOWS = [['1h', 'the last hour'], ['24h', 'the last 24 hours']];
+const WINDOWS = [
+  ['1h', 'the last hour'],
+  ['24h', 'the last 24 hours'],
+];
 const MAX_SERVICES = 5; // to try per time range
 
 /**
@@ -17,29 +20,43 @@ const MAX_SERVICES = 5; // to try per time range
 export function halves(points, stepMs, { from, until }) {
   const times = points.filter(([, value]) => value > 0).map(([time]) => time);
   if (times.length < 2) return null;
-  const middle = (from + until) / 2, last = times[times.length - 1];
+  const middle = (from + until) / 2,
+    last = times[times.length - 1];
   // A point that spans the middle may have its profiles on either side.
   if (times[0] <= middle && last - stepMs >= middle) return { from, cut: Math.floor(middle), until, even: true };
-  return { from: Math.max(from, times[0] - stepMs), cut: times[Math.ceil(times.length / 2) - 1], until: Math.min(until, last), even: false };
+  return {
+    from: Math.max(from, times[0] - stepMs),
+    cut: times[Math.ceil(times.length / 2) - 1],
+    until: Math.min(until, last),
+    even: false,
+  };
 }
 
 /** The page state for the halves. Times are relative if these are the halves of the last hour. */
 function stateOf({ from, cut, until, even }, back, query, type) {
   if (even && back === '1h') return { type, left_query: query, right_query: query };
   const times = { left_from: from, left_until: cut, right_from: cut + 1, right_until: until, from, until };
-  return { type, left_query: query, right_query: query, ...Object.fromEntries(Object.entries(times).map(([name, ms]) => [name, String(ms)])) };
+  return {
+    type,
+    left_query: query,
+    right_query: query,
+    ...Object.fromEntries(Object.entries(times).map(([name, ms]) => [name, String(ms)])),
+  };
 }
 
 function sentence({ from, cut, until, even }, period, service) {
   const what = service ? ` for ${service}` : '';
-  return even ? `Comparing the first and second half of ${period}${what}.`
+  return even
+    ? `Comparing the first and second half of ${period}${what}.`
     : `Comparing two halves of the available data${what}: ${rangeText({ from, until: cut })} and ${rangeText({ from: cut, until })}.`;
 }
 
 /** The halves of one window. If all its profiles are in one step, that step is queried again at a finer resolution. */
 async function halvesOf(range, parameters, signal) {
   const { series, step_ms: step } = await getPartial('/api/v1/timeline', { ...range, ...parameters }, signal);
-  const points = pointsAfter(series, range.from).flatMap((line) => line.timestamps_ms.map((time, at) => [time, line.values[at]]));
+  const points = pointsAfter(series, range.from).flatMap((line) =>
+    line.timestamps_ms.map((time, at) => [time, line.values[at]]),
+  );
   const found = halves(points, step, range);
   const only = points.find(([, value]) => value > 0);
   if (found || !only || range.until - range.from <= 2 * step) return found;
@@ -48,17 +65,29 @@ async function halvesOf(range, parameters, signal) {
 
 /** The profile types of each service in a selection. */
 async function servicesIn(selection, signal) {
-  const { series } = await getPartial('/api/v1/series', { ...selection, labels: 'service_name,__profile_type__' }, signal);
+  const { series } = await getPartial(
+    '/api/v1/series',
+    { ...selection, labels: 'service_name,__profile_type__' },
+    signal,
+  );
   return servicesOf(series);
 }
 
 /** Compare the two halves of a query's data in a range, if there is enough data. @returns as defaultComparison */
 export async function comparisonIn({ query, type: given, from, until }, nowMs, signal) {
-  const range = resolve({ from, until }, nowMs), middle = Math.floor((range.from + range.until) / 2);
+  const range = resolve({ from, until }, nowMs),
+    middle = Math.floor((range.from + range.until) / 2);
   const type = given || preferredType(typesOf(await servicesIn({ ...range, query }, signal), query));
-  const found = (type && await halvesOf(range, { query, profile_type: type }, signal)) || { ...range, cut: middle, even: true };
+  const found = (type && (await halvesOf(range, { query, profile_type: type }, signal))) || {
+    ...range,
+    cut: middle,
+    even: true,
+  };
   const back = from === 'now-1h' && until === 'now' ? '1h' : '';
-  return { state: stateOf(found, back, query, type), notice: sentence(found, 'the selected time range', serviceOf(query)) };
+  return {
+    state: stateOf(found, back, query, type),
+    notice: sentence(found, 'the selected time range', serviceOf(query)),
+  };
 }
 
 /**
@@ -70,7 +99,8 @@ export async function defaultComparison(nowMs, signal) {
     const range = { from: parseTime(`now-${back}`, nowMs), until: nowMs };
     const services = await servicesIn(range, signal);
     for (const service of [...services.keys()].slice(0, MAX_SERVICES)) {
-      const query = queryOf(service), type = preferredType(typesOf(services, query));
+      const query = queryOf(service),
+        type = preferredType(typesOf(services, query));
       const found = await halvesOf(range, { query, profile_type: type }, signal);
       if (found) return { state: stateOf(found, back, query, type), notice: sentence(found, period, service) };
     }

@@ -4,7 +4,24 @@ import { comparisonIn, defaultComparison } from './default_comparison.js';
 import { Cause } from './diff_cause.js';
 import { functionRows } from './diff_data.js';
 import { listLabels } from './diff_labels.js';
-import { FIELDS, NAME_OF, PRESETS, SIDES, TIMES, comparedAs, rangeError, exploreParameters, fixed, compareLabelValues, parseTimeField, formatTimeField, sideParameters, splitAt, swapped, linked } from './diff_sides.js';
+import {
+  FIELDS,
+  NAME_OF,
+  PRESETS,
+  SIDES,
+  TIMES,
+  comparedAs,
+  rangeError,
+  exploreParameters,
+  fixed,
+  compareLabelValues,
+  parseTimeField,
+  formatTimeField,
+  sideParameters,
+  splitAt,
+  swapped,
+  linked,
+} from './diff_sides.js';
 import { DiffTimeline } from './diff_timeline.js';
 import { DiffView, VIEW_DEFAULTS, searchBySlash } from './diff_view.js';
 import { missingNotice, preferredType, queryOf, staleText } from './explore_data.js';
@@ -14,8 +31,28 @@ import { FunctionPanel } from './function_panel.js';
 import { Loader } from './loader.js';
 import { queryBounds } from './longest_range.js';
 import { keepInMenu } from './menu_links.js';
-import { ALL_ORIGINS, offerOrigins, originsNotices, originsOf, originsText, showCodeSwitch, sourceNote } from './origins.js';
-import { $, complain, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
+import {
+  ALL_ORIGINS,
+  offerOrigins,
+  originsNotices,
+  originsOf,
+  originsText,
+  showCodeSwitch,
+  sourceNote,
+} from './origins.js';
+import {
+  $,
+  complain,
+  element,
+  failure,
+  getJson,
+  getPartial,
+  setText,
+  showNotices,
+  showStatus,
+  tenant,
+  withParameters,
+} from './page.js';
 import { listTypes } from './profile_types.js';
 import { shares } from './share.js';
 import { offerSkipLink } from './skip_link.js';
@@ -27,8 +64,18 @@ const ALL_NODES = 1048576;
 const TABLE_ROWS = 10000; // the most that the API lists
 const FAR_MS = 12 * 3600_000;
 const DEFAULTS = {
-  type: '', left_query: '{}', left_from: 'now-1h', left_until: 'now-30m', right_query: '{}', right_from: 'now-30m', right_until: 'now',
-  from: 'now-1h', until: 'now', sync: '', ...VIEW_DEFAULTS, ...ALL_ORIGINS,
+  type: '',
+  left_query: '{}',
+  left_from: 'now-1h',
+  left_until: 'now-30m',
+  right_query: '{}',
+  right_from: 'now-30m',
+  right_until: 'now',
+  from: 'now-1h',
+  until: 'now',
+  sync: '',
+  ...VIEW_DEFAULTS,
+  ...ALL_ORIGINS,
   mode: '', // by profile type
   query: '', // set by links from the explore page, to compare the halves of their range
 };
@@ -50,14 +97,28 @@ const panel = new FunctionPanel(state, (action, frame) => view.act(action, frame
 const view = new DiffView($('view'), panel, {
   onset: (changes) => state.set(changes, { replace: 'q' in changes }),
   onneed: () => loadTable(),
-  onlink: async (q) => setText($('status'), await copyText(linkTo({ q })) ? 'Link copied' : 'Copy failed. Use the address bar.'),
+  onlink: async (q) =>
+    setText($('status'), (await copyText(linkTo({ q }))) ? 'Link copied' : 'Copy failed. Use the address bar.'),
 });
-const cause = new Cause($('cause'), (found) => view.judge(found), (name) => panel.open(name));
+const cause = new Cause(
+  $('cause'),
+  (found) => view.judge(found),
+  (name) => panel.open(name),
+);
 const timeline = new DiffTimeline($('timeline'), {
-  onselect: (from, until) => go({ ...timesOf(state.values), ...withLinkedSide({ [`${dragged()}_from`]: String(from), [`${dragged()}_until`]: String(until) }) }),
+  onselect: (from, until) =>
+    go({
+      ...timesOf(state.values),
+      ...withLinkedSide({ [`${dragged()}_from`]: String(from), [`${dragged()}_until`]: String(until) }),
+    }),
   onsplit: (cutMs) => split(() => cutMs),
 });
-const loaders = { types: new Loader($('view'), { what: 'Loading profile types', skeleton: null }), view: new Loader($('view'), { what: 'Comparing', skeleton: null }), timeline: new Loader($('timeline'), { what: 'Loading the timeline', skeleton: null }), table: new Loader($('view').querySelector('.diff-table'), { what: 'Loading functions', skeleton: null }) };
+const loaders = {
+  types: new Loader($('view'), { what: 'Loading profile types', skeleton: null }),
+  view: new Loader($('view'), { what: 'Comparing', skeleton: null }),
+  timeline: new Loader($('timeline'), { what: 'Loading the timeline', skeleton: null }),
+  table: new Loader($('view').querySelector('.diff-table'), { what: 'Loading functions', skeleton: null }),
+};
 offerSkipLink($('view'));
 
 /** Resolve the relative times of a state, so that a timeline selection or shared link does not drift with the clock. */
@@ -81,7 +142,13 @@ function go(changes) {
 
 /** The profiles of one side, for the function panel. */
 function sideOf(resolved, side) {
-  const parameters = { ...rangeOf(resolved, side), query: resolved[`${side}_query`], profile_type: resolved.type, ...originsOf(resolved), max_nodes: maxNodes };
+  const parameters = {
+    ...rangeOf(resolved, side),
+    query: resolved[`${side}_query`],
+    profile_type: resolved.type,
+    ...originsOf(resolved),
+    max_nodes: maxNodes,
+  };
   return { parameters, note: sourceNote(resolved) };
 }
 
@@ -104,7 +171,8 @@ function fillForm(shown = state.values) {
     const query = form.elements[`${side}_query`];
     query.value = values[`${side}_query`];
     query.scrollLeft = query.scrollWidth; // the sides usually differ in their last matcher
-    for (const edge of ['from', 'until']) form.elements[`${side}_${edge}`].value = formatTimeField(values[`${side}_${edge}`]);
+    for (const edge of ['from', 'until'])
+      form.elements[`${side}_${edge}`].value = formatTimeField(values[`${side}_${edge}`]);
     $(`${side}-open`).href = withParameters($('pages').dataset.explore, exploreParameters(shown, side));
   }
   form.elements.sync.checked = Boolean(values.sync);
@@ -127,12 +195,19 @@ async function load() {
   notices = {};
   cause.forget();
   const wrong = rangeError(state.values, Date.now());
-  if (wrong) { setNotices('form', [['bad', wrong]]); showStatus('failed'); return; }
+  if (wrong) {
+    setNotices('form', [['bad', wrong]]);
+    showStatus('failed');
+    return;
+  }
   setNotices('form', originsNotices(state.values, go));
   showCodeSwitch(state.values, go);
   showStatus('loading');
   try {
-    if (!isInitialised && await chooseComparison() === undefined) { showCancelled(); return; }
+    if (!isInitialised && (await chooseComparison()) === undefined) {
+      showCancelled();
+      return;
+    }
     isInitialised = true;
     const resolved = fixed(state.values, Date.now());
     let types = state.values.type ? null : await listTypesIn(resolved); // a URL with a profile type need not wait for the list
@@ -150,7 +225,8 @@ async function load() {
     else queryBounds().then(offerPresets);
   } catch (error) {
     setNotices('view', [failure(`${staleNote()} Could not compare A and B`.trim(), error, load)]);
-    if (shownAt) showStatus('stale', `Stale · data from ${clock(shownAt)}`); else showStatus('failed');
+    if (shownAt) showStatus('stale', `Stale · data from ${clock(shownAt)}`);
+    else showStatus('failed');
   }
 }
 
@@ -161,7 +237,8 @@ async function load() {
 async function listTypesIn(resolved) {
   const { type } = state.values;
   if (!form.elements.type.value) listTypes(form.elements.type, [], type);
-  const fetchTypes = (signal) => Promise.all(SIDES.map((side) => getPartial('/api/v1/profile-types', rangeOf(resolved, side), signal)));
+  const fetchTypes = (signal) =>
+    Promise.all(SIDES.map((side) => getPartial('/api/v1/profile-types', rangeOf(resolved, side), signal)));
   const pending = loaders.types.run(fetchTypes, Boolean(type));
   const responses = await (type ? pending.catch(() => undefined) : pending); // the graph reports the error
   if (!responses) {
@@ -182,7 +259,9 @@ async function chooseComparison() {
   const parameters = new URLSearchParams(location.search);
   const { values } = state;
   if (!values.query && COMPARED.some((name) => parameters.has(name))) return null;
-  const chosen = await loaders.view.run((signal) => (values.query ? comparisonIn(values, Date.now(), signal) : defaultComparison(Date.now(), signal)));
+  const chosen = await loaders.view.run((signal) =>
+    values.query ? comparisonIn(values, Date.now(), signal) : defaultComparison(Date.now(), signal),
+  );
   if (!chosen) return chosen;
   state.set({ ...chosen.state, query: '' }, { replace: true });
   setNotices('choice', [['info', chosen.notice]]);
@@ -200,7 +279,10 @@ function showCancelled() {
 /** A note on the age of data that is still shown. */
 const staleNote = () => (shownAt ? ` ${staleText(shownAt)}` : '');
 
-const rangeOf = (resolved, side) => ({ from: Number(resolved[`${side}_from`]), until: Number(resolved[`${side}_until`]) });
+const rangeOf = (resolved, side) => ({
+  from: Number(resolved[`${side}_from`]),
+  until: Number(resolved[`${side}_until`]),
+});
 
 const bands = (resolved) => SIDES.map((side) => Object.values(rangeOf(resolved, side)));
 
@@ -211,8 +293,13 @@ function outer(resolved) {
 }
 
 async function loadGraph(resolved) {
-  const response = await loaders.view.run((signal) => getPartial('/api/v1/diff', { ...sideParameters(resolved), ...originsOf(resolved), max_nodes: maxNodes }, signal));
-  if (!response) { showCancelled(); return; }
+  const response = await loaders.view.run((signal) =>
+    getPartial('/api/v1/diff', { ...sideParameters(resolved), ...originsOf(resolved), max_nodes: maxNodes }, signal),
+  );
+  if (!response) {
+    showCancelled();
+    return;
+  }
   $('view').hidden = $('report').hidden = false;
   $('report').search = withParameters('', { ...sideParameters(resolved), tenant: tenant() });
   for (const side of SIDES) {
@@ -222,8 +309,18 @@ async function loadGraph(resolved) {
   }
   $('profiles').textContent = counted(response.profiles, 'profile');
   const graph = decode(response);
-  setNotices('view', [...partialNotice(response), ...truncationNotice(graph), ...SIDES.flatMap((side) => emptySideNotice(side, response))]);
-  view.show({ graph, unit: response.unit, sides: SIDES.map((side) => sideOf(resolved, side)), isTruncated: isCut(graph), rows: isCut(graph) ? null : functionRows(functions(graph)) });
+  setNotices('view', [
+    ...partialNotice(response),
+    ...truncationNotice(graph),
+    ...SIDES.flatMap((side) => emptySideNotice(side, response)),
+  ]);
+  view.show({
+    graph,
+    unit: response.unit,
+    sides: SIDES.map((side) => sideOf(resolved, side)),
+    isTruncated: isCut(graph),
+    rows: isCut(graph) ? null : functionRows(functions(graph)),
+  });
   shownAt = Date.now();
   showStatus('loaded', `Updated ${clock(shownAt)}`);
   // The summary covers all functions, so it would not match a filtered graph.
@@ -233,7 +330,13 @@ async function loadGraph(resolved) {
 async function loadTable() {
   const resolved = current;
   try {
-    const response = await loaders.table.run((signal) => getPartial('/api/v1/diff/top', { ...sideParameters(resolved), ...originsOf(resolved), limit: TABLE_ROWS }, signal));
+    const response = await loaders.table.run((signal) =>
+      getPartial(
+        '/api/v1/diff/top',
+        { ...sideParameters(resolved), ...originsOf(resolved), limit: TABLE_ROWS },
+        signal,
+      ),
+    );
     if (!response || resolved !== current) return;
     view.fill(response.functions, response.count);
     setNotices('table', partialNotice(response));
@@ -247,13 +350,22 @@ async function loadTimeline(resolved) {
   // Ranges that are far apart are loaded separately, because the length of a query is limited.
   const isFar = range.until - range.from > FAR_MS;
   const sides = resolved.left_query === resolved.right_query && !isFar ? ['right'] : SIDES;
-  const fetchSide = (side, signal) => getPartial('/api/v1/timeline', {
-    ...(isFar ? rangeOf(resolved, side) : range), query: resolved[`${side}_query`], profile_type: resolved.type,
-  }, signal);
+  const fetchSide = (side, signal) =>
+    getPartial(
+      '/api/v1/timeline',
+      {
+        ...(isFar ? rangeOf(resolved, side) : range),
+        query: resolved[`${side}_query`],
+        profile_type: resolved.type,
+      },
+      signal,
+    );
   try {
     const responses = await loaders.timeline.run((signal) => Promise.all(sides.map((side) => fetchSide(side, signal))));
     if (!responses) return;
-    const lines = responses.map(({ series }) => (series[0]?.timestamps_ms ?? []).map((time, at) => [time, series[0].values[at]]));
+    const lines = responses.map(({ series }) =>
+      (series[0]?.timestamps_ms ?? []).map((time, at) => [time, series[0].values[at]]),
+    );
     timeline.set({ lines, bands: bands(resolved), ...range, unit: responses[0].unit });
   } catch (error) {
     setNotices('timeline', [failure('Could not load the timeline', error, () => loadTimeline(resolved))]);
@@ -267,20 +379,50 @@ const isCut = ({ count, names }) => count >= maxNodes && names.includes('other')
 
 function truncationNotice(graph) {
   if (!isCut(graph)) return [];
-  const { count, names, name, total } = graph, other = names.indexOf('other');
+  const { count, names, name, total } = graph,
+    other = names.indexOf('other');
   const hidden = total.reduce((sum, value, node) => (name[node] === other ? sum + value : sum), 0);
-  const all = element('button', { onclick: () => { maxNodes = ALL_NODES; load(); } }, 'Show all');
-  return [['info', `Limited to ${counted(count, 'frame')}. Smaller frames (${percent(hidden / (total[0] || 1))} of total) are grouped as "other".`, ...(maxNodes < ALL_NODES ? [all] : [])]];
+  const all = element(
+    'button',
+    {
+      onclick: () => {
+        maxNodes = ALL_NODES;
+        load();
+      },
+    },
+    'Show all',
+  );
+  return [
+    [
+      'info',
+      `Limited to ${counted(count, 'frame')}. Smaller frames (${percent(hidden / (total[0] || 1))} of total) are grouped as "other".`,
+      ...(maxNodes < ALL_NODES ? [all] : []),
+    ],
+  ];
 }
 
 /** A notice for a side without data, with a suggestion. */
 function emptySideNotice(side, response) {
   if (response[`${side}_total`]) return [];
   const other = SIDES.find((one) => one !== side);
-  const help = state.values[`${side}_query`] !== state.values[`${other}_query`] && response[`${other}_total`]
-    ? [element('button', { onclick: () => go({ [`${side}_query`]: state.values[`${other}_query`] }) }, `Use the labels of ${NAME_OF[other]}`)] : [];
+  const help =
+    state.values[`${side}_query`] !== state.values[`${other}_query`] && response[`${other}_total`]
+      ? [
+          element(
+            'button',
+            { onclick: () => go({ [`${side}_query`]: state.values[`${other}_query`] }) },
+            `Use the labels of ${NAME_OF[other]}`,
+          ),
+        ]
+      : [];
   const [from, until] = ['from', 'until'].map((edge) => formatTimeField(state.values[`${side}_${edge}`]));
-  return [['warn', `No data for ${NAME_OF[side]}: no profiles match ${state.values[`${side}_query`]} from ${from} to ${until}.`, ...help]];
+  return [
+    [
+      'warn',
+      `No data for ${NAME_OF[side]}: no profiles match ${state.values[`${side}_query`]} from ${from} to ${until}.`,
+      ...help,
+    ],
+  ];
 }
 
 function showNothing() {
@@ -290,12 +432,20 @@ function showNothing() {
   for (const side of SIDES) $(`${side}-total`).textContent = '';
   $('profiles').textContent = '';
   timeline.set({ lines: [[], []], bands: bands(current), ...outer(current), unit: '' });
-  setNotices('view', [['info', 'No profiles in either time range. Select longer ranges, or push a profile.', element('a', { class: 'button', href: $('pages').dataset.start }, 'Get started')]]);
+  setNotices('view', [
+    [
+      'info',
+      'No profiles in either time range. Select longer ranges, or push a profile.',
+      element('a', { class: 'button', href: $('pages').dataset.start }, 'Get started'),
+    ],
+  ]);
   showStatus('empty');
 }
 
 async function listServices() {
-  const { names } = await getJson('/api/v1/labels/service_name/values', { parameters: { from: 'now-6h' } }).catch(() => ({ names: [] }));
+  const { names } = await getJson('/api/v1/labels/service_name/values', { parameters: { from: 'now-6h' } }).catch(
+    () => ({ names: [] }),
+  );
   $('services').replaceChildren(...names.map((name) => element('option', { value: queryOf(name) })));
 }
 
@@ -306,10 +456,14 @@ form.addEventListener('submit', (event) => {
     const query = form.elements[`${side}_query`].value.trim() || '{}';
     if (query !== state.values[`${side}_query`]) changes[`${side}_query`] = query;
     for (const edge of ['from', 'until']) {
-      const name = `${side}_${edge}`, written = form.elements[name].value;
+      const name = `${side}_${edge}`,
+        written = form.elements[name].value;
       if (written === formatTimeField(state.values[name])) continue;
       changes[name] = parseTimeField(written);
-      if (!changes[name]) { complain(form.elements[name], noTime(written, NAME_OF[side])); return; }
+      if (!changes[name]) {
+        complain(form.elements[name], noTime(written, NAME_OF[side]));
+        return;
+      }
     }
   }
   go(withLinkedSide(changes));
@@ -319,10 +473,26 @@ form.elements.sync.addEventListener('change', () => state.set({ sync: form.eleme
 for (const button of presets) button.addEventListener('click', () => go(before(button)));
 $('swap').addEventListener('click', () => go(swapped(state.values)));
 $('halve').addEventListener('click', () => split(({ from, until }) => (from + until) / 2));
-listLabels(form, $('label-details'), { range: () => rangeOf(fixed(state.values, Date.now()), 'right'), onnotices: (list) => setNotices('labels', list) });
-$('label-compare').addEventListener('click', () => go(compareLabelValues(state.values, form.elements.label.value, form.elements.left_value.value, form.elements.right_value.value)));
+listLabels(form, $('label-details'), {
+  range: () => rangeOf(fixed(state.values, Date.now()), 'right'),
+  onnotices: (list) => setNotices('labels', list),
+});
+$('label-compare').addEventListener('click', () =>
+  go(
+    compareLabelValues(
+      state.values,
+      form.elements.label.value,
+      form.elements.left_value.value,
+      form.elements.right_value.value,
+    ),
+  ),
+);
 shares($('share'), () => linkTo({}));
-offerOrigins($('origins'), { state, change: go, tableRequest: () => ['/api/v1/diff/top', sideParameters(current ?? state.values)] });
+offerOrigins($('origins'), {
+  state,
+  change: go,
+  tableRequest: () => ['/api/v1/diff/top', sideParameters(current ?? state.values)],
+});
 searchBySlash();
 form.addEventListener('focusin', listServices, { once: true });
 load();

@@ -19,7 +19,9 @@ export function joined(left, right) {
 export function sideOf(graph, side) {
   const { sides } = graph;
   const [self, total] = side ? [sides.rightSelf, sides.right] : [sides.leftSelf, sides.left];
-  return remap({ ...graph, self, sides: null }, 0, (tree, node, above, own) => (above >= 0 && total[node] ? tree.child(above, own) : -1));
+  return remap({ ...graph, self, sides: null }, 0, (tree, node, above, own) =>
+    above >= 0 && total[node] ? tree.child(above, own) : -1,
+  );
 }
 
 /**
@@ -27,16 +29,26 @@ export function sideOf(graph, side) {
  * The values of the sides are unchanged. A graph with an empty side is returned as it is.
  */
 export function byShares(graph) {
-  const { count, sides } = graph, whole = sides.left[0] + sides.right[0];
+  const { count, sides } = graph,
+    whole = sides.left[0] + sides.right[0];
   if (!sides.left[0] || !sides.right[0]) return graph;
   const [ofLeft, ofRight] = [whole / 2 / sides.left[0], whole / 2 / sides.right[0]];
   const weighed = (left, right) => left.map((value, node) => value * ofLeft + right[node] * ofRight);
   return positioned({
-    ...graph, x: new Float64Array(count), total: weighed(sides.left, sides.right), self: weighed(sides.leftSelf, sides.rightSelf),
+    ...graph,
+    x: new Float64Array(count),
+    total: weighed(sides.left, sides.right),
+    self: weighed(sides.leftSelf, sides.rightSelf),
   });
 }
 
 /** Convert the function rows of a diff graph to the field names of the API. */
 export function functionRows(rows) {
-  return rows.map(({ name, leftSelf, left, rightSelf, right }) => ({ name, left_self: leftSelf, left_total: left, right_self: rightSelf, right_total: right }));
+  return rows.map(({ name, leftSelf, left, rightSelf, right }) => ({
+    name,
+    left_self: leftSelf,
+    left_total: left,
+    right_self: rightSelf,
+    right_total: right,
+  }));
 }

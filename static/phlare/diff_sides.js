@@ -45,7 +45,8 @@ function lengthMs(state, nowMs) {
 
 /** The state change that sets A to B shifted back by `distanceMs`; `from` and `until` are set to cover both sides. */
 function before(state, distanceMs, nowMs) {
-  const left_from = earlier(state.right_from, distanceMs, nowMs), left_until = earlier(state.right_until, distanceMs, nowMs);
+  const left_from = earlier(state.right_from, distanceMs, nowMs),
+    left_until = earlier(state.right_until, distanceMs, nowMs);
   return { left_query: state.right_query, left_from, left_until, from: left_from, until: state.right_until };
 }
 
@@ -57,9 +58,16 @@ export const PRESETS = {
 
 /** The state change that compares the time before and after `cutMs`. */
 export function splitAt(state, cutMs, nowMs) {
-  const from = parseTime(state.from, nowMs), until = parseTime(state.until, nowMs);
+  const from = parseTime(state.from, nowMs),
+    until = parseTime(state.until, nowMs);
   const at = Math.round(Math.min(until - SPLIT_MIN_MS, Math.max(from + SPLIT_MIN_MS, cutMs)));
-  return { left_query: state.right_query, left_from: state.from, left_until: String(at), right_from: String(at + 1), right_until: state.until };
+  return {
+    left_query: state.right_query,
+    left_from: state.from,
+    left_until: String(at),
+    right_from: String(at + 1),
+    right_until: state.until,
+  };
 }
 
 /** The state change that swaps the sides. */
@@ -68,13 +76,15 @@ export function swapped(state) {
 }
 
 /** A selector that requires this value of a label. A profile type in front of the braces is dropped. */
-export const withLabel = (query, name, value) => formatSelector(including(parseSelector(query.slice(query.indexOf('{'))) ?? [], name, value));
+export const withLabel = (query, name, value) =>
+  formatSelector(including(parseSelector(query.slice(query.indexOf('{'))) ?? [], name, value));
 
 /** The state change that compares two values of one label. */
 export const compareLabelValues = (state, name, left, right) => ({
   left_query: withLabel(state.left_query, name, left),
   right_query: withLabel(state.right_query, name, right),
-  left_from: state.right_from, left_until: state.right_until,
+  left_from: state.right_from,
+  left_until: state.right_until,
 });
 
 /**
@@ -105,11 +115,19 @@ export function fixed(state, nowMs) {
 }
 
 /** Parameters of the API for both sides. */
-export const sideParameters = (state) => ({ ...Object.fromEntries(FIELDS.map((name) => [name, state[name]])), profile_type: state.type });
+export const sideParameters = (state) => ({
+  ...Object.fromEntries(FIELDS.map((name) => [name, state[name]])),
+  profile_type: state.type,
+});
 
 /** Parameters of the explore page for one side. */
 export const exploreParameters = (state, side) => ({
-  type: state.type, query: state[`${side}_query`], from: state[`${side}_from`], until: state[`${side}_until`], q: state.q, ...originsOf(state),
+  type: state.type,
+  query: state[`${side}_query`],
+  from: state[`${side}_from`],
+  until: state[`${side}_until`],
+  q: state.q,
+  ...originsOf(state),
 });
 
 /** The explore page state for a comparison: B's query, over a range that covers both sides. */

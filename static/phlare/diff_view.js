@@ -10,14 +10,25 @@ import { counted, percent, quantity } from './format.js';
 import { element } from './page.js';
 
 /** The view options and their defaults; pages store them in the URL. */
-export const VIEW_DEFAULTS = { view: 'both', mode: 'share', palette: 'blueOrange', q: '', only: 'all', runtimes: '', fn: '' };
+export const VIEW_DEFAULTS = {
+  view: 'both',
+  mode: 'share',
+  palette: 'blueOrange',
+  q: '',
+  only: 'all',
+  runtimes: '',
+  fn: '',
+};
 
 /**
  * Replace invalid options with their defaults, since a URL may contain anything.
  * @param choices the valid values by option name
  */
 export function chosen(options, choices) {
-  const taken = Object.entries(choices).map(([name, values]) => [name, values.includes(options[name]) ? options[name] : VIEW_DEFAULTS[name]]);
+  const taken = Object.entries(choices).map(([name, values]) => [
+    name,
+    values.includes(options[name]) ? options[name] : VIEW_DEFAULTS[name],
+  ]);
   return { ...options, ...Object.fromEntries(taken) };
 }
 
@@ -38,11 +49,22 @@ export class DiffView {
    *   needs rows; `onlink(q)`: the user requested a link to this search
    */
   constructor(host, panel, { onset, onneed = () => {}, onlink = () => {} }) {
-    Object.assign(this, { host, panel, onset, onneed, onlink, options: { ...VIEW_DEFAULTS }, shown: null, rows: null, graphs: {} });
+    Object.assign(this, {
+      host,
+      panel,
+      onset,
+      onneed,
+      onlink,
+      options: { ...VIEW_DEFAULTS },
+      shown: null,
+      rows: null,
+      graphs: {},
+    });
     const part = (selector) => host.querySelector(selector);
     this.controls = [...host.querySelectorAll('[name]')];
     this.choices = {};
-    for (const one of host.querySelectorAll('button[name], option')) (this.choices[one.name ?? one.parentElement.name] ??= []).push(one.value);
+    for (const one of host.querySelectorAll('button[name], option'))
+      (this.choices[one.name ?? one.parentElement.name] ??= []).push(one.value);
     this.search = part('[name="q"]');
     this.found = part('output');
     this.back = part('.back');
@@ -51,7 +73,10 @@ export class DiffView {
     this.figures = [...host.querySelectorAll('figure')];
     this.table = new ChangeTable(part('.diff-table'), (name) => panel.open(name));
     this.back.addEventListener('click', () => this.each((graph) => graph.undo()));
-    for (const control of this.controls) control.addEventListener(control.type === 'button' ? 'click' : 'input', () => this.change({ [control.name]: control.type !== 'checkbox' ? control.value : control.checked ? '' : 'shown' }));
+    for (const control of this.controls)
+      control.addEventListener(control.type === 'button' ? 'click' : 'input', () =>
+        this.change({ [control.name]: control.type !== 'checkbox' ? control.value : control.checked ? '' : 'shown' }),
+      );
     this.set({});
   }
 
@@ -71,7 +96,13 @@ export class DiffView {
     this.drawn = ''; // the mode in which the overlay was drawn
     this.paired = false;
     this.fill(rows, count);
-    this.panel.show({ graph, unit, sides, isTruncated, initial: () => mostChanged(graph, this.shown.totals, this.options.mode) });
+    this.panel.show({
+      graph,
+      unit,
+      sides,
+      isTruncated,
+      initial: () => mostChanged(graph, this.shown.totals, this.options.mode),
+    });
   }
 
   /** Set the table's rows; null until they are loaded. */
@@ -82,7 +113,9 @@ export class DiffView {
   }
 
   /** Mark the changes that are not significant. @param {?object} judgement from diff_cause.js; null while unknown */
-  judge(judgement) { this.table.set({ judgement }); }
+  judge(judgement) {
+    this.table.set({ judgement });
+  }
 
   set(changes) {
     this.options = chosen({ ...this.options, ...changes }, this.choices);
@@ -94,7 +127,9 @@ export class DiffView {
       else if (control.type === 'checkbox') control.checked = !value;
       else if (control.value !== value) control.value = value;
     }
-    this.scale.replaceChildren(...changeScale(palette).map((colour) => element('span', { style: `background: ${colour}` })));
+    this.scale.replaceChildren(
+      ...changeScale(palette).map((colour) => element('span', { style: `background: ${colour}` })),
+    );
     this.table.set(this.options);
     this.panel.set({ change: palette, mode });
     this.draw();
@@ -118,7 +153,7 @@ export class DiffView {
   overlaid(mode) {
     const { shown } = this;
     if (mode !== 'share') return shown.graph;
-    return shown.byShares ??= byShares(shown.graph);
+    return (shown.byShares ??= byShares(shown.graph));
   }
 
   /** Draw both sides on one graph. The zoom is preserved if only the mode changed. */
@@ -141,7 +176,10 @@ export class DiffView {
 
   graphIn(host) {
     const graph = new FlameGraph(host, {
-      onframe: (frame) => this.each((other) => { if (other !== graph) other.hover(frame && frame.node > 0 && frame.frames === 1 ? frame.name : null); }),
+      onframe: (frame) =>
+        this.each((other) => {
+          if (other !== graph) other.hover(frame && frame.node > 0 && frame.frames === 1 ? frame.name : null);
+        }),
       onmenu: (action, frame) => this.act(action, frame),
       onselect: (frame) => this.panel.follow(frame, graph),
       onchange: () => this.reportTrail(),
@@ -158,7 +196,10 @@ export class DiffView {
   /** Call `act` for each visible graph. */
   each(act) {
     const inView = { both: ['overlay'], overlay: ['overlay'], side: [0, 1], table: [] }[this.options.view];
-    return inView.map((name) => this.graphs[name]).filter(Boolean).map(act);
+    return inView
+      .map((name) => this.graphs[name])
+      .filter(Boolean)
+      .map(act);
   }
 
   reportTrail() {
@@ -171,7 +212,10 @@ export class DiffView {
     const { q, view, mode } = this.options;
     const found = this.each((graph) => graph.search(q));
     if (!q) this.found.textContent = '';
-    else if (view === 'side') this.found.textContent = found.map(({ functions: count, share }, at) => `${'AB'[at]} ${counted(count, 'function')}, ${percent(share)}`).join(' · ');
+    else if (view === 'side')
+      this.found.textContent = found
+        .map(({ functions: count, share }, at) => `${'AB'[at]} ${counted(count, 'function')}, ${percent(share)}`)
+        .join(' · ');
     else this.found.textContent = this.foundText(found.length === 1 ? found[0] : search(this.overlaid(mode), q));
     this.reportTrail();
   }

@@ -2,8 +2,45 @@
 import { CachedLoader } from './cached_loader.js';
 import { copyText } from './clipboard.js';
 import { Completion } from './completion.js';
-import { bandText, byPreference, initialCode, initialState, failureTexts, hiddenText, missingNotice, pointsAfter, queryOf, resolutionText, serviceOf, servicesOf, slotsAfter, staleText, typeOf, typesOf } from './explore_data.js';
-import { DEFAULTS, aroundSelection, bandOf, chartRequest, comparison, comparisonWithBefore, countedRange, fixedTimes, graphParameters, groupQuery, linesParameters, movedRange, placesParameters, rangeOf, refreshSeconds, selectionOf, servicesParameters, topParameters, traceOf } from './explore_query.js';
+import {
+  bandText,
+  byPreference,
+  initialCode,
+  initialState,
+  failureTexts,
+  hiddenText,
+  missingNotice,
+  pointsAfter,
+  queryOf,
+  resolutionText,
+  serviceOf,
+  servicesOf,
+  slotsAfter,
+  staleText,
+  typeOf,
+  typesOf,
+} from './explore_data.js';
+import {
+  DEFAULTS,
+  aroundSelection,
+  bandOf,
+  chartRequest,
+  comparison,
+  comparisonWithBefore,
+  countedRange,
+  fixedTimes,
+  graphParameters,
+  groupQuery,
+  linesParameters,
+  movedRange,
+  placesParameters,
+  rangeOf,
+  refreshSeconds,
+  selectionOf,
+  servicesParameters,
+  topParameters,
+  traceOf,
+} from './explore_query.js';
 import { exportMenu } from './export_menu.js';
 import { decode, follow } from './flame_data.js';
 import { keepPlaces } from './function_places.js';
@@ -15,7 +52,20 @@ import { keepInMenu } from './menu_links.js';
 import { MetricStrip, metricParameters } from './metric_strip.js';
 import { onDemand } from './on_demand.js';
 import { offerOrigins, originsNotices, showCodeSwitch, sourceNote } from './origins.js';
-import { $, MAX_LISTED, address, element, failure, getJson, getPartial, setText, showNotices, showStatus, tenant, withParameters } from './page.js';
+import {
+  $,
+  MAX_LISTED,
+  address,
+  element,
+  failure,
+  getJson,
+  getPartial,
+  setText,
+  showNotices,
+  showStatus,
+  tenant,
+  withParameters,
+} from './page.js';
 import { denominatorParameters, perCall, perCallNotice, withinCalls } from './per_call.js';
 import { poll } from './poller.js';
 import { listTypes, samplesNotice } from './profile_types.js';
@@ -55,14 +105,20 @@ const PARTS = {
 };
 const MAIN = ['services', 'timeline', 'graph']; // if one of these fails, the page is stale
 const DIVIDED = ['graph', 'top', 'deep']; // parts whose values can be per call
-const loaders = Object.fromEntries(Object.entries(PARTS).map(([part, [id, of, what = `Loading ${of}`]]) => [part, new CachedLoader($(id), { what, get: part === 'labels' ? loadLabels : undefined })]));
+const loaders = Object.fromEntries(
+  Object.entries(PARTS).map(([part, [id, of, what = `Loading ${of}`]]) => [
+    part,
+    new CachedLoader($(id), { what, get: part === 'labels' ? loadLabels : undefined }),
+  ]),
+);
 let nowMs = serverNow();
 state.set(aroundSelection(state.values, nowMs), { replace: true });
 if (state.values.trace && !state.values.query) state.set({ query: '{}' }, { replace: true }); // a trace crosses services
 const isComplete = () => Boolean(state.values.query && state.values.type);
 // Requested early, because building the page takes as long as the response. load() uses the results and reports errors.
 if (!refreshSeconds(state.values) && !rangeError(state.values, nowMs)) {
-  if (isComplete() && !state.values.per) loaders.graph.load('/api/v1/flamegraph', graphParameters(state.values, nowMs)).catch(() => {});
+  if (isComplete() && !state.values.per)
+    loaders.graph.load('/api/v1/flamegraph', graphParameters(state.values, nowMs)).catch(() => {});
   loaders.services.load('/api/v1/series', servicesParameters(state.values, nowMs)).catch(() => {});
 }
 let shownAt = 0;
@@ -70,40 +126,76 @@ let deepened = new Set(); // paths of the shown graph whose small frames were lo
 let refreshing = null;
 let placesKey = null; // query and type for which source locations were loaded
 
-const services = new ServiceList($('services'), $('service-filter'), $('service'), { onpick: (name) => lookAt(queryOf(name), { group: '', profile: '', span: '', band: '', columns: [] }) });
+const services = new ServiceList($('services'), $('service-filter'), $('service'), {
+  onpick: (name) => lookAt(queryOf(name), { group: '', profile: '', span: '', band: '', columns: [] }),
+});
 const labels = new LabelBar($('labels'), { onquery: (query) => change({ query }) });
-const picker = new RangePicker($('range'), $('range-panel'), { onrange: (range) => { nowMs = serverNow(); change({ ...range, sel: '' }); } });
+const picker = new RangePicker($('range'), $('range-panel'), {
+  onrange: (range) => {
+    nowMs = serverNow();
+    change({ ...range, sel: '' });
+  },
+});
 const selecting = {
   onselect: (inner) => change({ sel: inner ? `${inner.from}-${inner.until}` : '' }),
   onzoom: (inner) => change({ from: String(inner.from), until: String(inner.until), sel: '' }),
-  onpoint(index) { $('timeline-value').textContent = index < 0 ? '' : this.pointText(index); },
+  onpoint(index) {
+    $('timeline-value').textContent = index < 0 ? '' : this.pointText(index);
+  },
 };
 const timeline = new Timeline($('timeline'), $('timeline-description'), selecting);
 const strip = new MetricStrip($('metric-chart'), $('metric-description'), selecting);
-const heatmap = onDemand('heatmap', ({ Heatmap }) => new Heatmap($('heatmap'), $('exemplars'), {
-  onpick: (one) => choosePart({ profile: one.span_id ? '' : one.profile_id, span: one.span_id || '' }),
-  onarea: (area) => choosePart(area && { sel: `${area.from}-${area.until}`, band: `${area.least}-${area.most ?? ''}` }),
-  ondescribe: (text) => { $('timeline-value').textContent = text; },
-}));
+const heatmap = onDemand(
+  'heatmap',
+  ({ Heatmap }) =>
+    new Heatmap($('heatmap'), $('exemplars'), {
+      onpick: (one) => choosePart({ profile: one.span_id ? '' : one.profile_id, span: one.span_id || '' }),
+      onarea: (area) =>
+        choosePart(area && { sel: `${area.from}-${area.until}`, band: `${area.least}-${area.most ?? ''}` }),
+      ondescribe: (text) => {
+        $('timeline-value').textContent = text;
+      },
+    }),
+);
 const legend = new Legend($('legend'), {
   onhighlight: (index) => timeline.highlight(index),
   onopen: (value) => lookAt(groupQuery(state.values, value), { group: '' }),
-  difference: (a, b) => diffAddress(comparison(state.values, nowMs, groupQuery(state.values, a), groupQuery(state.values, b))),
+  difference: (a, b) =>
+    diffAddress(comparison(state.values, nowMs, groupQuery(state.values, a), groupQuery(state.values, b))),
 });
-const sideBySide = onDemand('sideBySide', ({ SideBySide }) => new SideBySide($('across'), {
-  state, onselect: (name) => panel.function.open(name),
-  graphIn: (host, onframe) => panel.graphIn(host, onframe), difference: (a, b) => diffAddress(comparison(state.values, nowMs, a, b)),
-}));
+const sideBySide = onDemand(
+  'sideBySide',
+  ({ SideBySide }) =>
+    new SideBySide($('across'), {
+      state,
+      onselect: (name) => panel.function.open(name),
+      graphIn: (host, onframe) => panel.graphIn(host, onframe),
+      difference: (a, b) => diffAddress(comparison(state.values, nowMs, a, b)),
+    }),
+);
 const panel = new GraphPanel(state, {
-  onsteps: deepen, onaction: act, wantsTop: () => responses.get('top')?.functions,
-  side: () => ({ parameters: withinCalls(graphParameters(state.values, nowMs), panel.response.basis), note: sourceNote(state.values) }),
-  onacross: () => sideBySide().then((view) => view.show(graphParameters(state.values, nowMs)), (error) => setNotices('across', [failure('Could not open the view', error)])),
+  onsteps: deepen,
+  onaction: act,
+  wantsTop: () => responses.get('top')?.functions,
+  side: () => ({
+    parameters: withinCalls(graphParameters(state.values, nowMs), panel.response.basis),
+    note: sourceNote(state.values),
+  }),
+  onacross: () =>
+    sideBySide().then(
+      (view) => view.show(graphParameters(state.values, nowMs)),
+      (error) => setNotices('across', [failure('Could not open the view', error)]),
+    ),
 });
 offerOrigins($('origins'), { state, change, tableRequest: () => ['/api/v1/top', topParameters(state.values, nowMs)] });
 explainWidth($('flame'));
 offerSkipLink($('graph-views'));
 shares($('share'), () => linkTo(null));
-exportMenu($('export'), { parameters: () => graphParameters(state.values, nowMs), canvas: () => panel.flame.canvas, onfail: (error) => setNotices('export', [failure('Export failed', error)]) });
+exportMenu($('export'), {
+  parameters: () => graphParameters(state.values, nowMs),
+  canvas: () => panel.flame.canvas,
+  onfail: (error) => setNotices('export', [failure('Export failed', error)]),
+});
 new Completion($('query-text'), $('suggestions'), { complete, completionAt, suggestions });
 
 const range = () => rangeOf(state.values, nowMs);
@@ -111,9 +203,12 @@ const diffAddress = (values) => withParameters($('page').dataset.diff, { ...valu
 
 /** Label names or values for the selector field. */
 async function suggestions({ kind, name }, cached) {
-  const read = (path, limit) => cached(path, async () => (await getJson(path, { parameters: { ...range(), ...limit } })).names);
+  const read = (path, limit) =>
+    cached(path, async () => (await getJson(path, { parameters: { ...range(), ...limit } })).names);
   if (kind === 'name') return (await read('/api/v1/labels')).filter((one) => !one.startsWith('__'));
-  return kind === 'value' && name ? read(`/api/v1/labels/${encodeURIComponent(name)}/values`, { limit: MAX_LISTED }) : [];
+  return kind === 'value' && name
+    ? read(`/api/v1/labels/${encodeURIComponent(name)}/values`, { limit: MAX_LISTED })
+    : [];
 }
 
 function change(changes) {
@@ -125,7 +220,8 @@ function change(changes) {
 /**
  * Select an area of the heatmap, or all profiles for null. Times are resolved, because the cells would otherwise move.
  */
-const choosePart = (part) => change({ ...(part && fixedTimes(state.values, nowMs)), sel: '', band: '', profile: '', span: '', ...part });
+const choosePart = (part) =>
+  change({ ...(part && fixedTimes(state.values, nowMs)), sel: '', band: '', profile: '', span: '', ...part });
 
 /** Show another query, with the current profile type if the query's service has it. */
 const lookAt = (query, more = {}) => change({ query, type: typeOf(services.types, query, state.values.type), ...more });
@@ -133,7 +229,9 @@ const lookAt = (query, more = {}) => change({ query, type: typeOf(services.types
 function setNotices(part, list) {
   notices.set(part, list.filter(Boolean));
   const old = failures.has('graph') && shownAt ? `${staleText(shownAt)} ` : '';
-  const parts = Object.keys(PARTS).filter((one) => failures.has(one)).map((one) => [PARTS[one][1], failures.get(one)]);
+  const parts = Object.keys(PARTS)
+    .filter((one) => failures.has(one))
+    .map((one) => [PARTS[one][1], failures.get(one)]);
   const failed = failureTexts(parts).map(([what, error]) => failure(old + what, error, retry));
   showNotices([...notices.values(), failed].flat());
 }
@@ -146,9 +244,9 @@ function setNotices(part, list) {
 async function loadPart(part, path, parameters, show, script) {
   const turn = turns.set(part, (turns.get(part) ?? 0) + 1).get(part);
   try {
-    const view = script && await script();
+    const view = script && (await script());
     const counting = DIVIDED.includes(part) ? denominatorParameters(state.values, nowMs) : null;
-    const basis = counting && await loaders.calls.load('/api/v1/calls/denominator', counting);
+    const basis = counting && (await loaders.calls.load('/api/v1/calls/denominator', counting));
     if (turns.get(part) !== turn || basis === undefined) return undefined;
     const totals = await fetchPart(loaders[part], path, withinCalls(parameters, basis));
     if (totals === undefined) return undefined;
@@ -162,15 +260,20 @@ async function loadPart(part, path, parameters, show, script) {
     failures.set(part, error);
     if (MAIN.includes(part)) {
       $('graph-views').classList.remove('skeleton');
-      if (shownAt) showStatus('stale', `Stale · data from ${clock(shownAt)}`); else showStatus('failed');
+      if (shownAt) showStatus('stale', `Stale · data from ${clock(shownAt)}`);
+      else showStatus('failed');
     }
     return undefined;
-  } finally { setNotices('missing', [missingNotice([...responses.values()], refresh)]); }
+  } finally {
+    setNotices('missing', [missingNotice([...responses.values()], refresh)]);
+  }
 }
 
 /** Use the default number of frames if the tenant's limit is below the page's default. */
 async function fetchPart(loader, path, parameters) {
-  try { return await loader.load(path, parameters); } catch (error) {
+  try {
+    return await loader.load(path, parameters);
+  } catch (error) {
     if (error.reason !== 'flamegraph_limit') throw error;
     return loader.load(path, { ...parameters, max_nodes: 0 });
   }
@@ -197,9 +300,9 @@ async function load() {
   let graph = isComplete() ? loadGraph() : null; // does not depend on the list of services, so it starts first
   const listed = loadPart('services', '/api/v1/series', servicesParameters(values, nowMs), showServices);
   if (!graph) {
-    if (!await listed) return;
+    if (!(await listed)) return;
     if (!chooseInitial()) {
-      if (!await openRecent(values)) loaded();
+      if (!(await openRecent(values))) loaded();
       return;
     }
     graph = loadGraph();
@@ -208,11 +311,12 @@ async function load() {
   const [path, parameters] = chartRequest(state.values, nowMs);
   const line = loadPart('timeline', path, parameters, showChart, parameters.counted && heatmap);
   const done = await Promise.all([listed, graph, line]);
-  if (!values.query && done[1]?.profiles === 0 && await openRecent(values)) return;
+  if (!values.query && done[1]?.profiles === 0 && (await openRecent(values))) return;
   if (done.every(Boolean)) {
     loaded();
     $('page').dataset.state = 'loaded';
-  } else if ($('status').dataset.state === 'loading' && !loaders.graph.controller && !loaders.calls.controller) showStatus('cancelled');
+  } else if ($('status').dataset.state === 'loading' && !loaders.graph.controller && !loaders.calls.controller)
+    showStatus('cancelled');
   if (!done[1]) return;
   loadPart('labels', '/api/v1/series', { ...range(), ...selectionOf(state.values) }, showLabels);
   loadPart('lines', '/api/v1/timeline', linesParameters(state.values, nowMs), showLines);
@@ -225,7 +329,8 @@ const loaded = () => showStatus('loaded', `Updated ${clock(Date.now())}`);
 /** Select the initial service and profile type. @returns whether there is any data */
 function chooseInitial() {
   const first = initialState(state.values, services.types, services.favourites);
-  if (first) state.set({ ...first, code: initialCode(state.values, typesOf(services.types, first.query)) }, { replace: true });
+  if (first)
+    state.set({ ...first, code: initialCode(state.values, typesOf(services.types, first.query)) }, { replace: true });
   controls();
   return Boolean(first);
 }
@@ -237,7 +342,9 @@ function chooseInitial() {
 async function openRecent({ type, from, until }) {
   const { values } = state;
   for (const start of from === DEFAULTS.from ? [from, 'now-24h'] : [from]) {
-    const found = await firstWithData(rangeOf({ from: start, until }, nowMs), services.favourites, type).catch(() => null);
+    const found = await firstWithData(rangeOf({ from: start, until }, nowMs), services.favourites, type).catch(
+      () => null,
+    );
     if (values !== state.values) return true; // the user changed the state meanwhile
     if (!found) continue;
     state.set({ ...found, from: start }, { replace: true });
@@ -264,12 +371,28 @@ function showChart(response, heat) {
   $('resolution').textContent = resolutionText(response.step_ms);
   if (isHeat) {
     legend.host.hidden = true;
-    const { values } = state, area = (bandOf(values) || selectedRange(values.sel)) && { ...countedRange(values, nowMs), least: 0, most: null, ...bandOf(values) };
-    heat.show({ ...response, slots: slotsAfter(response.slots, from) }, { from, until, picked: values.span || values.profile, area });
+    const { values } = state,
+      area = (bandOf(values) || selectedRange(values.sel)) && {
+        ...countedRange(values, nowMs),
+        least: 0,
+        most: null,
+        ...bandOf(values),
+      };
+    heat.show(
+      { ...response, slots: slotsAfter(response.slots, from) },
+      { from, until, picked: values.span || values.profile, area },
+    );
     return;
   }
   timeline.stacked = state.values.chart !== 'lines';
-  timeline.show({ series: pointsAfter(response.series, from), from, until, step: response.step_ms, unit: response.unit, inUse: response.in_use });
+  timeline.show({
+    series: pointsAfter(response.series, from),
+    from,
+    until,
+    step: response.step_ms,
+    unit: response.unit,
+    inUse: response.in_use,
+  });
   timeline.select(innerRange(state.values.sel, { from, until }));
   legend.show(timeline, state.values.group);
 }
@@ -278,7 +401,11 @@ function showChart(response, heat) {
 function showMetric() {
   const { metric } = state.values;
   $('metric-chart').hidden = $('metric-remove').hidden = !metric;
-  if (!metric) { failures.delete('metric'); loaders.metric.cancel(); return; }
+  if (!metric) {
+    failures.delete('metric');
+    loaders.metric.cancel();
+    return;
+  }
   const parameters = metricParameters(metric, range());
   loadPart('metric', '/prometheus/api/v1/query_range', parameters, (response) => {
     strip.show({ response, ...range(), step: 1000 * parameters.step });
@@ -288,15 +415,21 @@ function showMetric() {
 
 /** Without profiles, link to the metrics page if the range has metrics. Failures are ignored. */
 async function offerMetrics() {
-  const { from, until } = range(), parameters = { start: from / 1000, end: until / 1000 };
-  const { data } = await getJson('/prometheus/api/v1/label/__name__/values', { parameters }).catch(() => ({ data: [] }));
+  const { from, until } = range(),
+    parameters = { start: from / 1000, end: until / 1000 };
+  const { data } = await getJson('/prometheus/api/v1/label/__name__/values', { parameters }).catch(() => ({
+    data: [],
+  }));
   $('only-metrics').hidden = data.every((name) => name.startsWith('profile_'));
 }
 
 function showGraph(response) {
   if (response !== panel.response) {
     deepened = new Set();
-    for (const part of ['top', 'deep']) { responses.delete(part); failures.delete(part); } // of the previous graph
+    for (const part of ['top', 'deep']) {
+      responses.delete(part);
+      failures.delete(part);
+    } // of the previous graph
     panel.show(response);
     if (!shownAt) requestAnimationFrame(() => setTimeout(() => performance.mark('phlare-first-graph'))); // after it is painted
     shownAt = Date.now();
@@ -305,50 +438,91 @@ function showGraph(response) {
   $('facts').textContent = panel.facts();
   showChoiceNotices();
   const isNarrowed = bandOf(state.values) || state.values.focus || state.values.trace; // then an empty graph does not mean that the query has no data
-  setNotices('facts', [samplesNotice(state.values.type, typesOf(services.types, state.values.query)), hiddenNotice(response), pickedNotice(), traceNotice(response), response.total || !response.sources.complete || isNarrowed ? null : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.']]);
+  setNotices('facts', [
+    samplesNotice(state.values.type, typesOf(services.types, state.values.query)),
+    hiddenNotice(response),
+    pickedNotice(),
+    traceNotice(response),
+    response.total || !response.sources.complete || isNarrowed
+      ? null
+      : ['info', 'No profiles match this query in the selected time range. Remove a label or select a longer range.'],
+  ]);
 }
 
 function hiddenNotice(response) {
   const text = hiddenText(response);
-  const all = state.values.nodes === 'all' ? [] : [element('button', { onclick: () => change({ nodes: 'all' }) }, 'Show all')];
+  const all =
+    state.values.nodes === 'all' ? [] : [element('button', { onclick: () => change({ nodes: 'all' }) }, 'Show all')];
   return text && ['info', text, ...all];
 }
 
 function pickedNotice() {
   const { profile, span } = state.values;
-  return (profile || span) && ['info', profile ? `Showing a single profile: ${profile}` : `Showing a single span: ${span}`,
-    element('button', { onclick: () => change({ profile: '', span: '' }) }, 'Show all profiles')];
+  return (
+    (profile || span) && [
+      'info',
+      profile ? `Showing a single profile: ${profile}` : `Showing a single span: ${span}`,
+      element('button', { onclick: () => change({ profile: '', span: '' }) }, 'Show all profiles'),
+    ]
+  );
 }
 
 function traceNotice({ total }) {
   const { trace } = state.values;
   const none = `Trace ${trace} has no samples of this query and profile type in this time range. A short request may not have been sampled.`;
-  return trace && ['info', total ? `Showing a single trace: ${trace}` : none, element('button', { onclick: () => change({ trace: '' }) }, 'Show all traces')];
+  return (
+    trace && [
+      'info',
+      total ? `Showing a single trace: ${trace}` : none,
+      element('button', { onclick: () => change({ trace: '' }) }, 'Show all traces'),
+    ]
+  );
 }
 
 /** Run the text of the selector field. A trace id is looked up in all services, in a profile type that can have traces. */
 function run(text) {
-  const trace = traceOf(text), { type } = state.values;
+  const trace = traceOf(text),
+    { type } = state.values;
   if (!trace) return lookAt(text || '{}');
-  change({ query: '{}', type: typeOf(services.types, '{}', /^(process_cpu|wall|stalls):/.test(type) ? type : ''), trace, sel: '', profile: '', span: '', band: '' });
+  change({
+    query: '{}',
+    type: typeOf(services.types, '{}', /^(process_cpu|wall|stalls):/.test(type) ? type : ''),
+    trace,
+    sel: '',
+    profile: '',
+    span: '',
+    band: '',
+  });
 }
 
 /** Describe the selected heatmap area and library filter at the graph. A notice above the heatmap would shift it. */
 function showChoiceNotices() {
-  const { values } = state, band = bandOf(values);
-  const area = band && ['info', bandText(band, values.chart, panel.response?.unit), element('button', { onclick: () => choosePart(null) }, 'Show all profiles')];
+  const { values } = state,
+    band = bandOf(values);
+  const area = band && [
+    'info',
+    bandText(band, values.chart, panel.response?.unit),
+    element('button', { onclick: () => choosePart(null) }, 'Show all profiles'),
+  ];
   showNotices([...(area && panel.response ? [area] : []), ...originsNotices(values, change)], $('graph-notices'));
 }
 
 function showLabels(response) {
   labels.show(state.values.query, response);
-  const names = [...response.labels.keys()].filter((name) => name !== 'service_name' || serviceOf(state.values.query) === null);
+  const names = [...response.labels.keys()].filter(
+    (name) => name !== 'service_name' || serviceOf(state.values.query) === null,
+  );
   $('group').replaceChildren(new Option('None', ''), ...names.map((name) => new Option(name, name)));
   choose($('group'), state.values.group);
 }
 
 function showLines(response) {
-  services.showLines(pointsAfter(response.series, range().from), { ...range(), step: response.step_ms, unit: response.unit, inUse: response.in_use });
+  services.showLines(pointsAfter(response.series, range().from), {
+    ...range(),
+    step: response.step_ms,
+    unit: response.unit,
+    inUse: response.in_use,
+  });
 }
 
 /** Do not offer ranges that exceed the tenant's limits. */
@@ -359,7 +533,9 @@ function offerRanges({ length, lookback }) {
 }
 
 function markReleases({ label, releases }) {
-  const { values } = state, { from, until } = range(), { query } = values;
+  const { values } = state,
+    { from, until } = range(),
+    { query } = values;
   timeline.mark(releases.map((one) => ({ time: one.first_seen_ms, text: one.value })));
   const address = (one) => diffAddress(releaseComparison(values, nowMs, label, one));
   showReleases($('releases'), { releases, query, length: until - from, address });
@@ -369,12 +545,20 @@ function markReleases({ label, releases }) {
 async function deepen(flame) {
   const path = flame.zoomed;
   const key = JSON.stringify(path);
-  if (!path.length || !panel.response?.hidden_nodes || deepened.has(key) || flame.transforms.some(({ kind }) => kind !== 'zoom')) return;
-  if (encodeURIComponent(path.join('')).length > MAX_PATH_CHARS || !hasHidden(flame.graph, follow(flame.graph, path))) return;
+  if (
+    !path.length ||
+    !panel.response?.hidden_nodes ||
+    deepened.has(key) ||
+    flame.transforms.some(({ kind }) => kind !== 'zoom')
+  )
+    return;
+  if (encodeURIComponent(path.join('')).length > MAX_PATH_CHARS || !hasHidden(flame.graph, follow(flame.graph, path)))
+    return;
   deepened.add(key);
   const { response } = panel;
   await loadPart('deep', '/api/v1/flamegraph', { ...graphParameters(state.values, nowMs), call_site: path }, (deep) => {
-    if (panel.response === response && JSON.stringify(flame.zoomed) === key) panel.show(response, withSubtree(flame.graph, path, decode(deep)));
+    if (panel.response === response && JSON.stringify(flame.zoomed) === key)
+      panel.show(response, withSubtree(flame.graph, path, decode(deep)));
   });
 }
 
@@ -391,13 +575,15 @@ async function showPlaces() {
 }
 
 /** A permalink to the current view or to one of its frames, with absolute times. */
-const linkTo = (frame) => location.origin + state.link({ ...(frame && panel.stateOf(frame)), ...fixedTimes(state.values, nowMs) });
+const linkTo = (frame) =>
+  location.origin + state.link({ ...(frame && panel.stateOf(frame)), ...fixedTimes(state.values, nowMs) });
 
 /** Actions of the frame menu that the page handles. */
 async function act(action, frame) {
   if (action === 'diff') {
     location.assign(diffAddress(comparisonWithBefore(state.values, nowMs, frame?.name ?? '')));
-  } else if (action === 'link') setText($('status'), await copyText(linkTo(frame)) ? 'Link copied' : 'Copy failed. Use the address bar.');
+  } else if (action === 'link')
+    setText($('status'), (await copyText(linkTo(frame))) ? 'Link copied' : 'Copy failed. Use the address bar.');
   else if (action === 'copied') setText($('status'), 'Copied');
   else if (action === 'not copied') setText($('status'), 'Copy failed. The browser denied clipboard access.');
   else if (action === 'help') $('keys').showModal();
@@ -422,12 +608,24 @@ function controls() {
   picker.show(values);
   showCodeSwitch(values, change);
   $('metric-link').textContent = values.metric || 'Plot a metric';
-  $('metric-link').href = $('to-graph').href = withParameters(address('/graph'), { query: values.metric, from: values.from, until: values.until, sel: values.sel, tenant: tenant() });
+  $('metric-link').href = $('to-graph').href = withParameters(address('/graph'), {
+    query: values.metric,
+    from: values.from,
+    until: values.until,
+    sel: values.sel,
+    tenant: tenant(),
+  });
   $('service-link').hidden = !serviceOf(values.query);
-  $('service-link').search = withParameters('', { service: serviceOf(values.query), from: values.from, until: values.until, tenant: tenant() });
+  $('service-link').search = withParameters('', {
+    service: serviceOf(values.query),
+    from: values.from,
+    until: values.until,
+    tenant: tenant(),
+  });
   labels.show(values.query);
   services.pick(serviceOf(values.query));
-  const inner = innerRange(values.sel, range()), selected = selectedRange(values.sel);
+  const inner = innerRange(values.sel, range()),
+    selected = selectedRange(values.sel);
   for (const chart of [timeline, strip]) chart.select(inner);
   $('inner').hidden = !selected;
   $('inner-text').textContent = selected ? `${inner ? '' : 'Not on the timeline: '}${rangeText(selected)}` : '';
@@ -453,19 +651,31 @@ function repeatRefresh() {
 const move = (step) => change({ ...movedRange(state.values, serverNow(), step), sel: '' });
 
 const CHANGES = {
-  type: () => ({ type: $('type').value, profile: '', span: '', band: '' }), group: () => ({ group: $('group').value }),
+  type: () => ({ type: $('type').value, profile: '', span: '', band: '' }),
+  group: () => ({ group: $('group').value }),
   'chart-kind': () => ({ chart: $('chart-kind').value, band: '' }),
 };
 const CLICKS = {
-  refresh, earlier: () => move(-1), later: () => move(1), wider: () => move(0),
-  'inner-zoom': () => timeline.onzoom(selectedRange(state.values.sel)), 'inner-clear': () => change({ sel: '', band: '' }),
+  refresh,
+  earlier: () => move(-1),
+  later: () => move(1),
+  wider: () => move(0),
+  'inner-zoom': () => timeline.onzoom(selectedRange(state.values.sel)),
+  'inner-clear': () => change({ sel: '', band: '' }),
   'metric-remove': () => change({ metric: '' }),
   'per-call': () => change({ per: state.values.per ? '' : 'call' }),
 };
 for (const [id, changes] of Object.entries(CHANGES)) $(id).addEventListener('change', () => change(changes()));
 for (const [id, act] of Object.entries(CLICKS)) $(id).addEventListener('click', act);
-$('query-form').addEventListener('submit', (event) => { event.preventDefault(); run($('query-text').value.trim()); });
+$('query-form').addEventListener('submit', (event) => {
+  event.preventDefault();
+  run($('query-text').value.trim());
+});
 $('graph-views').addEventListener('pointermove', showPlaces);
-$('refresh-every').addEventListener('change', () => { state.set({ refresh: $('refresh-every').value }); repeatRefresh(); });
+$('refresh-every').addEventListener('change', () => {
+  state.set({ refresh: $('refresh-every').value });
+  repeatRefresh();
+});
 addEventListener('popstate', repeatRefresh);
-if (refreshSeconds(state.values)) repeatRefresh(); else load();
+if (refreshSeconds(state.values)) repeatRefresh();
+else load();

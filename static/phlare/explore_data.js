@@ -11,7 +11,12 @@ const COUNT_TYPES = /^(calls|call_\w+|sql|stalls):/;
 /** Group profile types by service. @returns Map of service -> Set of type ids, sorted by name */
 export function servicesOf(series) {
   const nameOf = (one) => one.service_name ?? '';
-  const services = new Map(series.map(nameOf).sort().map((name) => [name, new Set()]));
+  const services = new Map(
+    series
+      .map(nameOf)
+      .sort()
+      .map((name) => [name, new Set()]),
+  );
   for (const one of series) if (one.__profile_type__) services.get(nameOf(one)).add(one.__profile_type__);
   return services;
 }
@@ -33,14 +38,23 @@ export function typesOf(services, query) {
 }
 
 /** Sort profile types with the most commonly used first, and the counts of calls, queries and stalls last. */
-export const byPreference = (types) => [...new Set([...PREFERRED_TYPES.flatMap((start) => types.filter((id) => id.startsWith(start))), ...types.filter((id) => !COUNT_TYPES.test(id)), ...types])];
+export const byPreference = (types) => [
+  ...new Set([
+    ...PREFERRED_TYPES.flatMap((start) => types.filter((id) => id.startsWith(start))),
+    ...types.filter((id) => !COUNT_TYPES.test(id)),
+    ...types,
+  ]),
+];
 
 /**
  * The initial state of the code switch: "My code" for a service whose requests `phlare run` times, because their stacks
  * begin with dozens of framework frames. A URL that names frames is left as it is.
  */
 export function initialCode({ code, fn, steps, q, focus, frames }, types) {
-  return code || (!(fn || steps || q || focus || frames) && types.some((id) => id.startsWith('calls:duration:')) ? 'own' : '');
+  return (
+    code ||
+    (!(fn || steps || q || focus || frames) && types.some((id) => id.startsWith('calls:duration:')) ? 'own' : '')
+  );
 }
 
 /** The initial profile type. */
@@ -64,9 +78,17 @@ export function initialState({ query, type }, services, favourites) {
 
 /** A notice about sources that did not respond, or null if all did. `again` retries the request. */
 export function missingNotice(responses, again) {
-  const missing = new Map(responses.flatMap(({ sources }) => (sources?.missing ?? []).map(({ name, reason }) => [name, reason])));
-  if (responses.every(({ sources }) => sources?.complete !== false) && responses.some(({ sources }) => sources?.approximate)) {
-    return ['warn', 'The result is approximate: it uses hourly totals of expired profiles, which may count some profiles twice or omit deleted hours.'];
+  const missing = new Map(
+    responses.flatMap(({ sources }) => (sources?.missing ?? []).map(({ name, reason }) => [name, reason])),
+  );
+  if (
+    responses.every(({ sources }) => sources?.complete !== false) &&
+    responses.some(({ sources }) => sources?.approximate)
+  ) {
+    return [
+      'warn',
+      'The result is approximate: it uses hourly totals of expired profiles, which may count some profiles twice or omit deleted hours.',
+    ];
   }
   if (!missing.size) return null;
   const names = LIST.format([...missing].map(([name, reason]) => `${name} (${reason})`));
@@ -82,7 +104,7 @@ export function missingNotice(responses, again) {
  */
 export function failureTexts(failures) {
   const alike = new Map(); // grouped by error message
-  for (const one of failures) alike.set(one[1].message, [...alike.get(one[1].message) ?? [], one]);
+  for (const one of failures) alike.set(one[1].message, [...(alike.get(one[1].message) ?? []), one]);
   return [...alike.values()].map((some) => {
     return [`Could not load ${LIST.format(some.map(([part]) => part))}`, some[0][1]];
   });
@@ -90,7 +112,9 @@ export function failureTexts(failures) {
 
 /** A note on small frames that the graph leaves out; empty if the graph is complete. */
 export function hiddenText({ hidden_nodes: nodes, hidden, total }) {
-  return nodes ? `${counted(nodes, 'small frame')} (${percent(total ? hidden / total : 0)} of total) grouped as "other".` : '';
+  return nodes
+    ? `${counted(nodes, 'small frame')} (${percent(total ? hidden / total : 0)} of total) grouped as "other".`
+    : '';
 }
 
 /** Drop the point at the start of the range, which covers the step before it, so that sums cover only the range. */

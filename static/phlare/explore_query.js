@@ -13,9 +13,31 @@ const HOUR_MS = 3_600_000;
 const REFRESHES = ['10', '30', '60', '300']; // the intervals that the page offers, in seconds
 
 export const DEFAULTS = {
-  query: '', type: '', from: 'now-1h', until: 'now', sel: '', group: '', chart: 'bars', view: 'both', q: '', fn: '', steps: '',
-  direction: 'icicle', colour: 'package', profile: '', span: '', trace: '', per: '', nodes: '', refresh: '', metric: '', band: '', ...ALL_ORIGINS,
-  across: '', columns: [], measure: 'total',
+  query: '',
+  type: '',
+  from: 'now-1h',
+  until: 'now',
+  sel: '',
+  group: '',
+  chart: 'bars',
+  view: 'both',
+  q: '',
+  fn: '',
+  steps: '',
+  direction: 'icicle',
+  colour: 'package',
+  profile: '',
+  span: '',
+  trace: '',
+  per: '',
+  nodes: '',
+  refresh: '',
+  metric: '',
+  band: '',
+  ...ALL_ORIGINS,
+  across: '',
+  columns: [],
+  measure: 'total',
 };
 
 /** The outer range, {from, until} in milliseconds. */
@@ -29,10 +51,13 @@ export const countedRange = (values, nowMs) => selectedRange(values.sel) ?? rang
  * length.
  */
 export function aroundSelection(values, nowMs) {
-  const selected = selectedRange(values.sel), { from, until } = rangeOf(values, nowMs);
+  const selected = selectedRange(values.sel),
+    { from, until } = rangeOf(values, nowMs);
   if (!selected || (from <= selected.from && selected.until <= until)) return {};
   const length = Math.max(until - from, selected.until - selected.from);
-  const start = Math.round(Math.max(0, Math.min((selected.from + selected.until - length) / 2, Math.max(nowMs, selected.until) - length)));
+  const start = Math.round(
+    Math.max(0, Math.min((selected.from + selected.until - length) / 2, Math.max(nowMs, selected.until) - length)),
+  );
   return { from: String(start), until: String(start + length) };
 }
 
@@ -45,7 +70,8 @@ export function fixedTimes(values, nowMs) {
 export const selectionOf = (values) => ({ query: values.query || '{}', profile_type: values.type });
 
 /** The refresh interval in seconds; 0 means no refresh, as for an absolute range. */
-export const refreshSeconds = (values) => (REFRESHES.includes(values.refresh) && isRelative(values) ? Number(values.refresh) : 0);
+export const refreshSeconds = (values) =>
+  REFRESHES.includes(values.refresh) && isRelative(values) ? Number(values.refresh) : 0;
 
 /** What the heatmap counts; empty if the chart is not a heatmap. */
 const countedBy = ({ chart }) => (chart === 'spans' ? 'span' : chart === 'profiles' ? 'individual' : '');
@@ -62,17 +88,27 @@ export function bandOf(values) {
 export function graphParameters(values, nowMs) {
   const band = bandOf(values);
   return {
-    ...countedRange(values, nowMs), ...selectionOf(values), max_nodes: values.nodes === 'all' ? ALL_NODES : FIRST_NODES,
-    profile_id: values.profile, span: values.span, trace: values.trace, ...originsOf(values),
+    ...countedRange(values, nowMs),
+    ...selectionOf(values),
+    max_nodes: values.nodes === 'all' ? ALL_NODES : FIRST_NODES,
+    profile_id: values.profile,
+    span: values.span,
+    trace: values.trace,
+    ...originsOf(values),
     ...(band && { min_value: band.least, max_value: band.most, counted: countedBy(values) }),
   };
 }
 
 /** The trace id in a text that is one, or is a W3C traceparent header; otherwise empty. */
-export const traceOf = (text) => /^(?:00-)?((?:[0-9a-f]{16}){1,2})(?:-[0-9a-f]{16}-[0-9a-f]{2})?$/i.exec(text)?.[1].toLowerCase() ?? '';
+export const traceOf = (text) =>
+  /^(?:00-)?((?:[0-9a-f]{16}){1,2})(?:-[0-9a-f]{16}-[0-9a-f]{2})?$/i.exec(text)?.[1].toLowerCase() ?? '';
 
 /** Parameters of the function table, for the same profiles as the graph. */
-export const topParameters = (values, nowMs) => ({ ...graphParameters(values, nowMs), max_nodes: '', limit: MAX_FUNCTIONS });
+export const topParameters = (values, nowMs) => ({
+  ...graphParameters(values, nowMs),
+  max_nodes: '',
+  limit: MAX_FUNCTIONS,
+});
 
 /**
  * Parameters for the source locations of functions. Only the last hour: locations rarely change, and long ranges are
@@ -84,7 +120,10 @@ export function placesParameters(values, nowMs) {
 }
 
 /** Parameters of the list of services with their profile types. */
-export const servicesParameters = (values, nowMs) => ({ ...rangeOf(values, nowMs), labels: 'service_name,__profile_type__' });
+export const servicesParameters = (values, nowMs) => ({
+  ...rangeOf(values, nowMs),
+  labels: 'service_name,__profile_type__',
+});
 
 /** The chart's request, as [path, parameters]. */
 export function chartRequest(values, nowMs) {
@@ -108,7 +147,17 @@ export function groupQuery(values, value) {
 /** The diff page state that compares two queries over the selection; its timeline shows the whole range. */
 export function comparison(values, nowMs, left, right) {
   const { from, until } = countedRange(values, nowMs);
-  return { type: values.type, ...originsOf(values), ...rangeOf(values, nowMs), left_query: left, left_from: from, left_until: until, right_query: right, right_from: from, right_until: until };
+  return {
+    type: values.type,
+    ...originsOf(values),
+    ...rangeOf(values, nowMs),
+    left_query: left,
+    left_from: from,
+    left_until: until,
+    right_query: right,
+    right_from: from,
+    right_until: until,
+  };
 }
 
 /** The diff page state that compares the current range with the preceding one and searches for `name`. */
@@ -116,7 +165,14 @@ export function comparisonWithBefore(values, nowMs, name) {
   const { from, until } = countedRange(values, nowMs);
   const { query } = selectionOf(values);
   const before = from - (until - from);
-  return { ...comparison(values, nowMs, query, query), from: before, until, left_from: before, left_until: from, q: literally(name) };
+  return {
+    ...comparison(values, nowMs, query, query),
+    from: before,
+    until,
+    left_from: before,
+    left_until: from,
+    q: literally(name),
+  };
 }
 
 /**

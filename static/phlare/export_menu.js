@@ -12,21 +12,30 @@ export function exportMenu(button, { parameters, canvas, onfail }) {
   // Use fetch, not a link: a link cannot send the tenant header, and an error would replace the page.
   async function download(format) {
     try {
-      const response = await request('/api/v1/export', { parameters: { ...parameters(), format }, headers: { Accept: '*/*' } });
+      const response = await request('/api/v1/export', {
+        parameters: { ...parameters(), format },
+        headers: { Accept: '*/*' },
+      });
       const named = /filename="([^"]+)"/.exec(response.headers.get('Content-Disposition') ?? '');
       save(await response.blob(), named?.[1] ?? `profile.${format}`);
-    } catch (error) { onfail(error); }
+    } catch (error) {
+      onfail(error);
+    }
   }
-  const close = opens(button, (panel) => {
-    panel.append($('export-formats').content.cloneNode(true));
-    panel.onclick = ({ target }) => {
-      const { value: format } = target.closest('button') ?? {};
-      if (!format) return;
-      close();
-      if (format === 'png') canvas().toBlob((blob) => save(blob, 'flame-graph.png'));
-      else download(format);
-    };
-  }, { label: 'Export' });
+  const close = opens(
+    button,
+    (panel) => {
+      panel.append($('export-formats').content.cloneNode(true));
+      panel.onclick = ({ target }) => {
+        const { value: format } = target.closest('button') ?? {};
+        if (!format) return;
+        close();
+        if (format === 'png') canvas().toBlob((blob) => save(blob, 'flame-graph.png'));
+        else download(format);
+      };
+    },
+    { label: 'Export' },
+  );
 }
 
 function save(blob, name) {

@@ -9,8 +9,15 @@ function labelOf(profile, all) {
   const label = typeTitle(profile.profile_type);
   const alike = all.filter((one) => typeTitle(one.profile_type) === label);
   if (alike.length < 2) return label;
-  const distinguishing = Object.entries(profile.labels).filter(([label, value]) => !label.startsWith('__') && alike.some((one) => one.labels[label] !== value));
-  return [label, ...(distinguishing.length ? distinguishing.map(([label, value]) => `${label}=${value}`) : [`${alike.indexOf(profile) + 1}`])].join(' · ');
+  const distinguishing = Object.entries(profile.labels).filter(
+    ([label, value]) => !label.startsWith('__') && alike.some((one) => one.labels[label] !== value),
+  );
+  return [
+    label,
+    ...(distinguishing.length
+      ? distinguishing.map(([label, value]) => `${label}=${value}`)
+      : [`${alike.indexOf(profile) + 1}`]),
+  ].join(' · ');
 }
 
 /** The initial tab: CPU time if there is any, since it is the most commonly used, or else the first non-empty one. */
@@ -21,7 +28,13 @@ export function firstTab(tabs) {
 
 /** @returns a tab for each profile of a file: label, type, total, and the graph. */
 export function tabsOf({ profiles }) {
-  return profiles.map((graph) => ({ label: labelOf(graph, profiles), type: graph.profile_type, unit: graph.unit, total: graph.total, graph }));
+  return profiles.map((graph) => ({
+    label: labelOf(graph, profiles),
+    type: graph.profile_type,
+    unit: graph.unit,
+    total: graph.total,
+    graph,
+  }));
 }
 
 /**
@@ -29,14 +42,23 @@ export function tabsOf({ profiles }) {
  * profiles of one type are paired in their order.
  */
 export function pairsOf(a, b) {
-  const left = tabsOf(a), right = tabsOf(b), taken = new Set(), pairs = [];
+  const left = tabsOf(a),
+    right = tabsOf(b),
+    taken = new Set(),
+    pairs = [];
   const pair = (same) => {
     for (const one of left) {
       if (pairs.some(({ graphs }) => graphs[0] === one.graph)) continue;
       const other = right.find((candidate) => !taken.has(candidate) && same(one.type, candidate.type));
       if (!other) continue;
       taken.add(other);
-      pairs.push({ label: one.label, type: one.type, unit: one.unit, total: one.total + other.total, graphs: [one.graph, other.graph] });
+      pairs.push({
+        label: one.label,
+        type: one.type,
+        unit: one.unit,
+        total: one.total + other.total,
+        graphs: [one.graph, other.graph],
+      });
     }
   };
   pair((one, other) => one === other);
@@ -46,6 +68,17 @@ export function pairsOf(a, b) {
 
 /** Derive a service name from a file name, without folders, extensions and characters that need quoting. */
 export function serviceNameOf(fileName) {
-  const plain = fileName.split(/[\\/]/).pop().replace(/(\.(gz|pb|pprof|prof|profile|txt|json|jfr|folded|collapsed|cpuprofile|csv|speedscope|out|otlp|pstats|pyisession))+$/i, '');
-  return plain.replace(/[^A-Za-z0-9._-]+/g, '-').replace(/^[-.]+|[-.]+$/g, '').slice(0, 60) || 'uploaded';
+  const plain = fileName
+    .split(/[\\/]/)
+    .pop()
+    .replace(
+      /(\.(gz|pb|pprof|prof|profile|txt|json|jfr|folded|collapsed|cpuprofile|csv|speedscope|out|otlp|pstats|pyisession))+$/i,
+      '',
+    );
+  return (
+    plain
+      .replace(/[^A-Za-z0-9._-]+/g, '-')
+      .replace(/^[-.]+|[-.]+$/g, '')
+      .slice(0, 60) || 'uploaded'
+  );
 }

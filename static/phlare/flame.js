@@ -35,9 +35,21 @@ export class FlameGraph {
    * @param {(graph: FlameGraph) => void} [callbacks.onchange] zoom, transforms or the data changed
    * @param {typeof functions} [callbacks.functionsOf] self and total by function, if the page has more exact values than the graph
    */
-  constructor(host, { onframe = () => {}, onmenu = () => {}, onselect = () => {}, onchange = () => {}, functionsOf = functions } = {}) {
+  constructor(
+    host,
+    { onframe = () => {}, onmenu = () => {}, onselect = () => {}, onchange = () => {}, functionsOf = functions } = {},
+  ) {
     Object.assign(this, { host, onframe, onmenu, onselect, onchange, functionsOf });
-    Object.assign(this, { unit: '', title: '', matched: null, found: null, pointed: -1, run: null, hovered: -1, runs: [] });
+    Object.assign(this, {
+      unit: '',
+      title: '',
+      matched: null,
+      found: null,
+      pointed: -1,
+      run: null,
+      hovered: -1,
+      runs: [],
+    });
     this.options = { view: 'icicle', scheme: 'package', change: 'blueOrange', mode: 'share' };
     this.build();
     listen(this);
@@ -67,16 +79,25 @@ export class FlameGraph {
    */
   show(graph, { unit = '', title = 'Flame graph', transforms = [], whole, totals } = {}) {
     const base = graph.offsets ? graph : decode(graph);
-    Object.assign(this, { unit, title, whole: whole ?? base.total[0], totals: totals ?? (base.sides && [base.sides.left[0], base.sides.right[0]]) });
+    Object.assign(this, {
+      unit,
+      title,
+      whole: whole ?? base.total[0],
+      totals: totals ?? (base.sides && [base.sides.left[0], base.sides.right[0]]),
+    });
     this.follow(transforms.reduce(extended, trailOf(base)));
     if (this.options.view === 'flame') this.host.scrollTop = this.host.scrollHeight;
   }
 
   /** Apply a transform; see flame_transforms.js for the kinds. */
-  apply(transform) { this.follow(transform.kind === 'invert' ? turned(this.steps) : extended(this.steps, transform)); }
+  apply(transform) {
+    this.follow(transform.kind === 'invert' ? turned(this.steps) : extended(this.steps, transform));
+  }
 
   /** Undo the last step; returns whether there was one. */
-  undo() { return this.back(this.steps.steps.length - 1); }
+  undo() {
+    return this.back(this.steps.steps.length - 1);
+  }
 
   /** Undo all steps except the first `length`. */
   back(length) {
@@ -86,20 +107,32 @@ export class FlameGraph {
   }
 
   /** The steps so far as [{label, transform}], for a breadcrumb; `back(n)` returns to the state after step n. */
-  get trail() { return this.steps.steps.map(({ transform }) => ({ label: labelOf(transform), transform })); }
+  get trail() {
+    return this.steps.steps.map(({ transform }) => ({ label: labelOf(transform), transform }));
+  }
 
   /** The steps as plain values. */
-  get transforms() { return this.steps.steps.map(({ transform }) => transform); }
+  get transforms() {
+    return this.steps.steps.map(({ transform }) => transform);
+  }
 
   /** The path from below the root to the zoomed frame; empty if not zoomed. */
-  get zoomed() { return shown(this.steps).zoomed; }
+  get zoomed() {
+    return shown(this.steps).zoomed;
+  }
 
   /** The zoomed subtree as a separate graph. @returns {import('./flame_trail.js').Shown} */
-  get part() { return this.alone ??= partOf(this.steps); }
+  get part() {
+    return (this.alone ??= partOf(this.steps));
+  }
 
-  get view() { return this.options.view; }
+  get view() {
+    return this.options.view;
+  }
 
-  set view(view) { this.set({ view }); }
+  set view(view) {
+    this.set({ view });
+  }
 
   /**
    * @param {{view?: 'flame' | 'icicle', scheme?: 'package' | 'value' | 'change', change?: 'blueOrange' | 'greenRed',
@@ -145,7 +178,11 @@ export class FlameGraph {
   }
 
   recolour() {
-    this.colours = colouring(this.graph, { ...this.options, totals: this.totals, scheme: this.graph.sides ? 'change' : this.options.scheme });
+    this.colours = colouring(this.graph, {
+      ...this.options,
+      totals: this.totals,
+      scheme: this.graph.sides ? 'change' : this.options.scheme,
+    });
   }
 
   /** Redraw in the current theme, synchronously, since the page may be about to be printed. */
@@ -170,7 +207,10 @@ export class FlameGraph {
   }
 
   queue() {
-    this.queued ||= requestAnimationFrame(() => { this.queued = 0; this.draw(); });
+    this.queued ||= requestAnimationFrame(() => {
+      this.queued = 0;
+      this.draw();
+    });
   }
 
   readStyle() {
@@ -178,8 +218,13 @@ export class FlameGraph {
     const token = (name) => style.getPropertyValue(name).trim();
     this.context.font = FONT;
     return {
-      panel: token('--panel'), muted: token('--flame-muted'), text: token('--flame-text'), dim: token('--flame-dim'),
-      accent: token('--flame-outline'), font: FONT, characterWidth: this.context.measureText('M').width,
+      panel: token('--panel'),
+      muted: token('--flame-muted'),
+      text: token('--flame-text'),
+      dim: token('--flame-dim'),
+      accent: token('--flame-outline'),
+      font: FONT,
+      characterWidth: this.context.measureText('M').width,
     };
   }
 
@@ -188,9 +233,19 @@ export class FlameGraph {
     const rising = this.view === 'flame';
     const spare = rising ? Math.max(0, this.height - this.graph.depth * ROW) : 0; // align a short graph with the bottom
     return {
-      graph: this.graph, width: this.width, height: this.height, from: this.from, until: this.until,
-      top: this.host.scrollTop - spare, rising, dimmedAbove: depthOf(this.graph, this.zoomedNode), matched: this.matched,
-      hovered: this.hovered, pointed: this.pointed, colouring: this.colours, style: this.style,
+      graph: this.graph,
+      width: this.width,
+      height: this.height,
+      from: this.from,
+      until: this.until,
+      top: this.host.scrollTop - spare,
+      rising,
+      dimmedAbove: depthOf(this.graph, this.zoomedNode),
+      matched: this.matched,
+      hovered: this.hovered,
+      pointed: this.pointed,
+      colouring: this.colours,
+      style: this.style,
     };
   }
 
@@ -284,8 +339,12 @@ export class FlameGraph {
     const { graph } = this;
     const end = run ? run.end - 1 : node;
     return {
-      node, name: graph.names[graph.name[node]], path: pathOf(graph, node), values: valuesOf(graph, node, (name) => this.functionOf(name)),
-      total: run ? graph.x[end] + graph.total[end] - graph.x[node] : graph.total[node], frames: run ? run.end - run.first : 1,
+      node,
+      name: graph.names[graph.name[node]],
+      path: pathOf(graph, node),
+      values: valuesOf(graph, node, (name) => this.functionOf(name)),
+      total: run ? graph.x[end] + graph.total[end] - graph.x[node] : graph.total[node],
+      frames: run ? run.end - run.first : 1,
     };
   }
 
@@ -295,23 +354,35 @@ export class FlameGraph {
     return this.functions.get(name);
   }
 
-  sentence(frame) { return `${visible(frame.name)}: ${this.valuesText(frame)}`; }
+  sentence(frame) {
+    return `${visible(frame.name)}: ${this.valuesText(frame)}`;
+  }
 
-  valuesText({ values }) { return valuesText(values, { ...this, mode: this.options.mode }); }
+  valuesText({ values }) {
+    return valuesText(values, { ...this, mode: this.options.mode });
+  }
 
   /** Open the menu of a frame at a point of the window. */
   openMenu(node, x, y) {
     this.point(node);
     const frame = this.frame(node);
-    openFrameMenu(frame, this.valuesText(frame), [x, y], (action) => this.act(action, frame), { compared: Boolean(this.graph.sides) });
+    openFrameMenu(frame, this.valuesText(frame), [x, y], (action) => this.act(action, frame), {
+      compared: Boolean(this.graph.sides),
+    });
   }
 
   /** Lower edge of a frame's row in pixels of the view. */
-  rowBottom(node) { return rowTop(this.scene, depthOf(this.graph, node)) + ROW; }
+  rowBottom(node) {
+    return rowTop(this.scene, depthOf(this.graph, node)) + ROW;
+  }
 
-  at(x, y) { return nodeAt(this.scene, x, y); }
+  at(x, y) {
+    return nodeAt(this.scene, x, y);
+  }
 
-  runAt(x, y) { return runAt(this.scene, this.runs, x, y); }
+  runAt(x, y) {
+    return runAt(this.scene, this.runs, x, y);
+  }
 
   /** Scroll to a frame that was selected by keyboard, and reset the zoom if the frame is outside it. */
   reveal(node) {
@@ -326,16 +397,23 @@ export class FlameGraph {
   act(action, frame) {
     const { name, path, node } = frame ?? {};
     const own = {
-      zoom: () => this.zoom(node), reset: () => this.zoom(0), back: () => this.undo(), collapse: () => this.apply({ kind: 'collapse' }),
-      invert: () => this.apply({ kind: 'invert' }), focus: () => this.apply({ kind: 'focus', name }),
-      subtree: () => this.apply({ kind: 'subtree', path }), hide: () => this.apply({ kind: 'hide', name }),
-      merge: () => this.apply({ kind: 'merge', name }), copy: () => this.copy(name), copyStack: () => this.copy(path.join('\n')),
+      zoom: () => this.zoom(node),
+      reset: () => this.zoom(0),
+      back: () => this.undo(),
+      collapse: () => this.apply({ kind: 'collapse' }),
+      invert: () => this.apply({ kind: 'invert' }),
+      focus: () => this.apply({ kind: 'focus', name }),
+      subtree: () => this.apply({ kind: 'subtree', path }),
+      hide: () => this.apply({ kind: 'hide', name }),
+      merge: () => this.apply({ kind: 'merge', name }),
+      copy: () => this.copy(name),
+      copyStack: () => this.copy(path.join('\n')),
     };
     if (own[action]) own[action]();
     else this.onmenu(action, frame);
   }
 
   async copy(text) {
-    this.onmenu(await copyText(text) ? 'copied' : 'not copied', null);
+    this.onmenu((await copyText(text)) ? 'copied' : 'not copied', null);
   }
 }

@@ -52,7 +52,8 @@ const NEW = 2 * STEPS + 2;
  */
 export function colouring(graph, { scheme = 'package', change = 'blueOrange', mode = 'share', totals } = {}) {
   if (scheme === 'change' && graph.sides) {
-    const { left, right } = graph.sides, wholes = totals ?? [left[0], right[0]];
+    const { left, right } = graph.sides,
+      wholes = totals ?? [left[0], right[0]];
     const of = (node) => {
       if (!left[node]) return NEW;
       if (!right[node]) return GONE;

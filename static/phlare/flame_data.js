@@ -43,8 +43,17 @@ export function decode({ names, levels }) {
 export function emptyColumns(count, depth, compared) {
   const column = () => new Float64Array(count);
   return {
-    count, depth, offsets: new Uint32Array(depth + 1), x: column(), total: column(), self: column(),
-    name: new Uint32Array(count), parent: new Int32Array(count).fill(-1), first: null, names: [], inverted: false,
+    count,
+    depth,
+    offsets: new Uint32Array(depth + 1),
+    x: column(),
+    total: column(),
+    self: column(),
+    name: new Uint32Array(count),
+    parent: new Int32Array(count).fill(-1),
+    first: null,
+    names: [],
+    inverted: false,
     sides: compared ? { left: column(), right: column(), leftSelf: column(), rightSelf: column() } : null,
   };
 }
@@ -96,20 +105,24 @@ export function withChildren(graph) {
 /** The first node of a level whose right edge is beyond `value`, or the end of the level if there is none. */
 export function seek(graph, depth, value, from = graph.offsets[depth]) {
   const { x, total } = graph;
-  let low = from, high = graph.offsets[depth + 1];
+  let low = from,
+    high = graph.offsets[depth + 1];
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (x[middle] + total[middle] <= value) low = middle + 1; else high = middle;
+    if (x[middle] + total[middle] <= value) low = middle + 1;
+    else high = middle;
   }
   return low;
 }
 
 /** Level of a node. */
 export function depthOf({ offsets, depth }, node) {
-  let low = 0, high = depth;
+  let low = 0,
+    high = depth;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (offsets[middle + 1] <= node) low = middle + 1; else high = middle;
+    if (offsets[middle + 1] <= node) low = middle + 1;
+    else high = middle;
   }
   return low;
 }
@@ -141,12 +154,19 @@ export function outermost({ count, parent, name, names, first }) {
   let node = 0;
   while (node >= 0) {
     mark[node] = open[name[node]]++ ? 0 : 1;
-    if (first[node] < first[node + 1]) { node = first[node]; continue; }
-    for (;;) { // up to the nearest node that has a sibling to its right
+    if (first[node] < first[node + 1]) {
+      node = first[node];
+      continue;
+    }
+    for (;;) {
+      // up to the nearest node that has a sibling to its right
       open[name[node]]--;
       const above = parent[node];
       if (above < 0) return mark;
-      if (node + 1 < first[above + 1]) { node++; break; }
+      if (node + 1 < first[above + 1]) {
+        node++;
+        break;
+      }
       node = above;
     }
   }
@@ -190,7 +210,9 @@ export function matcher(text) {
   try {
     const pattern = new RegExp(text, 'i');
     return (name) => pattern.test(name) || isIn(name);
-  } catch { return isIn; }
+  } catch {
+    return isIn;
+  }
 }
 
 /** Escape a string as a regular expression. An empty string gives a pattern that matches only the empty name. */
@@ -209,15 +231,24 @@ export function search(graph, text, whole = graph.total[0]) {
   for (let index = 0; index < names.length; index++) matched[index] = matches(names[index]) ? 1 : 0;
   const under = new Uint8Array(count);
   const seen = new Uint8Array(names.length);
-  let sum = 0, left = 0, right = 0, functions = 0;
+  let sum = 0,
+    left = 0,
+    right = 0,
+    functions = 0;
   for (let node = 1; node < count; node++) {
     const hit = matched[name[node]];
-    if (hit && !seen[name[node]]) { seen[name[node]] = 1; functions++; }
+    if (hit && !seen[name[node]]) {
+      seen[name[node]] = 1;
+      functions++;
+    }
     const inside = under[parent[node]];
     under[node] = inside | hit;
     if (!hit || inside) continue;
     sum += total[node];
-    if (sides) { left += sides.left[node]; right += sides.right[node]; }
+    if (sides) {
+      left += sides.left[node];
+      right += sides.right[node];
+    }
   }
   return { matched, functions, share: whole ? sum / whole : 0, sides: sides && [left, right] };
 }

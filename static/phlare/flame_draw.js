@@ -42,7 +42,13 @@ export function levelAt({ graph, rising, top }, y) {
 export function draw(context, scene) {
   const { width, height, style, colouring } = scene;
   const layers = {
-    shades: colouring.palette.map(() => []), muted: [], marked: [], hatched: [], labels: [], faint: [], runs: [],
+    shades: colouring.palette.map(() => []),
+    muted: [],
+    marked: [],
+    hatched: [],
+    labels: [],
+    faint: [],
+    runs: [],
   };
   const ends = [levelAt(scene, 0), levelAt(scene, height)];
   const last = Math.min(scene.graph.depth - 1, Math.max(...ends));
@@ -76,7 +82,9 @@ function layRow(scene, layers, depth) {
       node = layRun(scene, layers, depth, node, end);
       continue;
     }
-    const start = Math.max(0, left), right = Math.min(width, left + total[node] * scale), room = right - start;
+    const start = Math.max(0, left),
+      right = Math.min(width, left + total[node] * scale),
+      room = right - start;
     const own = name[node];
     const faint = matched !== null && matched[own] === 0;
     lay(faint ? layers.muted : layers.shades[colouring.of(node, dimmed)], start, right, y);
@@ -92,7 +100,8 @@ function layRun(scene, layers, depth, node, end) {
   const { graph, from, until, width } = scene;
   const { x, total } = graph;
   const scale = width / (until - from);
-  const first = node, left = (x[node] - from) * scale;
+  const first = node,
+    left = (x[node] - from) * scale;
   let right = left;
   while (node < end && x[node] < until) {
     const edge = (x[node] - from) * scale;
@@ -108,13 +117,15 @@ function layRun(scene, layers, depth, node, end) {
 
 function labelRuns(scene, { runs, faint }) {
   for (const { depth, left, right, first, end } of runs) {
-    if (right - left > RUN_LABEL_ROOM) faint.push(counted(end - first, 'frame'), left, rowTop(scene, depth), right - left);
+    if (right - left > RUN_LABEL_ROOM)
+      faint.push(counted(end - first, 'frame'), left, rowTop(scene, depth), right - left);
   }
 }
 
 /** Add a bar with its edges on whole pixels, which is crisp and several times faster to fill. */
 function lay(bars, left, right, top) {
-  const start = Math.round(left), length = Math.round(right) - start;
+  const start = Math.round(left),
+    length = Math.round(right) - start;
   bars.push(start, top, length > 2 ? length - 1 : Math.max(1, length));
 }
 
@@ -153,7 +164,10 @@ function hatching(context) {
   const pen = tile.getContext('2d');
   pen.strokeStyle = 'rgb(0 0 0 / 28%)';
   pen.lineWidth = 1.5;
-  for (const shift of [-8, 0, 8]) { pen.moveTo(shift, 8); pen.lineTo(shift + 8, 0); }
+  for (const shift of [-8, 0, 8]) {
+    pen.moveTo(shift, 8);
+    pen.lineTo(shift + 8, 0);
+  }
   pen.stroke();
   pattern = context.createPattern(tile, 'repeat');
   return pattern;

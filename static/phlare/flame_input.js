@@ -28,8 +28,22 @@ function widestChild({ first, total }, node) {
 
 /** Actions by key; capital letters need Shift. */
 const ACTIONS = {
-  Enter: 'zoom', Escape: 'back', Backspace: 'back', u: 'back', 0: 'reset', f: 'focus', F: 'subtree', s: 'sandwich', x: 'hide',
-  m: 'merge', r: 'collapse', i: 'invert', c: 'copy', C: 'copyStack', d: 'diff', '?': 'help',
+  Enter: 'zoom',
+  Escape: 'back',
+  Backspace: 'back',
+  u: 'back',
+  0: 'reset',
+  f: 'focus',
+  F: 'subtree',
+  s: 'sandwich',
+  x: 'hide',
+  m: 'merge',
+  r: 'collapse',
+  i: 'invert',
+  c: 'copy',
+  C: 'copyStack',
+  d: 'diff',
+  '?': 'help',
 };
 const NEEDS_FRAME = new Set(['zoom', 'focus', 'subtree', 'hide', 'merge', 'copy', 'copyStack']);
 
@@ -77,7 +91,8 @@ function onmove(flame, event) {
 function ondrag(flame, hand) {
   const { canvas } = flame;
   canvas.addEventListener('pointerdown', (event) => {
-    if (event.button === 0 && event.isPrimary) hand.press = { x: event.clientX, from: flame.from, until: flame.until, moved: false };
+    if (event.button === 0 && event.isPrimary)
+      hand.press = { x: event.clientX, from: flame.from, until: flame.until, moved: false };
   });
   canvas.addEventListener('pointermove', (event) => {
     const { press } = hand;
@@ -136,10 +151,20 @@ function onmenu(flame, event) {
 /** Register all event listeners of a flame graph. */
 export function listen(flame) {
   const { host, canvas } = flame;
-  host.addEventListener('scroll', () => { flame.tooltip.hide(); flame.queue(); }, { passive: true });
+  host.addEventListener(
+    'scroll',
+    () => {
+      flame.tooltip.hide();
+      flame.queue();
+    },
+    { passive: true },
+  );
   host.addEventListener('keydown', (event) => onkey(flame, event));
   host.addEventListener('contextmenu', (event) => onmenu(flame, event));
-  canvas.addEventListener('pointerleave', (event) => { flame.tooltip.hide(); if (event.pointerType !== 'touch') flame.point(-1); });
+  canvas.addEventListener('pointerleave', (event) => {
+    flame.tooltip.hide();
+    if (event.pointerType !== 'touch') flame.point(-1);
+  });
   canvas.addEventListener('wheel', (event) => onwheel(flame, event), { passive: false });
   const hand = { press: null };
   ondrag(flame, hand);

@@ -29,7 +29,9 @@ export class Tooltip {
     putAt(this.element, beside(x, width, innerWidth), beside(y, height, innerHeight), this.size);
   }
 
-  hide() { this.element.hidden = true; }
+  hide() {
+    this.element.hidden = true;
+  }
 }
 
 function table(head, ...rows) {
@@ -42,19 +44,40 @@ function contents(frame, flame) {
   const title = element('strong', {}, frame.frames > 1 ? counted(frame.frames, 'frame') : visible(frame.name));
   const share = (value, of = whole) => percent(value / (of || 1));
   if (frame.frames > 1) {
-    return [title, element('p', {}, graph.sides ? 'Click to zoom in.' : `${quantity(frame.total, unit)}, ${share(frame.total)} of total. Click to zoom in.`)];
+    return [
+      title,
+      element(
+        'p',
+        {},
+        graph.sides
+          ? 'Click to zoom in.'
+          : `${quantity(frame.total, unit)}, ${share(frame.total)} of total. Click to zoom in.`,
+      ),
+    ];
   }
   const place = placeOf(frame.name) && element('p', {}, placeOf(frame.name));
   if (graph.sides) return [title, comparison(frame, flame)];
   const view = zoomedNode > 0 ? graph.total[zoomedNode] : 0;
-  const rows = frame.values.map(({ label, value }) => [label, quantity(value, unit), ...(view ? [share(value, view)] : []), share(value)]);
+  const rows = frame.values.map(({ label, value }) => [
+    label,
+    quantity(value, unit),
+    ...(view ? [share(value, view)] : []),
+    share(value),
+  ]);
   return [title, place, table(['', 'Value', ...(view ? ['% of view'] : []), '% of total'], ...rows)];
 }
 
 /** The compared values, as in the table beside the graph. In share mode the absolute values are shown below. */
 function comparison({ values }, { unit, totals, options: { mode } }) {
   const both = (sides, as) => sides.map((value, side) => sideText(value, totals[side], as, unit));
-  const compared = values.map(({ label, sides }) => [label, ...both(sides, mode), ...changeTexts(changeOf(...sides, ...totals, mode), mode, unit)]);
-  const absolute = mode === 'share' ? values.map(({ label, sides }) => [`${label}, absolute`, ...both(sides, 'absolute'), '', '']) : [];
+  const compared = values.map(({ label, sides }) => [
+    label,
+    ...both(sides, mode),
+    ...changeTexts(changeOf(...sides, ...totals, mode), mode, unit),
+  ]);
+  const absolute =
+    mode === 'share'
+      ? values.map(({ label, sides }) => [`${label}, absolute`, ...both(sides, 'absolute'), '', ''])
+      : [];
   return table(['', 'A', 'B', 'Change', ''], ...compared, ...absolute);
 }

@@ -14,8 +14,14 @@ export function ontouch(flame, hand) {
   let endedLong = false; // whether the last finger that was lifted ended a long press
   const placeOf = ({ clientX: x, clientY: y }) => ({ x, y });
   const middle = ([a, b]) => (a.x + b.x) / 2 - canvas.getBoundingClientRect().left;
-  const on = (name, act) => canvas.addEventListener(name, (event) => { if (event.pointerType === 'touch') act(event); });
-  const move = () => { clearTimeout(resting?.timer); resting = null; };
+  const on = (name, act) =>
+    canvas.addEventListener(name, (event) => {
+      if (event.pointerType === 'touch') act(event);
+    });
+  const move = () => {
+    clearTimeout(resting?.timer);
+    resting = null;
+  };
 
   on('pointerdown', (event) => {
     move();
@@ -23,7 +29,10 @@ export function ontouch(flame, hand) {
     const node = flame.at(event.offsetX, event.offsetY);
     if (fingers.size > 1 || node < 0) return;
     resting = { node, place: placeOf(event), isLong: false };
-    resting.timer = setTimeout(() => { resting.isLong = true; flame.point(node); }, REST_MS);
+    resting.timer = setTimeout(() => {
+      resting.isLong = true;
+      flame.point(node);
+    }, REST_MS);
   });
 
   on('pointermove', (event) => {
@@ -43,7 +52,10 @@ export function ontouch(flame, hand) {
     fingers.delete(event.pointerId);
     endedLong = Boolean(resting?.isLong);
     if (endedLong) {
-      const { node, place: { x, y } } = resting;
+      const {
+        node,
+        place: { x, y },
+      } = resting;
       if (hand.press) hand.press.moved = true; // suppresses the zoom on this finger's click
       setTimeout(() => flame.openMenu(node, x, y)); // after the browser's light dismiss, which would close the menu
     }
@@ -51,7 +63,12 @@ export function ontouch(flame, hand) {
   });
 
   // The browser's click for this touch may arrive after the menu has opened under the finger, and would close it.
-  canvas.addEventListener('touchend', (event) => { if (endedLong && event.cancelable) event.preventDefault(); });
+  canvas.addEventListener('touchend', (event) => {
+    if (endedLong && event.cancelable) event.preventDefault();
+  });
 
-  on('pointercancel', (event) => { fingers.delete(event.pointerId); move(); });
+  on('pointercancel', (event) => {
+    fingers.delete(event.pointerId);
+    move();
+  });
 }

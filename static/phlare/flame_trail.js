@@ -29,7 +29,13 @@ export function extended(trail, transform) {
   const profile = transformed(before.profile, transform, before.drawn);
   const isInverted = before.drawn.inverted !== isTurn;
   const drawn = transform.kind === 'zoom' ? before.drawn : isInverted ? inverted(profile) : profile;
-  return { base: trail.base, steps: [...trail.steps, { transform, profile, drawn, zoomed: zoomAfter(before.zoomed, drawn, transform), within: before.within }] };
+  return {
+    base: trail.base,
+    steps: [
+      ...trail.steps,
+      { transform, profile, drawn, zoomed: zoomAfter(before.zoomed, drawn, transform), within: before.within },
+    ],
+  };
 }
 
 /** @returns {Trail} the trail's first `length` steps */
@@ -38,23 +44,30 @@ export const cutTo = ({ base, steps }, length) => ({ base, steps: steps.slice(0,
 /** @returns {Trail} with the direction reversed; undoes the last step if that was an inversion */
 export function turned(trail) {
   const { steps } = trail;
-  return steps.at(-1)?.transform.kind === 'invert' ? cutTo(trail, steps.length - 1) : extended(trail, { kind: 'invert' });
+  return steps.at(-1)?.transform.kind === 'invert'
+    ? cutTo(trail, steps.length - 1)
+    : extended(trail, { kind: 'invert' });
 }
 
 /** @returns {Trail} zoomed on a path; zooming to an ancestor of the zoomed frame goes back in the trail */
 export function zoomedOn(trail, path) {
   const isAbove = (outer) => outer.length < path.length && outer.every((name, index) => name === path[index]);
   let before = trail;
-  while (before.steps.at(-1)?.transform.kind === 'zoom' && !isAbove(shown(before).zoomed)) before = cutTo(before, before.steps.length - 1);
+  while (before.steps.at(-1)?.transform.kind === 'zoom' && !isAbove(shown(before).zoomed))
+    before = cutTo(before, before.steps.length - 1);
   if (path.length) return extended(before, { kind: 'zoom', path });
   const { zoomed, within } = shown(before);
   if (!zoomed.length && !within) return before;
-  return before.steps.map(({ transform }) => transform).filter(({ kind }) => kind !== 'zoom').reduce(extended, trailOf(trail.base));
+  return before.steps
+    .map(({ transform }) => transform)
+    .filter(({ kind }) => kind !== 'zoom')
+    .reduce(extended, trailOf(trail.base));
 }
 
 /** @returns {Shown} the zoomed subtree as a separate graph */
 export function partOf(trail) {
-  const all = shown(trail), { zoomed: path } = all;
+  const all = shown(trail),
+    { zoomed: path } = all;
   if (!path.length) return all;
   const { profile, drawn } = shown(extended(trail, { kind: 'subtree', path }));
   return { profile, drawn, zoomed: [], within: path.at(-1) };
@@ -76,7 +89,8 @@ function folded(path) {
   const collapsed = [];
   for (const name of path) {
     const at = collapsed.indexOf(name);
-    if (at >= 0) collapsed.length = at + 1; else collapsed.push(name);
+    if (at >= 0) collapsed.length = at + 1;
+    else collapsed.push(name);
   }
   return collapsed;
 }

@@ -15,29 +15,47 @@ import { TreeBuilder, selvesOf, totalsOf } from './flame_tree.js';
  *   | {kind: 'collapse' | 'invert'} | {kind: 'preset', preset: string}} Transform
  */
 
-function either(...patterns) { return new RegExp(patterns.map(({ source }) => source).join('|')); }
+function either(...patterns) {
+  return new RegExp(patterns.map(({ source }) => source).join('|'));
+}
 
 /** Patterns of runtime frames, as each language's profiler names them. */
 export const PRESETS = {
-  go: { label: 'Go runtime', pattern: /^(runtime|internal\/runtime|runtime\/internal)(\/[\w/]+)?[.(](?!rs:)|^(gcWriteBarrier|gogo|mcall|morestack)$/ },
-  python: { label: 'Python internals', pattern: either(
-    /^(_?PyEval_|_?Py[A-Z]\w*_|cfunction_|method_vectorcall|pymain_|<frozen |<module> \(<frozen|importlib\.|_bootstrap)/,
-    /^(Thread\.(_bootstrap|_bootstrap_inner|run)$|_GeneratorContextManager|ContextDecorator\.|contextmanager\.<locals>|_WorkItem\.run|BaseEventLoop\.|Handle\._run)/,
-    /^(_run_code|_run_module_as_main|_find_and_load|_load_unlocked|_call_with_frames_removed)/,
-    /(^|[/ (])(importlib\/_bootstrap|runpy\.py|threading\.py|contextlib\.py|concurrent\/futures\/thread\.py|asyncio\/)/,
-  ) },
-  libc: { label: 'libc', pattern: either(
-    /^(__libc_|__GI_|_start$|__clone|clone3?$|start_thread$|__pthread_|pthread_|_?_?(malloc|free|calloc|realloc|memcpy|memmove|memset|strlen)(_\w+)?$)/,
-    /lib(c|pthread)(\.so|-\d)/,
-  ) },
-  jvm: { label: 'JVM', pattern: either(
-    /^(java[./]lang[./]((reflect|invoke)[./]|Thread\.)|jdk[./]internal[./]|sun[./]reflect)/,
-    /^(libjvm\.so\b|\w+(<.*>)?::|JVM_|jni_|thread_native_entry|I2C\/C2I|\.?[vi]table )/, // HotSpot itself is C++
-  ) },
-  v8: { label: 'V8 and Node internals', pattern: either(
-    /^:?\((program|garbage collector|idle|root|external)\)|^(Garbage Collection|Node\.js)$|^v8::|^node::|(^|[ (])node:/,
-    /^(processTimers|listOnTimeout|processImmediate|processTicksAndRejections|runMicrotasks|runNextTicks|executeUserEntryPoint)$|^Module\.(_|load$|require$)/,
-  ) },
+  go: {
+    label: 'Go runtime',
+    pattern:
+      /^(runtime|internal\/runtime|runtime\/internal)(\/[\w/]+)?[.(](?!rs:)|^(gcWriteBarrier|gogo|mcall|morestack)$/,
+  },
+  python: {
+    label: 'Python internals',
+    pattern: either(
+      /^(_?PyEval_|_?Py[A-Z]\w*_|cfunction_|method_vectorcall|pymain_|<frozen |<module> \(<frozen|importlib\.|_bootstrap)/,
+      /^(Thread\.(_bootstrap|_bootstrap_inner|run)$|_GeneratorContextManager|ContextDecorator\.|contextmanager\.<locals>|_WorkItem\.run|BaseEventLoop\.|Handle\._run)/,
+      /^(_run_code|_run_module_as_main|_find_and_load|_load_unlocked|_call_with_frames_removed)/,
+      /(^|[/ (])(importlib\/_bootstrap|runpy\.py|threading\.py|contextlib\.py|concurrent\/futures\/thread\.py|asyncio\/)/,
+    ),
+  },
+  libc: {
+    label: 'libc',
+    pattern: either(
+      /^(__libc_|__GI_|_start$|__clone|clone3?$|start_thread$|__pthread_|pthread_|_?_?(malloc|free|calloc|realloc|memcpy|memmove|memset|strlen)(_\w+)?$)/,
+      /lib(c|pthread)(\.so|-\d)/,
+    ),
+  },
+  jvm: {
+    label: 'JVM',
+    pattern: either(
+      /^(java[./]lang[./]((reflect|invoke)[./]|Thread\.)|jdk[./]internal[./]|sun[./]reflect)/,
+      /^(libjvm\.so\b|\w+(<.*>)?::|JVM_|jni_|thread_native_entry|I2C\/C2I|\.?[vi]table )/, // HotSpot itself is C++
+    ),
+  },
+  v8: {
+    label: 'V8 and Node internals',
+    pattern: either(
+      /^:?\((program|garbage collector|idle|root|external)\)|^(Garbage Collection|Node\.js)$|^v8::|^node::|(^|[ (])node:/,
+      /^(processTimers|listOnTimeout|processImmediate|processTicksAndRejections|runMicrotasks|runNextTicks|executeUserEntryPoint)$|^Module\.(_|load$|require$)/,
+    ),
+  },
 };
 
 /**
@@ -46,7 +64,9 @@ export const PRESETS = {
  */
 export function runtimeAmong(names) {
   const hasJava = names.some((name) => /^(javax?|jdk)[./]/.test(name));
-  const patterns = Object.entries(PRESETS).filter(([preset]) => preset !== 'jvm' || hasJava).map(([, { pattern }]) => pattern);
+  const patterns = Object.entries(PRESETS)
+    .filter(([preset]) => preset !== 'jvm' || hasJava)
+    .map(([, { pattern }]) => pattern);
   return (name) => patterns.some((pattern) => pattern.test(name));
 }
 
@@ -54,23 +74,32 @@ export function runtimeAmong(names) {
 const APPLY = {
   zoom: (profile) => profile,
   invert: (profile) => profile,
-  focus: (profile, { name }, { inverted }) => (inverted ? withStacks(profile, under(profile, name)) : remap(profile, -1, (tree, node, above, own) => (
-    above >= 0 ? tree.child(above, own) : profile.names[own] === name ? tree.child(0, own) : -1))),
+  focus: (profile, { name }, { inverted }) =>
+    inverted
+      ? withStacks(profile, under(profile, name))
+      : remap(profile, -1, (tree, node, above, own) =>
+          above >= 0 ? tree.child(above, own) : profile.names[own] === name ? tree.child(0, own) : -1,
+        ),
   subtree: (profile, { path }, drawn) => {
     const top = follow(drawn, path);
     if (!top) return profile;
     if (drawn.inverted) return withStacks(profile, endingWith(profile, pathOf(drawn, top)));
-    return remap(profile, -1, (tree, node, above, own) => (above >= 0 || node === top ? tree.child(Math.max(0, above), own) : -1));
+    return remap(profile, -1, (tree, node, above, own) =>
+      above >= 0 || node === top ? tree.child(Math.max(0, above), own) : -1,
+    );
   },
-  hide: (profile, { name }) => remap(profile, 0, (tree, node, above, own) => (
-    above < 0 || profile.names[own] === name ? -1 : tree.child(above, own))),
+  hide: (profile, { name }) =>
+    remap(profile, 0, (tree, node, above, own) =>
+      above < 0 || profile.names[own] === name ? -1 : tree.child(above, own),
+    ),
   merge: (profile, transform) => merge(profile, mergedBy(transform)),
   preset: (profile, transform) => merge(profile, mergedBy(transform)),
-  collapse: (profile) => remap(profile, 0, (tree, node, above, own) => {
-    let same = above;
-    while (same > 0 && tree.name[same] !== own) same = tree.parent[same];
-    return same > 0 ? same : tree.child(above, own);
-  }),
+  collapse: (profile) =>
+    remap(profile, 0, (tree, node, above, own) => {
+      let same = above;
+      while (same > 0 && tree.name[same] !== own) same = tree.parent[same];
+      return same > 0 ? same : tree.child(above, own);
+    }),
 };
 
 /**
@@ -84,15 +113,25 @@ export function transformed(profile, transform, drawn = profile) {
 
 /** A predicate for the names of frames that a transform merges into their callers. */
 export function mergedBy({ kind, name, preset }) {
-  return kind === 'merge' ? (one) => one === name : kind === 'preset' ? (one) => PRESETS[preset].pattern.test(one) : () => false;
+  return kind === 'merge'
+    ? (one) => one === name
+    : kind === 'preset'
+      ? (one) => PRESETS[preset].pattern.test(one)
+      : () => false;
 }
 
 /** The breadcrumb of a transform. */
 export function labelOf(transform) {
   const name = visible(transform.name ?? transform.path?.at(-1) ?? '');
   return {
-    zoom: () => name, focus: () => `Focus: ${name}`, subtree: () => `Focus subtree: ${name}`, hide: () => `Hide: ${name}`, merge: () => `Merge: ${name}`, collapse: () => 'Collapse recursion',
-    invert: () => 'Invert call tree', preset: () => `Hide ${PRESETS[transform.preset].label}`,
+    zoom: () => name,
+    focus: () => `Focus: ${name}`,
+    subtree: () => `Focus subtree: ${name}`,
+    hide: () => `Hide: ${name}`,
+    merge: () => `Merge: ${name}`,
+    collapse: () => 'Collapse recursion',
+    invert: () => 'Invert call tree',
+    preset: () => `Hide ${PRESETS[transform.preset].label}`,
   }[transform.kind]();
 }
 
@@ -109,7 +148,7 @@ export function remap(graph, root, placeOf, more = () => {}) {
   place[0] = root;
   if (root >= 0) tree.add(root, 0);
   for (let node = 1; node < count; node++) {
-    const to = place[node] = placeOf(tree, node, place[parent[node]], name[node]);
+    const to = (place[node] = placeOf(tree, node, place[parent[node]], name[node]));
     if (to >= 0) tree.add(to, node);
   }
   more(tree);
@@ -137,7 +176,8 @@ function withStacks(graph, ends) {
 /** The nodes of a function and of all its callees. */
 function under({ count, parent, name, names }, functionName) {
   const found = new Uint8Array(count);
-  for (let node = 1; node < count; node++) found[node] = found[parent[node]] || names[name[node]] === functionName ? 1 : 0;
+  for (let node = 1; node < count; node++)
+    found[node] = found[parent[node]] || names[name[node]] === functionName ? 1 : 0;
   return found;
 }
 
@@ -146,7 +186,9 @@ function endingWith({ count, parent, name, names, self }, path) {
   const found = new Uint8Array(count);
   for (let node = 1; node < count; node++) {
     let at = 0;
-    if (self[node]) for (let frame = node; frame > 0 && at < path.length && names[name[frame]] === path[at]; frame = parent[frame]) at++;
+    if (self[node])
+      for (let frame = node; frame > 0 && at < path.length && names[name[frame]] === path[at]; frame = parent[frame])
+        at++;
     found[node] = at === path.length ? 1 : 0;
   }
   return found;
@@ -164,8 +206,10 @@ function merge(graph, matches) {
  */
 export function inverted(profile) {
   const tree = new TreeBuilder(profile);
-  for (let node = 0; node < profile.count; node++) if (profile.self[node]) tree.add(upwards(tree, profile, node, 0), node);
-  const graph = tree.layOut(), totals = totalsOf(graph);
+  for (let node = 0; node < profile.count; node++)
+    if (profile.self[node]) tree.add(upwards(tree, profile, node, 0), node);
+  const graph = tree.layOut(),
+    totals = totalsOf(graph);
   selvesOf(graph).forEach((self, index) => {
     for (let node = 1; node < graph.count; node++) self[node] = graph.parent[node] ? 0 : totals[index][node];
   });
@@ -185,8 +229,10 @@ function upwards(tree, { parent, name }, node, place) {
 export function sandwich(graph, functionName) {
   const { count, name, names, parent } = graph;
   const wanted = names.indexOf(functionName);
-  const callers = new TreeBuilder(graph, Math.max(0, wanted)), callees = new TreeBuilder(graph, Math.max(0, wanted));
-  const place = new Int32Array(count).fill(-1), totals = totalsOf(graph);
+  const callers = new TreeBuilder(graph, Math.max(0, wanted)),
+    callees = new TreeBuilder(graph, Math.max(0, wanted));
+  const place = new Int32Array(count).fill(-1),
+    totals = totalsOf(graph);
   for (let node = 1; node < count; node++) {
     const above = place[parent[node]];
     if (above >= 0) place[node] = callees.child(above, name[node]);

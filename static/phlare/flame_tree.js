@@ -33,12 +33,17 @@ export class TreeBuilder {
     if (made === this.parent.length) this.grow();
     this.parent[made] = parent;
     this.name[made] = name;
-    if (2 * this.count > this.slots.length) this.rehash(); else this.slots[slot] = made;
+    if (2 * this.count > this.slots.length) this.rehash();
+    else this.slots[slot] = made;
     return made;
   }
 
   grow() {
-    const longer = (column) => { const made = new column.constructor(2 * column.length); made.set(column); return made; };
+    const longer = (column) => {
+      const made = new column.constructor(2 * column.length);
+      made.set(column);
+      return made;
+    };
     this.parent = longer(this.parent);
     this.name = longer(this.name);
     this.sums = this.sums.map(longer);
@@ -155,7 +160,10 @@ export function positioned(graph) {
   const { count, x, total, self, first } = graph;
   for (let node = 0; node < count; node++) {
     let left = x[node] + self[node];
-    for (let child = first[node]; child < first[node + 1]; child++) { x[child] = left; left += total[child]; }
+    for (let child = first[node]; child < first[node + 1]; child++) {
+      x[child] = left;
+      left += total[child];
+    }
   }
   return graph;
 }
@@ -170,7 +178,9 @@ function ranksOf(names) {
     return (left === OTHER) - (right === OTHER) || (left < right ? -1 : left > right ? 1 : 0);
   });
   made = new Uint32Array(names.length);
-  order.forEach((index, place) => { made[index] = place; });
+  order.forEach((index, place) => {
+    made[index] = place;
+  });
   ranks.set(names, made);
   return made;
 }

@@ -11,7 +11,8 @@ import { rangeError, resolve } from './time_range.js';
 
 const { from, until } = $('range').dataset;
 const isHome = document.body.dataset.page === 'home';
-const REFRESH_MS = isHome ? 30_000 : 60_000, TIMEOUT_MS = 120_000;
+const REFRESH_MS = isHome ? 30_000 : 60_000,
+  TIMEOUT_MS = 120_000;
 const given = () => Object.fromEntries(new URLSearchParams(location.search));
 const path = isHome ? document.querySelector('.page-tabs a').pathname : location.pathname; // `/` takes no parameters
 const link = (changes) => withParameters(path, { ...given(), ...changes });
@@ -26,7 +27,8 @@ function filter({ target }) {
     row.hidden = !words.every((word) => text.includes(word));
   }
   history.replaceState(null, '', link({ q: target.value }));
-  for (const one of document.querySelectorAll('thead a')) one.href = link({ sort: new URLSearchParams(one.search).get('sort') });
+  for (const one of document.querySelectorAll('thead a'))
+    one.href = link({ sort: new URLSearchParams(one.search).get('sort') });
 }
 
 /**
@@ -34,7 +36,8 @@ function filter({ target }) {
  * stops its work if `signal` aborts, or if the reader leaves.
  */
 async function fetchPage(signal, changes) {
-  const headers = {}, onResponse = nameQuery(headers, signal);
+  const headers = {},
+    onResponse = nameQuery(headers, signal);
   const response = await fetch(link(changes), { headers, redirect: 'error', signal }).finally(onResponse);
   if (!response.ok) throw new Error(`status ${response.status}`);
   return new DOMParser().parseFromString(await response.text(), 'text/html');
@@ -42,7 +45,8 @@ async function fetchPage(signal, changes) {
 
 /** Copy the verdicts of a service's endpoints from one document to another. */
 function copyVerdicts(source, target) {
-  const cellsOf = (page) => [...page.querySelectorAll('#endpoints td.remark')].map((cell) => [cell.parentNode.dataset.text, cell]);
+  const cellsOf = (page) =>
+    [...page.querySelectorAll('#endpoints td.remark')].map((cell) => [cell.parentNode.dataset.text, cell]);
   const verdicts = new Map(cellsOf(source));
   for (const [name, cell] of cellsOf(target)) cell.replaceWith(verdicts.get(name)?.cloneNode(true) ?? cell);
 }
@@ -63,7 +67,11 @@ function activateContent(isRefresh) {
   const { query } = $('range').dataset;
   linkMenu({ ...range, ...(query && { query, type: '', code: given().code === 'all' ? '' : 'own' }) });
   // A selected bump is compared with the time before it, unless the user has chosen another baseline that is no release.
-  drawCharts((chosen) => location.assign(link({ ...chosen, baseline: given().baseline?.startsWith('@') ? given().baseline : '@before', release: '' })));
+  drawCharts((chosen) =>
+    location.assign(
+      link({ ...chosen, baseline: given().baseline?.startsWith('@') ? given().baseline : '@before', release: '' }),
+    ),
+  );
   verdictLoader?.cancel();
   if (lacksVerdicts(document)) loadVerdicts(isRefresh);
   $('filter')?.addEventListener('input', filter);
@@ -73,7 +81,8 @@ function activateContent(isRefresh) {
 /** Replace the heading, its controls and the content. */
 function show(page, isRefresh) {
   keepPlace(() => {
-    const content = 'main > :not(.page-head, #outdated, template, dialog)', controls = '.page-head .controls > :is(label, a)';
+    const content = 'main > :not(.page-head, #outdated, template, dialog)',
+      controls = '.page-head .controls > :is(label, a)';
     for (const old of document.querySelectorAll(`${content}, ${controls}`)) old.remove();
     $('outdated').after(...page.querySelectorAll(content));
     document.querySelector('.page-head .controls').prepend(...page.querySelectorAll(controls));
@@ -108,7 +117,8 @@ async function refresh() {
   clearTimeout(timer);
   $('outdated').hidden = Boolean(page);
   if (!page || isReaderBusy()) return;
-  if (lacksVerdicts(page) && page.querySelector('h1').textContent === document.querySelector('h1').textContent) copyVerdicts(document, page);
+  if (lacksVerdicts(page) && page.querySelector('h1').textContent === document.querySelector('h1').textContent)
+    copyVerdicts(document, page);
   show(page, true);
 }
 

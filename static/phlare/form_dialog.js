@@ -1,11 +1,14 @@
 // Modal dialogs whose form sends one request. Templates end the form with templates/ingest/dialog_buttons.html.
 import { $, failure, request, showNotices } from './page.js';
 
-export const postJson = (path, body) => request(path, { method: 'POST', body: JSON.stringify(body), headers: { 'Content-Type': 'application/json' } });
+export const postJson = (path, body) =>
+  request(path, { method: 'POST', body: JSON.stringify(body), headers: { 'Content-Type': 'application/json' } });
 
 /** Open a dialog. Submitting it awaits `send()`; if that fails, the dialog stays open and shows `problem` with the cause. */
 export function openForm(id, problem, send, notices = []) {
-  const dialog = $(id), host = $(`${id}-notices`), submit = $(`${id}-submit`);
+  const dialog = $(id),
+    host = $(`${id}-notices`),
+    submit = $(`${id}-submit`);
   $(`${id}-cancel`).onclick = () => dialog.close();
   dialog.onsubmit = async (event) => {
     event.preventDefault();
@@ -13,7 +16,9 @@ export function openForm(id, problem, send, notices = []) {
     try {
       await send();
       dialog.close();
-    } catch (error) { showNotices([failure(problem, error)], host); }
+    } catch (error) {
+      showNotices([failure(problem, error)], host);
+    }
     submit.disabled = false;
   };
   showNotices(notices, host);

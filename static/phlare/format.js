@@ -1,8 +1,27 @@
 // Number formatting.
 
-const DURATIONS = [[3600e9, 'h'], [60e9, 'min'], [1e9, 's'], [1e6, 'ms'], [1e3, 'µs'], [1, 'ns']];
-const BYTES = [[2 ** 40, 'TiB'], [2 ** 30, 'GiB'], [2 ** 20, 'MiB'], [2 ** 10, 'KiB'], [1, 'B']];
-const COUNTS = [[1e12, 'T'], [1e9, 'G'], [1e6, 'M'], [1e3, 'k'], [1, '']];
+const DURATIONS = [
+  [3600e9, 'h'],
+  [60e9, 'min'],
+  [1e9, 's'],
+  [1e6, 'ms'],
+  [1e3, 'µs'],
+  [1, 'ns'],
+];
+const BYTES = [
+  [2 ** 40, 'TiB'],
+  [2 ** 30, 'GiB'],
+  [2 ** 20, 'MiB'],
+  [2 ** 10, 'KiB'],
+  [1, 'B'],
+];
+const COUNTS = [
+  [1e12, 'T'],
+  [1e9, 'G'],
+  [1e6, 'M'],
+  [1e3, 'k'],
+  [1, ''],
+];
 const SCALES = { nanoseconds: DURATIONS, bytes: BYTES, '%': [[1, '%']] };
 
 /**
@@ -23,7 +42,8 @@ export const signed = (change, format) => `${change > 0 ? '+' : change < 0 ? '�
 export const percent = (part) => `${(100 * part).toFixed(part && Math.abs(part) < 0.001 ? 3 : 1)} %`;
 
 /** A rate per second; small rates are not shown as 0. `noun` starts with a space. */
-export const rate = (value, noun = '') => `${value > 0 && value < 0.05 ? 'under 0.1' : quantity(+value.toFixed(1))}${noun}/s`;
+export const rate = (value, noun = '') =>
+  `${value > 0 && value < 0.05 ? 'under 0.1' : quantity(+value.toFixed(1))}${noun}/s`;
 
 /** Seconds as "4.2 s", "1 min 42 s" or "3 h 5 min". */
 export function age(seconds) {

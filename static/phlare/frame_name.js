@@ -33,12 +33,13 @@ function borders(name) {
     else if (depth) continue;
     else if (c === ' ') {
       if (name[i + 1] === '(') break; // a source location follows the name
-      if (name.startsWith(' - ', i)) found.push({ at: i += 3, path: true });
+      if (name.startsWith(' - ', i)) found.push({ at: (i += 3), path: true });
     } else if (c === '/' || c === '!') found.push({ at: i + 1, path: true });
     else if (c === '.' || c === ':' || c === '#') {
       if (name[i + 1] === c) i++;
       const next = name.slice(i + 1, i + 12);
-      if (/^[\w($]/.test(next) && !/^\d/.test(next) && !NAMELESS.test(next) && !(c === '.' && EXTENSION.test(next))) found.push({ at: i + 1, path: false });
+      if (/^[\w($]/.test(next) && !/^\d/.test(next) && !NAMELESS.test(next) && !(c === '.' && EXTENSION.test(next)))
+        found.push({ at: i + 1, path: false });
     }
   }
   return found.filter(({ at }) => at > 1 && at < name.length);

@@ -18,14 +18,26 @@ export function valuesOf(graph, node, functionOf) {
   const { inverted, name, names, parent } = graph;
   const own = columnsOf(graph, node);
   const { total, self, left, right, leftSelf, rightSelf } = (inverted && node && functionOf(names[name[node]])) || own;
-  const values = [{ label: 'Total', value: total, sides: [left, right] }, { label: 'Self', value: self, sides: [leftSelf, rightSelf] }];
-  if (inverted && parent[node] > 0) values.push({ label: `In ${shortened(visible(names[name[firstOf(graph, node)]]), MAX_CHARS)}`, value: own.total, sides: [own.left, own.right] });
+  const values = [
+    { label: 'Total', value: total, sides: [left, right] },
+    { label: 'Self', value: self, sides: [leftSelf, rightSelf] },
+  ];
+  if (inverted && parent[node] > 0)
+    values.push({
+      label: `In ${shortened(visible(names[name[firstOf(graph, node)]]), MAX_CHARS)}`,
+      value: own.total,
+      sides: [own.left, own.right],
+    });
   return graph.sides ? values : values.map((one) => ({ ...one, sides: null }));
 }
 
 /** The values of a node, with the field names of a function row. */
 function columnsOf({ total, self, sides }, node) {
-  return { total: total[node], self: self[node], ...(sides && Object.fromEntries(Object.entries(sides).map(([side, column]) => [side, column[node]]))) };
+  return {
+    total: total[node],
+    self: self[node],
+    ...(sides && Object.fromEntries(Object.entries(sides).map(([side, column]) => [side, column[node]]))),
+  };
 }
 
 /** The first-level ancestor of a node. */
@@ -39,10 +51,12 @@ function firstOf({ parent }, node) {
  * @param {{unit: string, whole: number, mode: import('./change.js').Mode, totals: [number, number]}} scale the denominators of shares, and the comparison mode
  */
 export function valuesText(values, { unit, whole, mode, totals }) {
-  return values.map(({ label, value, sides }, at) => {
-    const name = at > 1 ? label.replace(/^In/, 'in') : label.toLowerCase();
-    if (!sides) return `${name} ${quantity(value, unit)}${at ? '' : `, ${percent(value / (whole || 1))}`}`;
-    const [a, b] = sides.map((one, side) => sideText(one, totals[side], mode, unit));
-    return `${name} A ${a}, B ${b}, ${changeTexts(changeOf(...sides, ...totals, mode), mode, unit)[0]}`;
-  }).join('; ');
+  return values
+    .map(({ label, value, sides }, at) => {
+      const name = at > 1 ? label.replace(/^In/, 'in') : label.toLowerCase();
+      if (!sides) return `${name} ${quantity(value, unit)}${at ? '' : `, ${percent(value / (whole || 1))}`}`;
+      const [a, b] = sides.map((one, side) => sideText(one, totals[side], mode, unit));
+      return `${name} A ${a}, B ${b}, ${changeTexts(changeOf(...sides, ...totals, mode), mode, unit)[0]}`;
+    })
+    .join('; ');
 }

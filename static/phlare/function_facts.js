@@ -11,7 +11,13 @@ const row = (...cells) => element('tr', {}, ...cells);
 const named = (scope, ...content) => element('th', { scope }, ...content);
 
 function table(caption, heads, rows) {
-  return element('table', {}, element('caption', {}, caption), element('thead', {}, row(...heads.map((head) => named('col', head)))), element('tbody', {}, ...rows));
+  return element(
+    'table',
+    {},
+    element('caption', {}, caption),
+    element('thead', {}, row(...heads.map((head) => named('col', head)))),
+    element('tbody', {}, ...rows),
+  );
 }
 
 /**
@@ -20,18 +26,34 @@ function table(caption, heads, rows) {
  */
 export function sharesByRelease({ series }) {
   const sum = (points, name) => points.reduce((total, point) => total + point[name], 0);
-  const releases = series.filter(({ labels }) => labels.version)
-    .map(({ labels, points }) => ({ version: labels.version, since: points[0].timestamp_ms, share: sum(points, 'total_value') / sum(points, 'whole') }))
+  const releases = series
+    .filter(({ labels }) => labels.version)
+    .map(({ labels, points }) => ({
+      version: labels.version,
+      since: points[0].timestamp_ms,
+      share: sum(points, 'total_value') / sum(points, 'whole'),
+    }))
     .sort((a, b) => a.since - b.since);
-  return releases.map((one, at) => ({ ...one, change: at ? one.share - releases[at - 1].share : null }))
+  return releases
+    .map((one, at) => ({ ...one, change: at ? one.share - releases[at - 1].share : null }))
     .filter(({ change }) => change === null || percent(Math.abs(change)) !== percent(0));
 }
 
 /** The table of shares by release, newest first, or null if there are none. */
 export function releaseTable(response) {
   const releases = sharesByRelease(response).slice(-MAX_RELEASES).reverse();
-  return releases.length ? table('Releases that changed this function\'s share', ['Release', 'Share', 'Change'], releases.map(({ version, since, share, change }) => (
-    row(element('th', { scope: 'row', title: `Since ${dateTime(since)}` }, visible(version)), cell(percent(share)), cell(change === null ? '' : signed(change, (size) => `${(100 * size).toFixed(1)} points`))))))
+  return releases.length
+    ? table(
+        "Releases that changed this function's share",
+        ['Release', 'Share', 'Change'],
+        releases.map(({ version, since, share, change }) =>
+          row(
+            element('th', { scope: 'row', title: `Since ${dateTime(since)}` }, visible(version)),
+            cell(percent(share)),
+            cell(change === null ? '' : signed(change, (size) => `${(100 * size).toFixed(1)} points`)),
+          ),
+        ),
+      )
     : null;
 }
 
@@ -42,8 +64,13 @@ export function releaseTable(response) {
 export function servicesOf(compacted, recent) {
   const found = new Map();
   const add = ({ service_name: service, version }, from, until) => {
-    const key = JSON.stringify([service, version || '']), known = found.get(key) ?? { from, until };
-    found.set(key, { labels: { service_name: service, ...(version && { version }) }, from: Math.min(from, known.from), until: Math.max(until, known.until) });
+    const key = JSON.stringify([service, version || '']),
+      known = found.get(key) ?? { from, until };
+    found.set(key, {
+      labels: { service_name: service, ...(version && { version }) },
+      from: Math.min(from, known.from),
+      until: Math.max(until, known.until),
+    });
   };
   for (const one of compacted.occurrences) add(one.labels, one.from_ms, one.until_ms);
   for (const { labels, timestamps_ms: times, values } of recent.series) {
@@ -55,7 +82,20 @@ export function servicesOf(compacted, recent) {
 
 /** The result of servicesOf as a table. `link` returns the URL of a row. */
 export function serviceTable(services, link, isComplete) {
-  const caption = services.length ? 'Services that ran this function in the last year' : 'No service ran this function in the last year';
-  return table(`${caption}${isComplete ? '' : ' (partial result)'}`, ['Service', 'Since', 'Until'], services.slice(0, MAX_SERVICES).map((one) => (
-    row(named('row', element('a', { href: link(one) }, visible(Object.values(one.labels).join(' ')))), cell(dateTime(one.from)), cell(dateTime(one.until))))));
+  const caption = services.length
+    ? 'Services that ran this function in the last year'
+    : 'No service ran this function in the last year';
+  return table(
+    `${caption}${isComplete ? '' : ' (partial result)'}`,
+    ['Service', 'Since', 'Until'],
+    services
+      .slice(0, MAX_SERVICES)
+      .map((one) =>
+        row(
+          named('row', element('a', { href: link(one) }, visible(Object.values(one.labels).join(' ')))),
+          cell(dateTime(one.from)),
+          cell(dateTime(one.until)),
+        ),
+      ),
+  );
 }

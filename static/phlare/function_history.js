@@ -6,13 +6,21 @@ import { dateTime } from './time_range.js';
 
 /** The chart data for a response of /api/v1/history. */
 export function dailyShares({ series, from_ms: from, until_ms: until, step_ms: step }) {
-  return { from, until, step, points: (series[0]?.points ?? []).map((one) => ({ time: one.timestamp_ms, share: one.total_value / one.whole })) };
+  return {
+    from,
+    until,
+    step,
+    points: (series[0]?.points ?? []).map((one) => ({ time: one.timestamp_ms, share: one.total_value / one.whole })),
+  };
 }
 
 /** The step and points for two responses of /api/v1/timeline: of the function, and of all profiles. */
 export function sharesOfTimelines({ series: [own] }, { series: [all], step_ms: step }, from) {
   const values = new Map(own?.timestamps_ms.map((time, at) => [time, own.values[at]]));
-  const points = (all?.timestamps_ms ?? []).map((time, at) => ({ time: time - step, share: (values.get(time) ?? 0) / all.values[at] }));
+  const points = (all?.timestamps_ms ?? []).map((time, at) => ({
+    time: time - step,
+    share: (values.get(time) ?? 0) / all.values[at],
+  }));
   return { step, points: points.filter(({ time, share }) => time >= from && Number.isFinite(share)) };
 }
 
@@ -37,7 +45,9 @@ export class FunctionHistory extends TimeChart {
   /** Describe the hovered step, or else how the share changed from the first step to the last. */
   describe(point) {
     const [first, last] = [this.points[0], this.points.at(-1)];
-    const text = point ? `${percent(point.share)} from ${dateTime(point.time)}` : `${percent(first.share)} at the start, ${percent(last.share)} at the end`;
+    const text = point
+      ? `${percent(point.share)} from ${dateTime(point.time)}`
+      : `${percent(first.share)} at the start, ${percent(last.share)} at the end`;
     this.caption.textContent = `${this.title}: ${text}`;
     if (!point) this.canvas.ariaLabel = this.caption.textContent;
   }
@@ -48,7 +58,8 @@ export class FunctionHistory extends TimeChart {
   }
 
   paint() {
-    const { context } = this, path = new Path2D();
+    const { context } = this,
+      path = new Path2D();
     for (const { time, share } of this.points) {
       const [left, right, y] = [this.px(time), this.px(time + this.step), this.py(100 * share)];
       path.rect(left, y, Math.max(1, right - left - 1), Math.max(1, TOP + this.tall - y));

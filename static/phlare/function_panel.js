@@ -23,14 +23,25 @@ export class FunctionPanel {
     Object.assign(this, { state, host: $('function-panel'), profiles: null, shown: {}, options: {} });
     this.sandwich = new Sandwich($('sandwich'), {
       onselect: ({ name }) => this.open(name),
-      onmenu: (action, frame) => (action === 'sandwich' ? this.open(frame.name) : onmenu(action, frame && { name: frame.name })),
+      onmenu: (action, frame) =>
+        action === 'sandwich' ? this.open(frame.name) : onmenu(action, frame && { name: frame.name }),
     });
     this.details = onDemand('functionView', ({ FunctionDetails }) => new FunctionDetails());
     this.sizes = [...this.host.querySelectorAll('button[value]')];
-    for (const button of this.sizes) button.onclick = () => this.resize(button.value === this.host.dataset.size ? '' : button.value);
+    for (const button of this.sizes)
+      button.onclick = () => this.resize(button.value === this.host.dataset.size ? '' : button.value);
     $('function-close').onclick = () => this.close();
     // Captured, because the flame graphs use Escape to undo.
-    this.host.addEventListener('keydown', (event) => { if (event.key === 'Escape') { event.stopPropagation(); this.close(); } }, true);
+    this.host.addEventListener(
+      'keydown',
+      (event) => {
+        if (event.key === 'Escape') {
+          event.stopPropagation();
+          this.close();
+        }
+      },
+      true,
+    );
   }
 
   /**
@@ -45,13 +56,14 @@ export class FunctionPanel {
 
   /** Set the options of the flame graphs; see FlameGraph.set. */
   set(options) {
-    this.sandwich.set(this.options = options);
+    this.sandwich.set((this.options = options));
     this.update();
   }
 
   /** Open a function and move the focus to the panel. */
   open(name) {
-    const opener = document.activeElement, wasHidden = this.host.hidden;
+    const opener = document.activeElement,
+      wasHidden = this.host.hidden;
     this.state.set({ fn: written(name) });
     if (this.host.dataset.size === 'small') this.resize('');
     this.update();
@@ -88,13 +100,16 @@ export class FunctionPanel {
   /** Bring the panel to the state of the URL. */
   update() {
     const { profiles, state, host } = this;
-    if (profiles && state.values.view === 'sandwich') state.set({ view: state.defaults.view, fn: state.values.fn || written(profiles.initial()) }, { replace: true });
+    if (profiles && state.values.view === 'sandwich')
+      state.set({ view: state.defaults.view, fn: state.values.fn || written(profiles.initial()) }, { replace: true });
     const { fn } = state.values;
     host.hidden = !profiles || !fn;
     if (host.hidden) return;
     const name = fn === NO_NAME && !profiles.graph.names.includes(fn) ? '' : fn;
     $('function-name').textContent = $('function-name').title = visible(name);
-    $('function-scope').textContent = [...new Set(profiles.sides.map(({ file, parameters }) => file?.name ?? parameters.query))].join(' → ');
+    $('function-scope').textContent = [
+      ...new Set(profiles.sides.map(({ file, parameters }) => file?.name ?? parameters.query)),
+    ].join(' → ');
     if (host.dataset.size === 'small') return;
     const isNew = this.shown.name !== name || this.shown.profiles !== profiles;
     if (isNew) this.shown = { name, profiles, graph: profiles.graph };
@@ -103,16 +118,23 @@ export class FunctionPanel {
   }
 
   draw() {
-    const { graph, name, profiles: { unit } } = this.shown, mode = this.shown.mode = this.options.mode;
+    const {
+        graph,
+        name,
+        profiles: { unit },
+      } = this.shown,
+      mode = (this.shown.mode = this.options.mode);
     this.sandwich.show(graph.sides && mode === 'share' ? byShares(graph) : graph, name, { unit, mode });
   }
 
   load({ name, profiles }) {
     this.running?.abort();
-    const { signal } = this.running = new AbortController();
+    const { signal } = (this.running = new AbortController());
     if (profiles.isTruncated && name) this.loadSmallFrames(this.shown, signal);
-    this.details().then((view) => signal.aborted || view.show(name, profiles, signal),
-      (error) => $('lines').replaceChildren(noticeElement(failure('Could not load the source', error))));
+    this.details().then(
+      (view) => signal.aborted || view.show(name, profiles, signal),
+      (error) => $('lines').replaceChildren(noticeElement(failure('Could not load the source', error))),
+    );
   }
 
   /**
@@ -120,7 +142,8 @@ export class FunctionPanel {
    * profiles have expired and only their roll-ups remain, or if the function is known only after symbolization.
    */
   async loadSmallFrames(shown, signal) {
-    const load = async ({ parameters }) => decode(await getPartial('/api/v1/flamegraph', { ...parameters, function: shown.name }, signal));
+    const load = async ({ parameters }) =>
+      decode(await getPartial('/api/v1/flamegraph', { ...parameters, function: shown.name }, signal));
     const graphs = await Promise.all(shown.profiles.sides.map(load)).catch(() => null);
     if (!graphs || signal.aborted) return;
     const graph = graphs.length > 1 ? joined(...graphs) : graphs[0];

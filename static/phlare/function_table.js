@@ -15,14 +15,32 @@ export class FunctionTable {
    * @param {(name: string) => void} [callbacks.onselect] a function was chosen
    */
   constructor(host, { onhover = () => {}, onselect = () => {} } = {}) {
-    Object.assign(this, { onhover, all: [], rows: [], total: 0, unit: '', text: '', hovered: null, by: 'self', rising: false });
+    Object.assign(this, {
+      onhover,
+      all: [],
+      rows: [],
+      total: 0,
+      unit: '',
+      text: '',
+      hovered: null,
+      by: 'self',
+      rising: false,
+    });
     host.classList.add('function-table');
-    this.grid = functionGrid(host, 'grid', 'Functions',
-      COLUMNS.map(([key, text]) => [{ 'data-key': key }, element('button', { onclick: () => this.sort(key) }, text)]));
+    this.grid = functionGrid(
+      host,
+      'grid',
+      'Functions',
+      COLUMNS.map(([key, text]) => [{ 'data-key': key }, element('button', { onclick: () => this.sort(key) }, text)]),
+    );
     this.list = new VirtualList(this.grid, {
-      height: ROW, make: () => functionRow(), fill: (element, index) => this.fill(element, this.rows[index]),
+      height: ROW,
+      make: () => functionRow(),
+      fill: (element, index) => this.fill(element, this.rows[index]),
       onactive: (index) => onhover(this.rows[index]?.name ?? null),
-      onpoint: (index) => { if (index < 0 || this.rows[index].name !== this.hovered) onhover(this.rows[index]?.name ?? null); },
+      onpoint: (index) => {
+        if (index < 0 || this.rows[index].name !== this.hovered) onhover(this.rows[index]?.name ?? null);
+      },
       onchoose: (index) => onselect(this.rows[index].name),
     });
     this.show([], 0, '');
@@ -62,7 +80,8 @@ export class FunctionTable {
     else rows.sort((a, b) => sign * (a[this.by] - b[this.by]));
     this.rows = rows;
     this.grid.ariaRowCount = rows.length + 1;
-    for (const cell of this.grid.firstChild.children) cell.ariaSort = cell.dataset.key !== this.by ? 'none' : this.rising ? 'ascending' : 'descending';
+    for (const cell of this.grid.firstChild.children)
+      cell.ariaSort = cell.dataset.key !== this.by ? 'none' : this.rising ? 'ascending' : 'descending';
     this.list.show(rows.length);
   }
 

@@ -16,13 +16,29 @@ export class GraphChart extends MetricStrip {
     super.show(data);
     this.pinned = -1;
     this.highlight(-1);
-    this.legend.replaceChildren(...seriesNames(this.series.map(({ labels }) => labels)).map((name, line) => element('li', {},
-      element('button', {
-        'aria-pressed': false,
-        onclick: () => { this.pin(line === this.pinned ? -1 : line); this.onselect(this.inner); },
-        onpointerenter: () => this.highlight(line),
-        onpointerleave: () => this.highlight(this.pinned),
-      }, element('span', { class: 'swatch', style: `background: ${lineColour(line)}` }), element('span', {}, name), element('span', { class: 'number' })))));
+    this.legend.replaceChildren(
+      ...seriesNames(this.series.map(({ labels }) => labels)).map((name, line) =>
+        element(
+          'li',
+          {},
+          element(
+            'button',
+            {
+              'aria-pressed': false,
+              onclick: () => {
+                this.pin(line === this.pinned ? -1 : line);
+                this.onselect(this.inner);
+              },
+              onpointerenter: () => this.highlight(line),
+              onpointerleave: () => this.highlight(this.pinned),
+            },
+            element('span', { class: 'swatch', style: `background: ${lineColour(line)}` }),
+            element('span', {}, name),
+            element('span', { class: 'number' }),
+          ),
+        ),
+      ),
+    );
     this.showValues(-1);
   }
 
@@ -43,7 +59,9 @@ export class GraphChart extends MetricStrip {
   /** Highlight a line until another one is pinned; -1 for none. */
   pin(line) {
     this.pinned = line;
-    this.legend.querySelectorAll('button').forEach((button, index) => { button.ariaPressed = index === line; });
+    this.legend.querySelectorAll('button').forEach((button, index) => {
+      button.ariaPressed = index === line;
+    });
     this.highlight(line);
   }
 
@@ -58,7 +76,9 @@ export class GraphChart extends MetricStrip {
 
   /** The labels of the pinned line, or else of the line with the largest value in an interval. */
   labelsOfInterest({ from, until }) {
-    const peaks = this.series.map(({ timestamps_ms: times, values }) => Math.max(...values.filter((_, index) => from < times[index] && times[index] <= until)));
+    const peaks = this.series.map(({ timestamps_ms: times, values }) =>
+      Math.max(...values.filter((_, index) => from < times[index] && times[index] <= until)),
+    );
     return this.series[this.pinned < 0 ? peaks.indexOf(Math.max(...peaks)) : this.pinned]?.labels ?? {};
   }
 }

@@ -8,12 +8,19 @@ export const PROCESS_LABELS = ['pod', 'instance'];
 
 /** Parameters of /query_range. The last step is the end of the range, so that the chart ends with the table's values. */
 export function rangeParameters(query, { from, until }, step) {
-  return { query, start: (until - Math.floor((until - from) / step / 1000) * step * 1000) / 1000, end: until / 1000, step };
+  return {
+    query,
+    start: (until - Math.floor((until - from) / step / 1000) * step * 1000) / 1000,
+    end: until / 1000,
+    step,
+  };
 }
 
 /** Split the label sets of series into the labels that all share, and the sorted names of the others. */
 export function splitLabels(sets) {
-  const common = Object.fromEntries(Object.entries(sets[0] ?? {}).filter(([name, value]) => sets.every((one) => one[name] === value)));
+  const common = Object.fromEntries(
+    Object.entries(sets[0] ?? {}).filter(([name, value]) => sets.every((one) => one[name] === value)),
+  );
   const names = [...new Set(sets.flatMap(Object.keys))].filter((name) => !Object.hasOwn(common, name)).sort();
   return { common, names };
 }
@@ -22,26 +29,46 @@ export function splitLabels(sets) {
 export function seriesNames(sets) {
   const { names } = splitLabels(sets);
   return sets.map((labels) => {
-    const { __name__: metric, ...own } = Object.fromEntries(Object.entries(labels).filter(([name]) => sets.length === 1 || names.includes(name)));
-    return [metric, Object.entries(own).map((pair) => pair.join('=')).join(', ')].filter(Boolean).join(' ') || '{}';
+    const { __name__: metric, ...own } = Object.fromEntries(
+      Object.entries(labels).filter(([name]) => sets.length === 1 || names.includes(name)),
+    );
+    return (
+      [
+        metric,
+        Object.entries(own)
+          .map((pair) => pair.join('='))
+          .join(', '),
+      ]
+        .filter(Boolean)
+        .join(' ') || '{}'
+    );
   });
 }
 
 /** The rows of a response of /query: [{labels, text}]. A range vector has one line of text per sample. */
 export function tableRows({ resultType, result }, timeText) {
   const textOf = (value) => (typeof value === 'string' ? value : `histogram: count ${value.count}, sum ${value.sum}`);
-  if (resultType === 'vector') return result.map(({ metric, value, histogram }) => ({ labels: metric, text: textOf((value ?? histogram)[1]) }));
+  if (resultType === 'vector')
+    return result.map(({ metric, value, histogram }) => ({ labels: metric, text: textOf((value ?? histogram)[1]) }));
   if (resultType !== 'matrix') return [{ labels: {}, text: result[1] }];
   return result.map(({ metric, values = [], histograms = [] }) => ({
-    labels: metric, text: [...values, ...histograms].map(([time, value]) => `${textOf(value)} at ${timeText(1000 * time)}`).join('\n'),
+    labels: metric,
+    text: [...values, ...histograms].map(([time, value]) => `${textOf(value)} at ${timeText(1000 * time)}`).join('\n'),
   }));
 }
 
 /** A query split at the `location` of its error, with the line and column. The server counts code points. */
 export function splitAtError(query, { start, end }) {
-  const characters = [...query], part = (...ends) => characters.slice(...ends).join('');
+  const characters = [...query],
+    part = (...ends) => characters.slice(...ends).join('');
   const lines = part(0, start).split('\n');
-  return { before: part(0, start), wrong: part(start, end), after: part(end), line: lines.length, column: [...lines.at(-1)].length + 1 };
+  return {
+    before: part(0, start),
+    wrong: part(start, end),
+    after: part(end),
+    line: lines.length,
+    column: [...lines.at(-1)].length + 1,
+  };
 }
 
 /**
@@ -51,10 +78,17 @@ export function splitAtError(query, { start, end }) {
 export function profilesOf(labels, profiled) {
   const named = SERVICE_LABELS.flatMap((name) => (labels[name] ? [labels[name], labels[name].split('/').at(-1)] : [])); // OTLP's job is namespace/service
   const service = named.find((name) => profiled.some((one) => one.service_name === name));
-  const found = (pairs) => ({ query: formatSelector(pairs.map(([name, value]) => ({ name, op: '=', value }))), name: pairs.at(-1)[1] });
+  const found = (pairs) => ({
+    query: formatSelector(pairs.map(([name, value]) => ({ name, op: '=', value }))),
+    name: pairs.at(-1)[1],
+  });
   for (const name of PROCESS_LABELS.filter((one) => labels[one])) {
     const process = profiled.find((one) => one[name] === labels[name] && (!service || one.service_name === service));
-    if (process) return found([['service_name', process.service_name ?? ''], [name, labels[name]]]);
+    if (process)
+      return found([
+        ['service_name', process.service_name ?? ''],
+        [name, labels[name]],
+      ]);
   }
   return service ? found([['service_name', service]]) : null;
 }
@@ -63,7 +97,9 @@ export function profilesOf(labels, profiled) {
 export function ruleFile(query, threshold) {
   const code = masked(query).replace(/\{[^}]*\}/g, '');
   const hasCondition = /[<>]|[=!]=|\babsent(?:_over_time)?\s*\(/.test(code);
-  const names = code.replace(/\b(?:by|without|on|ignoring)\s*\([^)]*\)/gi, '').match(/\b[a-zA-Z_][\w:]*(?![\w:]|\s*\()/g);
+  const names = code
+    .replace(/\b(?:by|without|on|ignoring)\s*\([^)]*\)/gi, '')
+    .match(/\b[a-zA-Z_][\w:]*(?![\w:]|\s*\()/g);
   const words = (names?.[0] ?? 'metric').split(/[_:]+/).filter(Boolean);
   const name = words.map((word) => word[0].toUpperCase() + word.slice(1)).join('') + (hasCondition ? 'Alert' : 'High');
   const expr = hasCondition ? query : `${query}${query.includes('#') ? '\n' : ' '}> ${threshold}`;

@@ -11,7 +11,13 @@ import { FunctionTable } from './function_table.js';
 import { opens } from './menu.js';
 import { $, element } from './page.js';
 
-const VIEWS = { flame: ['flame'], table: ['functions'], both: ['flame', 'functions'], tree: ['call-tree'], across: ['across'] };
+const VIEWS = {
+  flame: ['flame'],
+  table: ['functions'],
+  both: ['flame', 'functions'],
+  tree: ['call-tree'],
+  across: ['across'],
+};
 const KEYS = Object.keys(VIEWS);
 const MAX_STEPS_CHARS = 6000; // of steps in a link; proxies limit the length of URLs
 
@@ -24,9 +30,9 @@ export class GraphPanel {
    */
   constructor(state, { onsteps, onaction, onacross, side, wantsTop = () => null }) {
     Object.assign(this, { state, onsteps, onacross, side, wantsTop, response: null, ready: false, restoring: false });
-    const menu = this.menu = (action, frame) => this.act(action, frame, onaction);
+    const menu = (this.menu = (action, frame) => this.act(action, frame, onaction));
     this.function = new FunctionPanel(state, menu);
-    const onselect = this.onselect = (frame, graph) => this.function.follow(frame, graph);
+    const onselect = (this.onselect = (frame, graph) => this.function.follow(frame, graph));
     this.flame = new FlameGraph($('flame'), {
       onframe: (frame) => this.table?.hover(frame && frame.frames === 1 ? frame.name : null),
       onmenu: menu,
@@ -34,36 +40,75 @@ export class GraphPanel {
       onchange: () => this.changed(),
       functionsOf: (profile) => this.rows(profile),
     });
-    this.table = new FunctionTable($('functions'), { onhover: (name) => this.flame.hover(name), onselect: (name) => this.function.open(name) });
+    this.table = new FunctionTable($('functions'), {
+      onhover: (name) => this.flame.hover(name),
+      onselect: (name) => this.function.open(name),
+    });
     this.tree = new CallTree($('call-tree'), { onselect: (node, name) => this.function.open(name) });
     this.ready = true;
     this.controls();
   }
 
   /** Create another flame graph that shares the frame menu. */
-  graphIn(host, onframe) { return new FlameGraph(host, { onframe, onmenu: this.menu, onselect: this.onselect }); }
+  graphIn(host, onframe) {
+    return new FlameGraph(host, { onframe, onmenu: this.menu, onselect: this.onselect });
+  }
 
   controls() {
-    for (const button of document.querySelectorAll('#views [data-view]')) button.addEventListener('click', () => this.setView(button.dataset.view));
-    $('search').addEventListener('input', () => { this.state.set({ q: $('search').value }, { replace: true }); this.search(); });
+    for (const button of document.querySelectorAll('#views [data-view]'))
+      button.addEventListener('click', () => this.setView(button.dataset.view));
+    $('search').addEventListener('input', () => {
+      this.state.set({ q: $('search').value }, { replace: true });
+      this.search();
+    });
     $('search').addEventListener('keydown', (event) => {
       if (event.key === 'Enter') this.flame.nextMatch(event.shiftKey ? -1 : 1);
-      else if (event.key === 'Escape' && $('search').value) { $('search').value = ''; this.state.set({ q: '' }, { replace: true }); this.search(); }
+      else if (event.key === 'Escape' && $('search').value) {
+        $('search').value = '';
+        this.state.set({ q: '' }, { replace: true });
+        this.search();
+      }
     });
     $('undo').addEventListener('click', () => this.flame.undo());
     $('direction').addEventListener('click', () => this.toggleDirection());
-    $('colour').addEventListener('change', () => { this.state.set({ colour: $('colour').value }); this.applyOptions(); });
+    $('colour').addEventListener('change', () => {
+      this.state.set({ colour: $('colour').value });
+      this.applyOptions();
+    });
     opens($('hide'), (panel) => this.presets(panel), { label: 'Hide frames' });
     addEventListener('keydown', (event) => this.key(event));
   }
 
   presets(panel) {
     const taken = new Set(this.flame.transforms.map((one) => one.preset));
-    const item = (text, transform, isTaken) => element('li', {}, element('button', {
-      class: 'quiet', disabled: isTaken, onclick: (event) => { event.target.closest('[popover]').hidePopover(); this.flame.apply(transform); },
-    }, text));
-    panel.append(element('ul', { class: 'choices' }, ...Object.entries(PRESETS).map(([preset, { label }]) => item(label, { kind: 'preset', preset }, taken.has(preset))),
-      item('Collapse recursion', { kind: 'collapse' }, false), item('Invert call tree', { kind: 'invert' }, false)));
+    const item = (text, transform, isTaken) =>
+      element(
+        'li',
+        {},
+        element(
+          'button',
+          {
+            class: 'quiet',
+            disabled: isTaken,
+            onclick: (event) => {
+              event.target.closest('[popover]').hidePopover();
+              this.flame.apply(transform);
+            },
+          },
+          text,
+        ),
+      );
+    panel.append(
+      element(
+        'ul',
+        { class: 'choices' },
+        ...Object.entries(PRESETS).map(([preset, { label }]) =>
+          item(label, { kind: 'preset', preset }, taken.has(preset)),
+        ),
+        item('Collapse recursion', { kind: 'collapse' }, false),
+        item('Invert call tree', { kind: 'invert' }, false),
+      ),
+    );
   }
 
   /** Show a response. Pass `graph` to show something other than its decoded graph. */
@@ -76,7 +121,14 @@ export class GraphPanel {
     this.flame.show(graph, { unit: response.unit, title: 'Flame graph', transforms: this.steps() });
     this.restoring = false;
     const { base } = this.flame.steps;
-    if (isNew) this.function.show({ graph: base, unit: response.unit, sides: [this.side()], isTruncated: response.hidden_nodes > 0, initial: () => this.rows(base)[0]?.name ?? '' });
+    if (isNew)
+      this.function.show({
+        graph: base,
+        unit: response.unit,
+        sides: [this.side()],
+        isTruncated: response.hidden_nodes > 0,
+        initial: () => this.rows(base)[0]?.name ?? '',
+      });
     this.restore();
   }
 
@@ -85,7 +137,11 @@ export class GraphPanel {
     const { values } = this.state;
     if (this.response && JSON.stringify(this.flame.transforms) !== JSON.stringify(this.steps())) {
       this.restoring = true;
-      this.flame.show(this.flame.steps.base, { unit: this.response.unit, title: 'Flame graph', transforms: this.steps() });
+      this.flame.show(this.flame.steps.base, {
+        unit: this.response.unit,
+        title: 'Flame graph',
+        transforms: this.steps(),
+      });
       this.restoring = false;
     }
     if ($('search').value !== values.q) $('search').value = values.q;
@@ -99,7 +155,9 @@ export class GraphPanel {
     try {
       const found = JSON.parse(this.state.values.steps || '[]');
       return Array.isArray(found) ? found.filter(isStep) : [];
-    } catch { return []; }
+    } catch {
+      return [];
+    }
   }
 
   changed() {
@@ -114,19 +172,34 @@ export class GraphPanel {
 
   /** Move the focus to the first visible part, because the focused element was removed. */
   takeFocus() {
-    [...$('graph-views').querySelectorAll('[tabindex="0"]')].find((one) => one.checkVisibility())?.focus({ preventScroll: true });
+    [...$('graph-views').querySelectorAll('[tabindex="0"]')]
+      .find((one) => one.checkVisibility())
+      ?.focus({ preventScroll: true });
   }
 
   trail() {
     const { trail } = this.flame;
-    const steps = trail.map(({ label }, index) => element('li', {}, element('button', {
-      class: 'quiet', title: label, 'aria-current': index === trail.length - 1 ? 'step' : null, onclick: () => this.flame.back(index + 1),
-    }, label)));
+    const steps = trail.map(({ label }, index) =>
+      element(
+        'li',
+        {},
+        element(
+          'button',
+          {
+            class: 'quiet',
+            title: label,
+            'aria-current': index === trail.length - 1 ? 'step' : null,
+            onclick: () => this.flame.back(index + 1),
+          },
+          label,
+        ),
+      ),
+    );
     const whole = element('li', {}, element('button', { class: 'quiet', onclick: () => this.flame.back(0) }, 'All'));
     const held = document.activeElement.closest('#trail button, #undo');
     $('trail').replaceChildren(...(trail.length ? [whole, ...steps] : []));
     $('undo').disabled = !trail.length;
-    if (held && (!$('trail').contains(held) && held !== $('undo') || !trail.length)) this.takeFocus();
+    if (held && ((!$('trail').contains(held) && held !== $('undo')) || !trail.length)) this.takeFocus();
   }
 
   setView(view) {
@@ -144,7 +217,8 @@ export class GraphPanel {
   views() {
     const { values } = this.state;
     const view = viewOf(values.view);
-    for (const button of document.querySelectorAll('#views [data-view]')) button.ariaPressed = button.dataset.view === view;
+    for (const button of document.querySelectorAll('#views [data-view]'))
+      button.ariaPressed = button.dataset.view === view;
     const held = document.activeElement.closest('#graph-views > *');
     for (const id of new Set(Object.values(VIEWS).flat())) $(id).hidden = !VIEWS[view].includes(id);
     $('graph-views').dataset.view = view;
@@ -165,10 +239,14 @@ export class GraphPanel {
   }
 
   /** Update the side-by-side view from the state, if it is visible. */
-  across() { if (this.response && this.state.values.view === 'across') this.onacross(); }
+  across() {
+    if (this.response && this.state.values.view === 'across') this.onacross();
+  }
 
   /** Function rows. If the graph omits small frames, the server's rows are used, so that every number is exact. */
-  rows(profile) { return (profile === this.flame.steps.base ? this.wantsTop() : null) ?? functions(profile); }
+  rows(profile) {
+    return (profile === this.flame.steps.base ? this.wantsTop() : null) ?? functions(profile);
+  }
 
   /** Update the function values after their rows were loaded. */
   relist() {
@@ -179,7 +257,9 @@ export class GraphPanel {
   search() {
     const text = this.state.values.q;
     this.found = this.flame.search(text);
-    $('search-result').textContent = this.found ? `${counted(this.found.functions, 'function')} · ${percent(this.found.share)}` : '';
+    $('search-result').textContent = this.found
+      ? `${counted(this.found.functions, 'function')} · ${percent(this.found.share)}`
+      : '';
     this.table.filter(text);
     this.tree.search(text);
     this.across();
@@ -192,7 +272,8 @@ export class GraphPanel {
 
   applyOptions() {
     const { direction, colour } = this.state.values;
-    const view = direction === 'flame' ? 'flame' : 'icicle', scheme = colour === 'value' ? 'value' : 'package';
+    const view = direction === 'flame' ? 'flame' : 'icicle',
+      scheme = colour === 'value' ? 'value' : 'package';
     $('direction').ariaPressed = view === 'flame';
     $('colour').value = scheme;
     if (this.flame.view !== view || this.flame.options.scheme !== scheme) this.flame.set({ view, scheme });
@@ -210,7 +291,14 @@ export class GraphPanel {
   }
 
   key(event) {
-    if (event.defaultPrevented || event.ctrlKey || event.metaKey || event.altKey || event.target.closest('input, select, textarea, [popover]')) return;
+    if (
+      event.defaultPrevented ||
+      event.ctrlKey ||
+      event.metaKey ||
+      event.altKey ||
+      event.target.closest('input, select, textarea, [popover]')
+    )
+      return;
     if (event.key === '/') $('search').focus();
     else if (KEYS[event.key - 1]) this.setView(KEYS[event.key - 1]);
     else if (event.key === 'Backspace') this.flame.undo();
@@ -229,7 +317,16 @@ export class GraphPanel {
   }
 }
 
-const KINDS = { focus: 'name', hide: 'name', merge: 'name', zoom: 'path', subtree: 'path', collapse: null, invert: null, preset: 'preset' };
+const KINDS = {
+  focus: 'name',
+  hide: 'name',
+  merge: 'name',
+  zoom: 'path',
+  subtree: 'path',
+  collapse: null,
+  invert: null,
+  preset: 'preset',
+};
 
 /** Serialise transforms for the URL. */
 const written = (transforms) => (transforms.length ? JSON.stringify(transforms) : '');
@@ -242,5 +339,10 @@ export function isStep(step) {
   if (!step || !Object.hasOwn(KINDS, step.kind)) return false;
   if (step.kind === 'preset') return Object.hasOwn(PRESETS, step.preset);
   const value = step[KINDS[step.kind]];
-  return KINDS[step.kind] === null || (KINDS[step.kind] === 'path' ? Array.isArray(value) && value.every((one) => typeof one === 'string') : typeof value === 'string');
+  return (
+    KINDS[step.kind] === null ||
+    (KINDS[step.kind] === 'path'
+      ? Array.isArray(value) && value.every((one) => typeof one === 'string')
+      : typeof value === 'string')
+  );
 }

@@ -19,10 +19,13 @@ export function showHealth({ state, title, lines }) {
 }
 
 /** Poll the health status for the dot in the header. */
-export const watchHealth = () => poll(async () => {
-  try { showHealth(await getJson('/api/v1/health', { attempts: 1, signal: AbortSignal.timeout(TIMEOUT_MS) })); } catch (error) {
-    showHealth({ state: 'down', title: 'Down', lines: [error.message] });
-    return false;
-  }
-  return true;
-}, PERIOD_SECONDS);
+export const watchHealth = () =>
+  poll(async () => {
+    try {
+      showHealth(await getJson('/api/v1/health', { attempts: 1, signal: AbortSignal.timeout(TIMEOUT_MS) }));
+    } catch (error) {
+      showHealth({ state: 'down', title: 'Down', lines: [error.message] });
+      return false;
+    }
+    return true;
+  }, PERIOD_SECONDS);

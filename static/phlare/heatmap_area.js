@@ -4,7 +4,11 @@ import { niceStep } from './chart_scale.js';
 /** A cell is {column, bucket}; column 1 is the step that ends one step after the start of the range. */
 
 /** The bucket of a value; the last bucket has no upper bound. */
-export const bucketOf = (floors, value) => Math.max(0, floors.findLastIndex((floor) => floor <= value));
+export const bucketOf = (floors, value) =>
+  Math.max(
+    0,
+    floors.findLastIndex((floor) => floor <= value),
+  );
 
 /**
  * The times and values, both ends included, of the cells between two corners. The lowest and the highest bucket are
@@ -14,8 +18,11 @@ export const bucketOf = (floors, value) => Math.max(0, floors.findLastIndex((flo
 export function areaOf({ from, until, step, floors }, one, other) {
   const [first, last] = [Math.min(one.column, other.column), Math.max(one.column, other.column)];
   const [low, high] = [Math.min(one.bucket, other.bucket), Math.max(one.bucket, other.bucket)];
-  const least = low ? floors[low] : 0, most = high + 1 < floors.length ? floors[high + 1] - 1 : null;
-  return most !== null && most < least ? null : { from: from + (first - 1) * step + 1, until: Math.min(until, from + last * step), least, most };
+  const least = low ? floors[low] : 0,
+    most = high + 1 < floors.length ? floors[high + 1] - 1 : null;
+  return most !== null && most < least
+    ? null
+    : { from: from + (first - 1) * step + 1, until: Math.min(until, from + last * step), least, most };
 }
 
 /**
@@ -25,10 +32,15 @@ export function areaOf({ from, until, step, floors }, one, other) {
  */
 export function bucketAxis(floors, unit) {
   if (!floors.length) return { step: 1, ticks: [] };
-  const [low, high] = [floors[0], floors.at(-1)], step = niceStep(Math.max(1, (high - low) / 5, high / 100), unit), ticks = [];
+  const [low, high] = [floors[0], floors.at(-1)],
+    step = niceStep(Math.max(1, (high - low) / 5, high / 100), unit),
+    ticks = [];
   for (let value = Math.ceil(low / step) * step; value <= high; value += step) {
     const bucket = bucketOf(floors, value);
-    ticks.push([value, value === floors[bucket] ? bucket : bucket + (value - floors[bucket]) / (floors[bucket + 1] - floors[bucket])]);
+    ticks.push([
+      value,
+      value === floors[bucket] ? bucket : bucket + (value - floors[bucket]) / (floors[bucket + 1] - floors[bucket]),
+    ]);
   }
   return { step, ticks: ticks.length ? ticks : [[low, bucketOf(floors, low)]] };
 }

@@ -19,7 +19,9 @@ export function countValues(series) {
     }
   }
   const names = [...labels.keys()].sort();
-  return new Map(names.map((name) => [name, [...labels.get(name)].sort(([a, m], [b, n]) => n - m || (a < b ? -1 : 1))]));
+  return new Map(
+    names.map((name) => [name, [...labels.get(name)].sort(([a, m], [b, n]) => n - m || (a < b ? -1 : 1))]),
+  );
 }
 
 /**
@@ -28,13 +30,19 @@ export function countValues(series) {
  * `truncated` is the set of labels that have further values
  */
 export async function loadLabels(path, parameters, signal) {
-  const limited = { ...parameters, limit: MAX_LISTED }, truncated = new Set();
+  const limited = { ...parameters, limit: MAX_LISTED },
+    truncated = new Set();
   const { series, is_truncated: isTruncated, sources } = await getPartial(path, limited, signal);
   if (!isTruncated) return { labels: countValues(series), truncated, sources };
-  const labels = new Map(), { names } = await getPartial('/api/v1/labels', parameters, signal);
-  for (const name of names.filter((one) => !one.startsWith('__'))) { // sequentially, to occupy one server thread
+  const labels = new Map(),
+    { names } = await getPartial('/api/v1/labels', parameters, signal);
+  for (const name of names.filter((one) => !one.startsWith('__'))) {
+    // sequentially, to occupy one server thread
     const values = await getPartial(`/api/v1/labels/${encodeURIComponent(name)}/values`, limited, signal);
-    labels.set(name, values.names.map((value) => [value, null]));
+    labels.set(
+      name,
+      values.names.map((value) => [value, null]),
+    );
     if (values.is_truncated) truncated.add(name);
   }
   return { labels, truncated, sources };
@@ -42,7 +50,9 @@ export async function loadLabels(path, parameters, signal) {
 
 export class LabelBar {
   /** `onquery(text)` is called with the new query. */
-  constructor(host, { onquery }) { Object.assign(this, { host, onquery, labels: new Map(), truncated: new Set(), key: '' }); }
+  constructor(host, { onquery }) {
+    Object.assign(this, { host, onquery, labels: new Map(), truncated: new Set(), key: '' });
+  }
 
   /** `loaded` is a result of loadLabels, or null to leave the previous labels until new ones are loaded. */
   show(query, loaded = null) {
@@ -60,17 +70,33 @@ export class LabelBar {
     const text = `${one.name} ${one.op} ${one.value || '(empty)'}`;
     const without = () => this.onquery(formatSelector(matchers.filter((other) => other !== one)));
     const isImplied = one.name === 'service_name' && one.op === '='; // by the selected service
-    return element('span', { class: `chip ${one.op.startsWith('!') ? 'out' : isImplied ? 'implied' : 'in'}` }, text,
-      element('button', { class: 'quiet', 'aria-label': `Remove ${text}`, onclick: without }, '×'));
+    return element(
+      'span',
+      { class: `chip ${one.op.startsWith('!') ? 'out' : isImplied ? 'implied' : 'in'}` },
+      text,
+      element('button', { class: 'quiet', 'aria-label': `Remove ${text}`, onclick: without }, '×'),
+    );
   }
 
   label(name, count, matchers) {
-    const hasMore = this.truncated.has(name), title = `${hasMore ? 'More than ' : ''}${counted(count, 'value')} of ${name}`;
-    const button = element('button', { class: 'label', title }, name, ' ', element('span', { class: 'dim' }, hasMore ? `${count}+` : count));
-    const close = opens(button, (panel) => this.values(panel, name, this.labels.get(name) ?? [], (change, value) => {
-      close();
-      this.onquery(formatSelector(change(matchers, name, value)));
-    }), { label: `Values of ${name}` });
+    const hasMore = this.truncated.has(name),
+      title = `${hasMore ? 'More than ' : ''}${counted(count, 'value')} of ${name}`;
+    const button = element(
+      'button',
+      { class: 'label', title },
+      name,
+      ' ',
+      element('span', { class: 'dim' }, hasMore ? `${count}+` : count),
+    );
+    const close = opens(
+      button,
+      (panel) =>
+        this.values(panel, name, this.labels.get(name) ?? [], (change, value) => {
+          close();
+          this.onquery(formatSelector(change(matchers, name, value)));
+        }),
+      { label: `Values of ${name}` },
+    );
     return button;
   }
 
@@ -78,17 +104,42 @@ export class LabelBar {
     const list = element('ul', { class: 'values' });
     const fill = (text) => {
       const found = values.filter(([value]) => value.toLowerCase().includes(text.toLowerCase()));
-      const rows = found.slice(0, MAX_ROWS).map(([value, count]) => element('li', {},
-        element('span', { class: 'value' }, value), element('span', { class: 'dim number' }, count === null ? '' : `${count} series`),
-        element('button', { 'aria-label': `Include ${name} ${value}`, onclick: () => choose(including, value) }, '+'),
-        element('button', { 'aria-label': `Exclude ${name} ${value}`, onclick: () => choose(excluding, value) }, '−')));
+      const rows = found
+        .slice(0, MAX_ROWS)
+        .map(([value, count]) =>
+          element(
+            'li',
+            {},
+            element('span', { class: 'value' }, value),
+            element('span', { class: 'dim number' }, count === null ? '' : `${count} series`),
+            element(
+              'button',
+              { 'aria-label': `Include ${name} ${value}`, onclick: () => choose(including, value) },
+              '+',
+            ),
+            element(
+              'button',
+              { 'aria-label': `Exclude ${name} ${value}`, onclick: () => choose(excluding, value) },
+              '−',
+            ),
+          ),
+        );
       const rest = found.length - rows.length;
-      list.replaceChildren(...rows, ...(rest > 0 ? [element('li', { class: 'dim' }, `${rest} more. Type to filter.`)] : []));
+      list.replaceChildren(
+        ...rows,
+        ...(rest > 0 ? [element('li', { class: 'dim' }, `${rest} more. Type to filter.`)] : []),
+      );
     };
-    const filter = element('input', { type: 'search', 'aria-label': `Filter values of ${name}`, placeholder: 'Filter', oninput: () => fill(filter.value) });
+    const filter = element('input', {
+      type: 'search',
+      'aria-label': `Filter values of ${name}`,
+      placeholder: 'Filter',
+      oninput: () => fill(filter.value),
+    });
     fill('');
     panel.append(filter, list);
-    if (this.truncated.has(name)) panel.append(element('p', { class: 'dim' }, 'Not all values are listed. Type any other into the query.'));
+    if (this.truncated.has(name))
+      panel.append(element('p', { class: 'dim' }, 'Not all values are listed. Type any other into the query.'));
     return filter;
   }
 }

@@ -33,7 +33,20 @@ export class Loader {
 
   /** The notice after the user cancelled a request. */
   cancelledNotice(retry) {
-    return ['info', `${this.what} cancelled.`, element('button', { onclick: () => { this.isCancelled = false; retry(); } }, 'Try again')];
+    return [
+      'info',
+      `${this.what} cancelled.`,
+      element(
+        'button',
+        {
+          onclick: () => {
+            this.isCancelled = false;
+            retry();
+          },
+        },
+        'Try again',
+      ),
+    ];
   }
 
   /** Cancel the running request. */
@@ -46,7 +59,10 @@ export class Loader {
     this.host.ariaBusy = true;
     const startedAt = performance.now();
     this.timers = [
-      setTimeout(() => this.host.classList.add(this.host.childElementCount || !this.skeleton ? 'busy' : this.skeleton), QUIET_MS),
+      setTimeout(
+        () => this.host.classList.add(this.host.childElementCount || !this.skeleton ? 'busy' : this.skeleton),
+        QUIET_MS,
+      ),
       setTimeout(() => this.showProgress(startedAt), LONG_MS),
     ];
   }
@@ -56,7 +72,9 @@ export class Loader {
     const progress = element('progress', { 'aria-label': this.what });
     const { signal } = this.controller;
     let blocks = '';
-    const tick = () => { seconds.textContent = `${this.what}: ${Math.round((performance.now() - startedAt) / 1000)} s${blocks}`; };
+    const tick = () => {
+      seconds.textContent = `${this.what}: ${Math.round((performance.now() - startedAt) / 1000)} s${blocks}`;
+    };
     const look = async () => {
       const found = await progressOf(signal).catch(() => null);
       if (this.controller?.signal !== signal) return;
@@ -69,13 +87,30 @@ export class Loader {
     tick();
     look();
     this.timers.push(setInterval(tick, 1000));
-    this.bar = element('div', { class: 'waiting', role: 'status' }, progress, seconds,
-      element('button', { onclick: () => { this.isCancelled = true; this.cancel(); } }, 'Cancel'));
+    this.bar = element(
+      'div',
+      { class: 'waiting', role: 'status' },
+      progress,
+      seconds,
+      element(
+        'button',
+        {
+          onclick: () => {
+            this.isCancelled = true;
+            this.cancel();
+          },
+        },
+        'Cancel',
+      ),
+    );
     this.host.before(this.bar);
   }
 
   clear() {
-    for (const timer of this.timers) { clearTimeout(timer); clearInterval(timer); }
+    for (const timer of this.timers) {
+      clearTimeout(timer);
+      clearInterval(timer);
+    }
     this.timers = [];
     this.controller = null;
     this.bar?.remove();

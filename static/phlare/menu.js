@@ -15,24 +15,37 @@ export function opens(button, fill, { label = button.textContent } = {}) {
   const panel = element('div', { popover: 'auto', class: 'menu', role: 'dialog', 'aria-label': label });
   button.ariaHasPopup = 'dialog';
   button.ariaExpanded = false;
-  const close = () => { if (panel.isConnected) panel.hidePopover(); };
+  const close = () => {
+    if (panel.isConnected) panel.hidePopover();
+  };
   panel.addEventListener('toggle', (event) => {
     button.ariaExpanded = event.newState === 'open';
     if (event.newState !== 'open') panel.remove();
   });
   button.addEventListener('click', () => {
-    if (panel.isConnected) { close(); return; }
+    if (panel.isConnected) {
+      close();
+      return;
+    }
     panel.replaceChildren();
     button.after(panel);
     const first = fill(panel, close);
     panel.showPopover();
-    const at = button.getBoundingClientRect(), below = innerHeight - at.bottom - 2 * EDGE;
-    putAt(panel, at.left, below < panel.offsetHeight && at.top > below ? at.top - panel.offsetHeight - GAP : at.bottom + GAP);
+    const at = button.getBoundingClientRect(),
+      below = innerHeight - at.bottom - 2 * EDGE;
+    putAt(
+      panel,
+      at.left,
+      below < panel.offsetHeight && at.top > below ? at.top - panel.offsetHeight - GAP : at.bottom + GAP,
+    );
     (first ?? panel.querySelector('input, button, a, select'))?.focus();
   });
   panel.addEventListener('keydown', (event) => {
     if (!event.key.startsWith('Arrow') || event.target.matches('select, input[type="datetime-local"]')) return;
-    step(event, [...panel.querySelectorAll('input, button, a, select')].filter((one) => one.offsetParent !== null));
+    step(
+      event,
+      [...panel.querySelectorAll('input, button, a, select')].filter((one) => one.offsetParent !== null),
+    );
   });
   return close;
 }

@@ -10,12 +10,15 @@ function lookedAt(changes) {
     const looked = { ...(stored?.of === tenant() && stored.looked), ...changes };
     if (changes) sessionStorage.setItem(STORE, JSON.stringify({ of: tenant(), looked }));
     return looked;
-  } catch { return changes ?? {}; } // without storage, only the links of this page get the state
+  } catch {
+    return changes ?? {};
+  } // without storage, only the links of this page get the state
 }
 
 /** Update the links. @param [changes] the page's `from` and `until`, and optionally its `query`, `type` and `code` */
 export function linkMenu(changes) {
-  const last = lookedAt(changes), parameters = { query: last, range: { from: last.from, until: last.until } };
+  const last = lookedAt(changes),
+    parameters = { query: last, range: { from: last.from, until: last.until } };
   for (const link of document.querySelectorAll('.top a[href], a[data-keeps]')) {
     if (link.pathname.includes('/admin/')) continue;
     link.href = withParameters(link.pathname, { ...parameters[link.dataset.keeps], tenant: tenant() });

@@ -20,10 +20,16 @@ export function metricParameters(expression, { from, until }) {
 /** Convert a Prometheus API response to chart lines, largest first. Non-numeric values and histograms become gaps. */
 export function linesOf({ data: { result } }) {
   const lines = result.map(({ metric, values = [] }) => {
-    const points = values.map(([time, text]) => [Math.round(time * 1000), Number(text)]).filter(([, value]) => Number.isFinite(value));
+    const points = values
+      .map(([time, text]) => [Math.round(time * 1000), Number(text)])
+      .filter(([, value]) => Number.isFinite(value));
     return { labels: metric, timestamps_ms: points.map(([time]) => time), values: points.map(([, value]) => value) };
   });
-  return lines.map((line) => [largest(line), line]).sort(([a], [b]) => b - a).slice(0, MAX_LINES).map(([, line]) => line);
+  return lines
+    .map((line) => [largest(line), line])
+    .sort(([a], [b]) => b - a)
+    .slice(0, MAX_LINES)
+    .map(([, line]) => line);
 }
 
 const largest = ({ values }) => values.reduce((a, b) => Math.max(a, b), -Infinity);
@@ -45,19 +51,28 @@ export class MetricStrip extends Timeline {
 
   pointText(index) {
     const time = this.times[index];
-    const there = this.series.flatMap(({ labels, timestamps_ms: times, values }) => (times.includes(time) ? [[values[times.indexOf(time)], labels]] : []));
+    const there = this.series.flatMap(({ labels, timestamps_ms: times, values }) =>
+      times.includes(time) ? [[values[times.indexOf(time)], labels]] : [],
+    );
     const named = there.sort(([a], [b]) => b - a).slice(0, MAX_NAMED);
-    const text = named.map(([value, labels]) => `${quantity(value, this.unit)}${this.series.length > 1 ? ` ${seriesText(labels)}` : ''}`).join(' · ');
+    const text = named
+      .map(
+        ([value, labels]) => `${quantity(value, this.unit)}${this.series.length > 1 ? ` ${seriesText(labels)}` : ''}`,
+      )
+      .join(' · ');
     return `${dateTime(time)}, ${text}${there.length > MAX_NAMED ? ` · ${there.length - MAX_NAMED} more` : ''}`;
   }
 
   /** The nearest point within one step. */
   pointAt(x) {
-    const distances = this.times.map((time) => Math.abs(time - this.time(x))), nearest = Math.min(...distances);
+    const distances = this.times.map((time) => Math.abs(time - this.time(x))),
+      nearest = Math.min(...distances);
     return nearest <= this.step ? distances.indexOf(nearest) : -1;
   }
 
-  centreOf(index) { return this.times[index]; }
+  centreOf(index) {
+    return this.times[index];
+  }
 
   /** A click selects the interval that a point covers, which ends at the point. */
   clicked(x) {
@@ -70,7 +85,8 @@ export class MetricStrip extends Timeline {
     this.series.forEach(({ timestamps_ms: times, values }, line) => {
       const path = new Path2D();
       values.forEach((value, index) => {
-        const x = this.px(times[index]), y = this.py(value);
+        const x = this.px(times[index]),
+          y = this.py(value);
         const isJoined = (other) => Math.abs(times[other] - times[index]) <= this.step;
         if (isJoined(index - 1)) path.lineTo(x, y);
         else if (isJoined(index + 1)) path.moveTo(x, y);

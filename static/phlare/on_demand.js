@@ -8,6 +8,8 @@ import { $ } from './page.js';
 export function onDemand(name, make = (exports) => exports) {
   let made;
   // Browsers do not retry a module that failed to load, and its URL changes when the server is upgraded.
-  const lost = () => { throw Object.assign(new Error('A script failed to load. Reload the page.'), { isFinal: true }); };
+  const lost = () => {
+    throw Object.assign(new Error('A script failed to load. Reload the page.'), { isFinal: true });
+  };
   return () => (made ??= import($('on-demand').dataset[name]).then(make, lost));
 }

@@ -17,12 +17,15 @@ export function originsText({ hide, focus, frames }) {
     frames && `Each frame is a ${frames}.`,
     focus && `Only stacks through ${named(focus)}; percentages are relative to these stacks.`,
     hide.length && `Merged into callers: ${hide.map(named).join(', ')}.`,
-  ].filter(Boolean).join(' ');
+  ]
+    .filter(Boolean)
+    .join(' ');
 }
 
 /** A caveat for source lines, to which the filters do not apply; empty if there are no filters. */
-export const sourceNote = (values) => (originsText(values) && 'These lines cover all calls, regardless of the library and file filters.')
-  || (values.code === 'own' ? 'In these lines, Self excludes library calls.' : '');
+export const sourceNote = (values) =>
+  (originsText(values) && 'These lines cover all calls, regardless of the library and file filters.') ||
+  (values.code === 'own' ? 'In these lines, Self excludes library calls.' : '');
 
 /** Show the state of the "My code / Everything" switch. Switching drops the steps, because they name frames. */
 export function showCodeSwitch({ code }, change) {
@@ -44,6 +47,9 @@ export function offerOrigins(button, page) {
   const menu = onDemand('originsMenu');
   opens(button, (panel) => {
     const host = panel.appendChild(element('div', { class: 'origins' }));
-    menu().then(({ OriginsMenu }) => new OriginsMenu(host, page), (error) => host.append(noticeElement(failure('Could not list libraries', error))));
+    menu().then(
+      ({ OriginsMenu }) => new OriginsMenu(host, page),
+      (error) => host.append(noticeElement(failure('Could not list libraries', error))),
+    );
   });
 }

@@ -9,7 +9,8 @@ const MAX_LISTED = 10_000; // the API's limit
 /** Names with one share per side, largest first. @param response of /api/v1/top or /api/v1/diff/top */
 export function originRows(response) {
   const sides = 'total' in response ? ['total'] : ['left_total', 'right_total'];
-  return response.functions.map((row) => ({ name: row.name, shares: sides.map((side) => row[side] / (response[side] || 1)) }))
+  return response.functions
+    .map((row) => ({ name: row.name, shares: sides.map((side) => row[side] / (response[side] || 1)) }))
     .sort((a, b) => Math.max(...b.shares) - Math.max(...a.shares));
 }
 
@@ -28,30 +29,49 @@ export class OriginsMenu {
   constructor(host, page) {
     host.append($('origins-menu').content.cloneNode(true));
     const [kind, grouping, filter] = host.querySelectorAll('select, input');
-    Object.assign(this, { page, kind, grouping, filter, list: host.querySelector('ul'), note: host.querySelector('[role="status"]'), rows: [] });
+    Object.assign(this, {
+      page,
+      kind,
+      grouping,
+      filter,
+      list: host.querySelector('ul'),
+      note: host.querySelector('[role="status"]'),
+      rows: [],
+    });
     const { frames } = page.state.values;
     kind.value = frames === 'file' ? 'file' : 'library';
     grouping.checked = Boolean(frames);
     const group = () => page.change({ frames: grouping.checked ? kind.value : '', steps: '', fn: '' }); // these name frames
     grouping.onchange = group;
-    kind.onchange = () => { if (grouping.checked) group(); this.load(); };
+    kind.onchange = () => {
+      if (grouping.checked) group();
+      this.load();
+    };
     filter.oninput = () => this.draw();
     filter.focus();
     this.load();
   }
 
   async load() {
-    const kind = this.kind.value, [path, parameters] = this.page.tableRequest();
+    const kind = this.kind.value,
+      [path, parameters] = this.page.tableRequest();
     this.running?.abort();
-    const { signal } = this.running = new AbortController();
+    const { signal } = (this.running = new AbortController());
     this.rows = null;
     this.list.replaceChildren();
     this.note.textContent = 'Loading…';
     try {
-      this.rows = originRows(await getPartial(path, { ...parameters, hide: [], focus: '', code: '', frames: kind, limit: MAX_LISTED }, signal));
+      this.rows = originRows(
+        await getPartial(
+          path,
+          { ...parameters, hide: [], focus: '', code: '', frames: kind, limit: MAX_LISTED },
+          signal,
+        ),
+      );
       this.draw();
     } catch (error) {
-      if (!signal.aborted) this.note.replaceChildren(noticeElement(failure('Could not load the list', error, () => this.load())));
+      if (!signal.aborted)
+        this.note.replaceChildren(noticeElement(failure('Could not load the list', error, () => this.load())));
     }
   }
 
@@ -60,16 +80,35 @@ export class OriginsMenu {
     const typed = this.filter.value.trim().toLowerCase();
     const found = this.rows.filter(({ name }) => name.toLowerCase().includes(typed));
     refill(this.list, ...found.slice(0, MAX_ROWS).map((row) => this.row(row)));
-    const all = this.kind.value === 'file' ? counted(found.length, 'file') : counted(found.length, 'library', 'libraries');
+    const all =
+      this.kind.value === 'file' ? counted(found.length, 'file') : counted(found.length, 'library', 'libraries');
     this.note.textContent = `${found.length > MAX_ROWS ? `${MAX_ROWS} of ` : ''}${all}. Shares include callees.`;
   }
 
   row({ name, shares }) {
-    const { state, change } = this.page, origin = `${this.kind.value}:${name}`, called = visible(name);
-    const button = (text, action, isOn) => element('button', {
-      'aria-label': `${text} ${called}`, 'aria-pressed': isOn, onclick: () => { change(toggled(state.values, action, origin)); this.draw(); },
-    }, text);
-    return element('li', {}, element('span', { class: 'origin' }, called), element('span', { class: 'number dim' }, shares.map(percent).join(' → ')),
-      button('Hide', 'hide', state.values.hide.includes(origin)), button('Focus', 'focus', state.values.focus === origin));
+    const { state, change } = this.page,
+      origin = `${this.kind.value}:${name}`,
+      called = visible(name);
+    const button = (text, action, isOn) =>
+      element(
+        'button',
+        {
+          'aria-label': `${text} ${called}`,
+          'aria-pressed': isOn,
+          onclick: () => {
+            change(toggled(state.values, action, origin));
+            this.draw();
+          },
+        },
+        text,
+      );
+    return element(
+      'li',
+      {},
+      element('span', { class: 'origin' }, called),
+      element('span', { class: 'number dim' }, shares.map(percent).join(' → ')),
+      button('Hide', 'hide', state.values.hide.includes(origin)),
+      button('Focus', 'focus', state.values.focus === origin),
+    );
   }
 }

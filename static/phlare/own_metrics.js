@@ -12,17 +12,25 @@ export function showOwnMetrics(tenant) {
   const charts = [...$('own-metrics').children].map((host) => {
     const [caption, plot, description] = host.children;
     const chart = new MetricStrip(plot, description, {
-      onselect() {}, onzoom() {}, onpoint(index) { caption.lastChild.textContent = index < 0 ? '' : this.pointText(index); },
+      onselect() {},
+      onzoom() {},
+      onpoint(index) {
+        caption.lastChild.textContent = index < 0 ? '' : this.pointText(index);
+      },
     });
     return { chart, ...host.dataset };
   });
 
   async function load() {
-    const until = serverNow(), range = { from: until - $('own-range').value * UNITS.h, until };
+    const until = serverNow(),
+      range = { from: until - $('own-range').value * UNITS.h, until };
     const base = metricParameters('', range);
     const responses = charts.map(async ({ chart, unit, expression }) => {
       const query = expression.replaceAll('$step', `${Math.max(MIN_RATE_S, base.step)}s`);
-      const response = await getJson('/prometheus/api/v1/query_range', { parameters: { ...base, query }, headers: { 'X-Scope-OrgID': tenant } });
+      const response = await getJson('/prometheus/api/v1/query_range', {
+        parameters: { ...base, query },
+        headers: { 'X-Scope-OrgID': tenant },
+      });
       chart.show({ response, ...range, step: 1000 * base.step, unit });
     });
     const failed = (await Promise.allSettled(responses)).find(({ status }) => status === 'rejected');

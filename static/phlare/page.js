@@ -6,7 +6,10 @@ const meta = (name) => globalThis.document?.querySelector(`meta[name="phlare-${n
 const ATTEMPTS = 2;
 /** Messages for the HTTP statuses that a reverse proxy sends. */
 const PROXY_ERRORS = {
-  413: 'the request is too large', 429: 'too many requests', 502: 'the server is unreachable', 503: 'the server is unreachable',
+  413: 'the request is too large',
+  429: 'too many requests',
+  502: 'the server is unreachable',
+  503: 'the server is unreachable',
   504: 'the server did not respond in time',
 };
 const STATUS_TEXT = { loading: 'Loading…', cancelled: 'Cancelled', failed: 'Failed', empty: 'No data' };
@@ -20,7 +23,8 @@ export function element(tag, attributes = {}, ...children) {
   if (tag === 'button') made.type = 'button';
   for (const [name, value] of Object.entries(attributes)) {
     if (name.startsWith('on')) made.addEventListener(name.slice(2), value);
-    else if (name === 'style') made.style.cssText = value; // the Content Security Policy blocks style attributes
+    else if (name === 'style')
+      made.style.cssText = value; // the Content Security Policy blocks style attributes
     else if (typeof value === 'boolean' && !name.startsWith('aria-')) made.toggleAttribute(name, value);
     else if (value != null) made.setAttribute(name, value);
   }
@@ -28,7 +32,9 @@ export function element(tag, attributes = {}, ...children) {
   return made;
 }
 
-const reachable = (host) => [...host.querySelectorAll('a[href], button:enabled, input, select, summary, [tabindex="0"]')];
+const reachable = (host) => [
+  ...host.querySelectorAll('a[href], button:enabled, input, select, summary, [tabindex="0"]'),
+];
 
 /** Table cells, and an emphasised word. */
 export const cell = (...content) => element('td', {}, ...content);
@@ -54,7 +60,8 @@ export function showStatus(state, text = STATUS_TEXT[state]) {
 export function refill(host, ...children) {
   const keyOf = (one) => one.closest('[data-key]')?.dataset.key;
   const held = host.contains(document.activeElement) ? document.activeElement : null;
-  const key = held && keyOf(held), at = held ? reachable(host).indexOf(held) : -1;
+  const key = held && keyOf(held),
+    at = held ? reachable(host).indexOf(held) : -1;
   host.replaceChildren(...children);
   if (at < 0) return;
   const now = reachable(host);
@@ -68,18 +75,32 @@ export const address = (path) => (path.startsWith('/') ? meta('base') + path : p
 const csrfToken = () => /(?:^|; )csrftoken=([^;]+)/.exec(document.cookie)?.[1] ?? meta('csrf');
 
 /** The tenant in the URL; empty means the session's tenant, or the only one. */
-export const tenant = () => (meta('multitenancy') ? new URLSearchParams(location.search).get('tenant') ?? '' : '');
+export const tenant = () => (meta('multitenancy') ? (new URLSearchParams(location.search).get('tenant') ?? '') : '');
 
 /** A path with a query string. Empty, null and undefined values are omitted; arrays become repeated parameters. */
 export function withParameters(path, parameters = {}) {
-  const pairs = Object.entries(parameters).flatMap(([name, value]) => (Array.isArray(value) ? value : [value]).map((one) => [name, one]));
+  const pairs = Object.entries(parameters).flatMap(([name, value]) =>
+    (Array.isArray(value) ? value : [value]).map((one) => [name, one]),
+  );
   const query = new URLSearchParams(pairs.filter(([, value]) => value !== '' && value != null));
   return query.size ? `${path}?${query}` : path;
 }
 
 /** Read a value from localStorage; null if it is missing or storage is unavailable. */
-export const readStored = (name) => { try { return JSON.parse(localStorage.getItem(name)); } catch { return null; } };
-export const writeStored = (name, value) => { try { localStorage.setItem(name, JSON.stringify(value)); } catch { /* until the page is closed */ } };
+export const readStored = (name) => {
+  try {
+    return JSON.parse(localStorage.getItem(name));
+  } catch {
+    return null;
+  }
+};
+export const writeStored = (name, value) => {
+  try {
+    localStorage.setItem(name, JSON.stringify(value));
+  } catch {
+    /* until the page is closed */
+  }
+};
 
 /**
  * A failed request, with the message of the server if it sent one. `status` is 0 without a response. `reason` is the
@@ -93,10 +114,14 @@ export class RequestError extends Error {
   }
 
   /** Whether a retry may succeed. */
-  get isTransient() { return this.status === 0 || this.status === 429 || this.status >= 502; }
+  get isTransient() {
+    return this.status === 0 || this.status === 429 || this.status >= 502;
+  }
 
   /** Whether the request itself is invalid, so that a retry would be rejected too. */
-  get isFinal() { return [400, 404, 413, 422].includes(this.status); }
+  get isFinal() {
+    return [400, 404, 413, 422].includes(this.status);
+  }
 }
 
 /**
@@ -109,7 +134,8 @@ export const request = (path, options = {}) => withRetry(options, () => send(pat
 export const getJson = (path, options = {}) => withRetry(options, async () => read(await send(path, options)));
 
 /** Get JSON and accept a partial result; the response lists the missing sources. */
-export const getPartial = (path, parameters, signal) => getJson(path, { parameters: { ...parameters, partial: true }, signal });
+export const getPartial = (path, parameters, signal) =>
+  getJson(path, { parameters: { ...parameters, partial: true }, signal });
 
 /** The most series or label values that a page requests. A sample label may have millions. */
 export const MAX_LISTED = 10_000;
@@ -117,7 +143,8 @@ export const MAX_LISTED = 10_000;
 const queries = new WeakMap(); // signal of a request -> its query ID on the server
 
 /** The number of read and total blocks of a signal's running query; null if unknown. */
-export const progressOf = async (signal) => (queries.has(signal) ? getJson(`/api/v1/queries/${queries.get(signal)}`, { attempts: 1 }) : null);
+export const progressOf = async (signal) =>
+  queries.has(signal) ? getJson(`/api/v1/queries/${queries.get(signal)}`, { attempts: 1 }) : null;
 
 /** Send with POST, PUT or DELETE and return the JSON of the response. */
 export const sendJson = (method, path, options = {}) => getJson(path, { ...options, method });
@@ -132,7 +159,8 @@ async function withRetry({ method = 'GET', signal, attempts = method === 'GET' ?
       if (error.name === 'AbortError') throw error;
       // If the retry times out, the first error is more informative.
       if (error instanceof RequestError) last = error;
-      else if (error.name === 'TimeoutError') last ??= new RequestError('The server did not respond.', { reason: 'timeout' });
+      else if (error.name === 'TimeoutError')
+        last ??= new RequestError('The server did not respond.', { reason: 'timeout' });
       else last ??= new RequestError('The server is unreachable.', { reason: 'unreachable' });
       if (left <= 0 || !last.isTransient || signal?.aborted) throw last;
     }
@@ -145,7 +173,13 @@ async function send(path, { method = 'GET', parameters, headers = {}, body, sign
   if (method !== 'GET' && meta('csrf')) own['X-CSRFToken'] = csrfToken();
   const onResponse = method === 'GET' ? nameQuery(own, signal) : () => {};
   try {
-    const response = await fetch(withParameters(address(path), parameters), { method, headers: { ...own, ...headers }, body, signal, keepalive });
+    const response = await fetch(withParameters(address(path), parameters), {
+      method,
+      headers: { ...own, ...headers },
+      body,
+      signal,
+      keepalive,
+    });
     if (!response.ok) throw await errorOf(response);
     return response;
   } finally {
@@ -158,10 +192,14 @@ async function send(path, { method = 'GET', parameters, headers = {}, body, sign
  * server, which does not notice closed connections.
  */
 export function nameQuery(headers, signal) {
-  const digits = [...crypto.getRandomValues(new Uint8Array(16))].map((byte) => byte.toString(16).padStart(2, '0')).join('');
-  const name = headers['Phlare-Query-Id'] = digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+  const digits = [...crypto.getRandomValues(new Uint8Array(16))]
+    .map((byte) => byte.toString(16).padStart(2, '0'))
+    .join('');
+  const name = (headers['Phlare-Query-Id'] = digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-'));
   if (signal) queries.set(signal, name);
-  const giveUp = () => { send(`/api/v1/queries/${name}`, { method: 'DELETE', keepalive: true }).catch(() => {}); };
+  const giveUp = () => {
+    send(`/api/v1/queries/${name}`, { method: 'DELETE', keepalive: true }).catch(() => {});
+  };
   signal?.addEventListener('abort', giveUp);
   globalThis.addEventListener?.('pagehide', giveUp);
   return () => {
@@ -173,33 +211,52 @@ export function nameQuery(headers, signal) {
 async function read(response) {
   const requestId = response.headers.get('X-Request-ID') ?? '';
   let text;
-  try { text = await response.text(); } catch (error) {
+  try {
+    text = await response.text();
+  } catch (error) {
     if (error.name === 'AbortError') throw error;
     throw new RequestError('The response was incomplete.', { reason: 'incomplete', requestId }); // no status: a retry may succeed
   }
-  try { return JSON.parse(text); } catch {
-    throw new RequestError('The response is not JSON. It may come from a proxy in front of the server.', { status: response.status, reason: 'not_json', requestId });
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new RequestError('The response is not JSON. It may come from a proxy in front of the server.', {
+      status: response.status,
+      reason: 'not_json',
+      requestId,
+    });
   }
 }
 
 async function errorOf(response) {
   let body = {};
-  try { body = JSON.parse(await response.text()); } catch { /* a proxy responded */ }
+  try {
+    body = JSON.parse(await response.text());
+  } catch {
+    /* a proxy responded */
+  }
   const cause = PROXY_ERRORS[response.status];
   const message = typeof body === 'string' ? body : body.message || body.error; // Alertmanager sends a string, /prometheus `error`
-  return new RequestError(message || (cause ? `A proxy in front of the server returned ${response.status}: ${cause}.` : `The server returned ${response.status}.`), {
-    body,
-    status: response.status,
-    reason: body.reason ?? (!message && cause ? 'proxy' : ''),
-    requestId: response.headers.get('X-Request-ID') ?? '',
-    retryAfterSeconds: Number(response.headers.get('Retry-After')) || 0,
-  });
+  return new RequestError(
+    message ||
+      (cause
+        ? `A proxy in front of the server returned ${response.status}: ${cause}.`
+        : `The server returned ${response.status}.`),
+    {
+      body,
+      status: response.status,
+      reason: body.reason ?? (!message && cause ? 'proxy' : ''),
+      requestId: response.headers.get('X-Request-ID') ?? '',
+      retryAfterSeconds: Number(response.headers.get('Retry-After')) || 0,
+    },
+  );
 }
 
-const pause = (milliseconds, signal) => new Promise((resolve, reject) => {
-  setTimeout(resolve, milliseconds);
-  signal?.addEventListener('abort', () => reject(signal.reason), { once: true });
-});
+const pause = (milliseconds, signal) =>
+  new Promise((resolve, reject) => {
+    setTimeout(resolve, milliseconds);
+    signal?.addEventListener('abort', () => reject(signal.reason), { once: true });
+  });
 
 /**
  * Replace the notices of a host. Each is [kind, text, ...more], where kind is info, warn or bad, and `more` has
@@ -228,14 +285,18 @@ export function complain(field, message) {
 
 /** A single notice outside a notice host. */
 export function noticeElement([kind, text, ...more], attributes = {}) {
-  const actions = more.map((one) => (typeof one === 'function' ? element('button', { onclick: one }, 'Try again') : one));
+  const actions = more.map((one) =>
+    typeof one === 'function' ? element('button', { onclick: one }, 'Try again') : one,
+  );
   return element('p', { class: `notice ${kind}`, ...attributes }, element('span', {}, text), ...actions);
 }
 
 /** An error notice: what failed and why, the request ID for the log, and `retry` if that may help. */
 export function failure(what, error, retry = null) {
   const { message, actions } = explain(error);
-  const named = error.requestId ? element('code', { class: 'request-id', title: 'Request ID in the server log' }, error.requestId) : null;
+  const named = error.requestId
+    ? element('code', { class: 'request-id', title: 'Request ID in the server log' }, error.requestId)
+    : null;
   return ['bad', `${what}: ${message}`, ...actions, named, error.isFinal ? null : retry];
 }
 
@@ -246,17 +307,25 @@ export async function act(what, method, path) {
   try {
     const { message, problem } = await sendJson(method, path);
     showResult([problem ? 'bad' : 'ok', message]);
-  } catch (error) { showResult(failure(what, error)); }
+  } catch (error) {
+    showResult(failure(what, error));
+  }
 }
 
 /** Message and actions for errors whose own message is meant for programs. */
 function explain({ reason, message }) {
   if (reason === 'unauthenticated' && meta('sign-in')) {
     const next = location.pathname + location.search;
-    return { message: 'You are signed out.', actions: [element('a', { class: 'button', href: withParameters(meta('sign-in'), { next }) }, 'Sign in again')] };
+    return {
+      message: 'You are signed out.',
+      actions: [element('a', { class: 'button', href: withParameters(meta('sign-in'), { next }) }, 'Sign in again')],
+    };
   }
   const field = $('tenant');
   if (reason !== 'missing_tenant' || !field) return { message, actions: [] };
-  const choose = () => { field.focus(); field.showPicker(); };
+  const choose = () => {
+    field.focus();
+    field.showPicker();
+  };
   return { message: 'No tenant selected.', actions: [element('button', { onclick: choose }, 'Select tenant')] };
 }

@@ -24,9 +24,17 @@ export function poll(refresh, seconds) {
     clearTimeout(timer);
     if (!isStopped) timer = setTimeout(run, 1000 * Math.min(seconds * 2 ** failures, Math.max(seconds, 30)));
   }
-  document.addEventListener('visibilitychange', () => { if (!document.hidden) run(); });
+  document.addEventListener('visibilitychange', () => {
+    if (!document.hidden) run();
+  });
   run();
-  return { now: () => run(true), stop: () => { isStopped = true; clearTimeout(timer); } };
+  return {
+    now: () => run(true),
+    stop: () => {
+      isStopped = true;
+      clearTimeout(timer);
+    },
+  };
 }
 
 /** Loads the data of a page every `seconds`. */
@@ -40,27 +48,41 @@ export class Poller {
   constructor({ what, host, seconds, request, show, notices = () => [], isPaused = () => false, tick = () => {} }) {
     Object.assign(this, { what, seconds, request, show, notices, isPaused, tick, data: null, error: null });
     this.loader = new Loader(host, { what: `Loading ${what}` });
-    this.polling = poll((isManual) => this.loader.isCancelled || (!isManual && this.data && isPaused()) || this.refresh(), seconds);
+    this.polling = poll(
+      (isManual) => this.loader.isCancelled || (!isManual && this.data && isPaused()) || this.refresh(),
+      seconds,
+    );
     setInterval(() => this.update(), 1000);
   }
 
   /** Refresh now; a running request is cancelled. */
-  now() { this.polling.now(); }
+  now() {
+    this.polling.now();
+  }
 
   /** Age of the data. */
-  get ageSeconds() { return (performance.now() - this.loadedAt) / 1000 + (this.data.stale_seconds ?? 0); }
+  get ageSeconds() {
+    return (performance.now() - this.loadedAt) / 1000 + (this.data.stale_seconds ?? 0);
+  }
 
   /** Whether newer data is not available. */
-  get isStuck() { return Boolean(this.error || this.data.stale_seconds); }
+  get isStuck() {
+    return Boolean(this.error || this.data.stale_seconds);
+  }
 
   async refresh() {
     try {
-      const data = await this.loader.run((signal) => this.request(AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)])), this.data);
+      const data = await this.loader.run(
+        (signal) => this.request(AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)])),
+        this.data,
+      );
       if (data) {
         Object.assign(this, { data, error: null, loadedAt: performance.now(), loadedAtMs: Date.now() });
         await this.show(data, AbortSignal.timeout(TIMEOUT_MS));
       }
-    } catch (error) { this.error = error; }
+    } catch (error) {
+      this.error = error;
+    }
     this.update();
     return !this.error;
   }
@@ -79,7 +101,9 @@ export class Poller {
     const problem = `Could not load ${this.what}`;
     showNotices([
       ...(loader.isCancelled ? [loader.cancelledNotice(retry)] : []),
-      ...(error ? [failure(data ? `Showing data from ${clock(this.loadedAtMs)}. ${problem}` : problem, error, retry)] : []),
+      ...(error
+        ? [failure(data ? `Showing data from ${clock(this.loadedAtMs)}. ${problem}` : problem, error, retry)]
+        : []),
       ...(data ? this.notices(data) : []),
     ]);
     if (data) this.tick();
@@ -92,7 +116,11 @@ export function showFigures(figures) {
   const names = figures.map(([name]) => name).join();
   if (host.dataset.names !== names) {
     host.dataset.names = names;
-    host.replaceChildren(...figures.map(([name]) => element('div', {}, element('dt', {}, name), element('dd', {}, element('span'), element('small')))));
+    host.replaceChildren(
+      ...figures.map(([name]) =>
+        element('div', {}, element('dt', {}, name), element('dd', {}, element('span'), element('small'))),
+      ),
+    );
   }
   figures.forEach(([, value, note = '', style = ''], number) => {
     const cell = host.children[number].lastChild;

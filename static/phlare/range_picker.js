@@ -21,9 +21,13 @@ export class RangePicker {
     this.button.textContent = preset?.textContent ?? rangeText(resolve(range, serverNow()));
   }
 
-  presets(panel) { return [...panel.querySelectorAll('.presets button')]; }
+  presets(panel) {
+    return [...panel.querySelectorAll('.presets button')];
+  }
 
-  isShown(preset) { return this.range.until === 'now' && this.range.from === preset.value; }
+  isShown(preset) {
+    return this.range.until === 'now' && this.range.from === preset.value;
+  }
 
   pick(from, until) {
     this.close();
@@ -44,13 +48,19 @@ export class RangePicker {
       limit.hidden = most === Infinity;
       for (const one of this.presets(panel)) one.hidden = lengthOf({ from: one.value, until: 'now' }) > most;
     });
-    const form = panel.querySelector('form'), edges = [form.elements.from, form.elements.until], shown = resolve(this.range, serverNow());
+    const form = panel.querySelector('form'),
+      edges = [form.elements.from, form.elements.until],
+      shown = resolve(this.range, serverNow());
     for (const field of edges) field.value = toField(shown[field.name]);
     form.addEventListener('submit', (event) => {
       event.preventDefault();
-      const [from, until] = edges.map((field) => fromField(field.value)), notice = form.querySelector('.notice');
+      const [from, until] = edges.map((field) => fromField(field.value)),
+        notice = form.querySelector('.notice');
       notice.hidden = from < until && until - from <= most;
-      notice.textContent = from < until ? `The range is longer than the limit, ${quantity(most * 1e6, 'nanoseconds')}.` : 'The start time must be before the end time.';
+      notice.textContent =
+        from < until
+          ? `The range is longer than the limit, ${quantity(most * 1e6, 'nanoseconds')}.`
+          : 'The start time must be before the end time.';
       if (notice.hidden) this.pick(String(from), String(until));
     });
     return panel.querySelector('[aria-pressed="true"]');

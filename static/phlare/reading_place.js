@@ -2,7 +2,8 @@
 
 /** Return the elements that the reader may be at, by a key that does not depend on their figures. */
 function landmarks() {
-  const elements = new Map(), counts = new Map();
+  const elements = new Map(),
+    counts = new Map();
   for (const element of document.querySelectorAll('main :is(h2, tr, summary, a, button, input, select, canvas)')) {
     const owner = element.closest('[data-key], [data-text], [id]');
     const name = `${owner.dataset.key ?? owner.dataset.text ?? owner.id} ${element.tagName}`;
@@ -15,19 +16,25 @@ function landmarks() {
 /** Whether new content would interrupt the reader, who is selecting text, pointing at a chart or filling in a form. */
 export function isReaderBusy() {
   const isEdited = (input) => input.value !== input.defaultValue;
-  return !getSelection().isCollapsed || Boolean(document.querySelector('main :is(input:focus, canvas:hover, .menu :focus)'))
-    || [...document.querySelectorAll('main form[method=post] input')].some(isEdited);
+  return (
+    !getSelection().isCollapsed ||
+    Boolean(document.querySelector('main :is(input:focus, canvas:hover, .menu :focus)')) ||
+    [...document.querySelectorAll('main form[method=post] input')].some(isEdited)
+  );
 }
 
 /** Call `replaceContent`, and return the reader to the same place. */
 export function keepPlace(replaceContent) {
   const places = [...landmarks()].map(([key, element]) => ({
-    key, top: element.checkVisibility() ? element.getBoundingClientRect().top : -1,
-    isOpen: element.parentNode.open, hasFocus: element === document.activeElement,
+    key,
+    top: element.checkVisibility() ? element.getBoundingClientRect().top : -1,
+    isOpen: element.parentNode.open,
+    hasFocus: element === document.activeElement,
   }));
   const isScrolled = scrollY > 0;
   replaceContent();
-  const elements = landmarks(), remaining = places.filter(({ key }) => elements.has(key));
+  const elements = landmarks(),
+    remaining = places.filter(({ key }) => elements.has(key));
   for (const { key, isOpen, hasFocus } of remaining) {
     if (isOpen !== undefined) elements.get(key).parentNode.open = isOpen;
     if (hasFocus) elements.get(key).focus({ preventScroll: true });

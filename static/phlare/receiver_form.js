@@ -16,7 +16,9 @@ export function resetReceiverForm() {
     show(chosen);
   };
   url.oninput = () => {
-    const matched = [...select.options].findIndex(({ dataset: { pattern } }) => pattern && new RegExp(pattern).test(url.value));
+    const matched = [...select.options].findIndex(
+      ({ dataset: { pattern } }) => pattern && new RegExp(pattern).test(url.value),
+    );
     show(matched < 0 ? chosen : matched);
   };
   show(chosen);

@@ -13,7 +13,10 @@ export async function firstWithData(range, favourites, wanted = '') {
   const fetchSeries = async (path, parameters) => (await getPartial(path, { ...range, ...parameters })).series;
   const services = servicesOf(await fetchSeries('/api/v1/series', { labels: 'service_name,__profile_type__' }));
   for (const type of wanted ? [wanted] : byPreference(typesOf(services, '{}'))) {
-    const lines = pointsAfter(await fetchSeries('/api/v1/timeline', { query: '{}', profile_type: type, group_by: 'service_name' }), range.from);
+    const lines = pointsAfter(
+      await fetchSeries('/api/v1/timeline', { query: '{}', profile_type: type, group_by: 'service_name' }),
+      range.from,
+    );
     const names = lines.filter(({ values }) => values.some(Boolean)).map(({ labels }) => labels.service_name ?? '');
     if (names.length) return { query: queryOf(sortServices(names, favourites, '')[0]), type };
   }

@@ -14,7 +14,10 @@ export const releasesParameters = (values, nowMs) => ({ ...rangeOf(values, nowMs
 
 /** State of the diff page that compares a release with the previous release over the whole range. */
 export function releaseComparison(values, nowMs, label, { service_name: service, value, before }) {
-  const query = serviceOf(values.query) === service ? values.query : groupQuery({ query: values.query, group: 'service_name' }, service);
+  const query =
+    serviceOf(values.query) === service
+      ? values.query
+      : groupQuery({ query: values.query, group: 'service_name' }, service);
   const sides = [before, value].map((one) => groupQuery({ query, group: label }, one));
   return comparison({ ...values, sel: '' }, nowMs, ...sides);
 }
@@ -22,10 +25,18 @@ export function releaseComparison(values, nowMs, label, { service_name: service,
 /** Fill the list. @param {(release: object) => string} address returns the URL of a release's comparison @param {number} length of the range in ms */
 export function showReleases(host, { releases, query, length, address }) {
   const isOne = typeof serviceOf(query) === 'string';
-  const line = (release) => element('li', {},
-    !isOne && `${release.service_name}: `,
-    element('a', { href: address(release) }, `Compare ${release.value} with ${release.before}`),
-    element('span', { class: 'dim', title: dateTime(release.first_seen_ms) }, ` since ${tickText(release.first_seen_ms, length > DAY_MS ? DAY_MS : MINUTE_MS)}`));
+  const line = (release) =>
+    element(
+      'li',
+      {},
+      !isOne && `${release.service_name}: `,
+      element('a', { href: address(release) }, `Compare ${release.value} with ${release.before}`),
+      element(
+        'span',
+        { class: 'dim', title: dateTime(release.first_seen_ms) },
+        ` since ${tickText(release.first_seen_ms, length > DAY_MS ? DAY_MS : MINUTE_MS)}`,
+      ),
+    );
   host.replaceChildren(...releases.slice(-MAX_LINKS).reverse().map(line));
   host.hidden = !host.childElementCount;
 }

@@ -23,7 +23,10 @@ const DEFAULTS = { view: 'cards', group: '', tokens: '', shard: '', series: '' }
 let linkedId = location.hash.slice(1); // the admin links to the card of an ingester
 const queues = new QueueHistory();
 const donut = new Donut($('donut'), (text) => setText($('pointed'), text));
-const state = new PageState(DEFAULTS, () => { lookup.restore(); layOut(); });
+const state = new PageState(DEFAULTS, () => {
+  lookup.restore();
+  layOut();
+});
 let ring = null; // the last response
 let tokensRevision = null; // of the tokens that are drawn
 let historyRevision = null; // of the changes that are listed
@@ -39,14 +42,28 @@ const healthyCount = (instances) => instances.filter((one) => one.healthy && one
 /** Data for cards and rows. While no updates arrive, heartbeats do not age. */
 function scene() {
   return {
-    now: ring.now, passedSeconds: poller.isStuck ? 0 : Math.min(poller.ageSeconds, LATE_SECONDS), timeoutSeconds: ring.heartbeat_timeout_seconds,
-    highlighted: lookup.highlighted, isOneSeries: Boolean(lookup.owners), queues, lastActions, pushes: ring.pushes,
+    now: ring.now,
+    passedSeconds: poller.isStuck ? 0 : Math.min(poller.ageSeconds, LATE_SECONDS),
+    timeoutSeconds: ring.heartbeat_timeout_seconds,
+    highlighted: lookup.highlighted,
+    isOneSeries: Boolean(lookup.owners),
+    queues,
+    lastActions,
+    pushes: ring.pushes,
   };
 }
 
 /** Add the ingesters without a ring entry, which queries may need. They come last, because tokens refer to positions. */
 function withAbsent({ instances, absent = [], zones, ...rest }) {
-  const unknown = { shown_state: 'ABSENT', isAbsent: true, tokens: 0, ownership: 0, queue_depth: null, oldest_message_seconds: null, status: {} };
+  const unknown = {
+    shown_state: 'ABSENT',
+    isAbsent: true,
+    tokens: 0,
+    ownership: 0,
+    queue_depth: null,
+    oldest_message_seconds: null,
+    status: {},
+  };
   return {
     ...rest,
     instances: [...instances, ...absent.map((one) => ({ ...one, ...unknown }))],
@@ -99,24 +116,58 @@ function show() {
   $('needle').hidden = lookup.needle === null;
   $('needle').style.rotate = `${turnOf(lookup.needle)}turn`;
   setText($('healthy'), `${healthyCount(ring.instances)} / ${ring.instances.length}`);
-  setText($('replication'), `replication ${ring.replication_factor}${ring.zone_awareness_enabled ? ` · ${counted(ring.zones.length, 'zone')}` : ''}`);
+  setText(
+    $('replication'),
+    `replication ${ring.replication_factor}${ring.zone_awareness_enabled ? ` · ${counted(ring.zones.length, 'zone')}` : ''}`,
+  );
   setText($('donut-description'), describeRing(ring, healthyCount(ring.instances)));
 }
 
 function showSums() {
   const sum = (pick) => ring.instances.reduce((total, one) => total + (pick(one) || 0), 0);
-  const isLive = !ring.stale_seconds && (!ring.instances.length || ring.instances.some((one) => one.queue_depth !== null));
+  const isLive =
+    !ring.stale_seconds && (!ring.instances.length || ring.instances.some((one) => one.queue_depth !== null));
   const live = (text) => (isLive ? text : 'unknown');
   const oldest = Math.max(...ring.instances.map((one) => one.oldest_message_seconds ?? -1));
   const wrong = (isWrong) => (isWrong ? 'wrong' : '');
   showFigures([
-    ['Healthy ingesters', `${healthyCount(ring.instances)} / ${ring.instances.length}`, '', wrong(healthyCount(ring.instances) < ring.instances.length)],
-    ['Replication factor', String(ring.replication_factor), ring.zone_awareness_enabled ? `in ${counted(ring.zones.length, 'zone')}` : ''],
+    [
+      'Healthy ingesters',
+      `${healthyCount(ring.instances)} / ${ring.instances.length}`,
+      '',
+      wrong(healthyCount(ring.instances) < ring.instances.length),
+    ],
+    [
+      'Replication factor',
+      String(ring.replication_factor),
+      ring.zone_awareness_enabled ? `in ${counted(ring.zones.length, 'zone')}` : '',
+    ],
     ['Writable series', percent(Math.floor(ring.writable_share * 1000) / 1000), '', wrong(ring.writable_share < 1)],
-    ['Ingest rate', live(rate(sum((one) => one.status.stored_profiles_per_second))), isLive ? 'profiles, all replicas' : ''],
+    [
+      'Ingest rate',
+      live(rate(sum((one) => one.status.stored_profiles_per_second))),
+      isLive ? 'profiles, all replicas' : '',
+    ],
     ['Queued pushes', live(quantity(sum((one) => one.queue_depth))), oldest >= 0 ? `oldest ${age(oldest)}` : ''],
-    ['Head size', live(quantity(sum((one) => one.status.head_bytes), 'bytes')), isLive ? `${quantity(sum((one) => one.status.head_series))} series, all replicas` : ''],
-    ['WAL size', live(quantity(sum((one) => one.status.wal_bytes), 'bytes'))],
+    [
+      'Head size',
+      live(
+        quantity(
+          sum((one) => one.status.head_bytes),
+          'bytes',
+        ),
+      ),
+      isLive ? `${quantity(sum((one) => one.status.head_series))} series, all replicas` : '',
+    ],
+    [
+      'WAL size',
+      live(
+        quantity(
+          sum((one) => one.status.wal_bytes),
+          'bytes',
+        ),
+      ),
+    ],
     ['Ownership spread', `±${percent(ring.ownership_spread)}`],
   ]);
 }
@@ -129,8 +180,12 @@ function layOut() {
   if (key !== laidOut) {
     laidOut = key;
     const kind = view === 'table' ? 'row' : 'card';
-    parts = new Map(ring.instances.map(({ id }) => [id, parts.get(id)?.kind === kind ? parts.get(id) : new Member(id, kind)]));
-    $('members').replaceChildren(...(ring.instances.length ? groupsOf(group) : [$('no-members').content.cloneNode(true)]));
+    parts = new Map(
+      ring.instances.map(({ id }) => [id, parts.get(id)?.kind === kind ? parts.get(id) : new Member(id, kind)]),
+    );
+    $('members').replaceChildren(
+      ...(ring.instances.length ? groupsOf(group) : [$('no-members').content.cloneNode(true)]),
+    );
     for (const button of $('views').querySelectorAll('button')) button.ariaPressed = button.dataset.view === view;
     $('by-zone').ariaPressed = group === 'zone';
   }
@@ -147,8 +202,14 @@ function layOut() {
 
 function groupsOf(group) {
   if (group !== 'zone') return [holder(ring.instances)];
-  return ring.zones.map((zone) => element('section', { class: 'zone', 'data-zone': zone, 'aria-label': zone || 'no zone' },
-    element('h2', {}, zone || 'no zone', ' ', element('small')), holder(ring.instances.filter((one) => one.zone === zone))));
+  return ring.zones.map((zone) =>
+    element(
+      'section',
+      { class: 'zone', 'data-zone': zone, 'aria-label': zone || 'no zone' },
+      element('h2', {}, zone || 'no zone', ' ', element('small')),
+      holder(ring.instances.filter((one) => one.zone === zone)),
+    ),
+  );
 }
 
 function holder(instances) {
@@ -167,16 +228,38 @@ function* zoneCounts() {
 }
 
 function showTokens(whole) {
-  $('tokens').replaceChildren(...whole.instances.map((one) => element('details', { open: whole.instances.length < 5 && one.tokens < 200 },
-    element('summary', {}, `${one.id}: ${counted(one.tokens, 'token')}`), element('p', { class: 'token-list' }, one.token_list.join(' ')))));
+  $('tokens').replaceChildren(
+    ...whole.instances.map((one) =>
+      element(
+        'details',
+        { open: whole.instances.length < 5 && one.tokens < 200 },
+        element('summary', {}, `${one.id}: ${counted(one.tokens, 'token')}`),
+        element('p', { class: 'token-list' }, one.token_list.join(' ')),
+      ),
+    ),
+  );
 }
 
 function showHistory({ changes }) {
-  const change = (one) => (one.before === one.after ? one.after : `${one.before || 'absent'} → ${one.after || 'absent'}`);
-  if (!changes.length) $('history').tBodies[0].replaceChildren(element('tr', {}, element('td', { colspan: '4', class: 'dim' }, 'No changes yet.')));
-  else $('history').tBodies[0].replaceChildren(...changes.map((one) => element('tr', {},
-    cell(element('time', { datetime: new Date(one.at_ms).toISOString() }, dateTime(one.at_ms))),
-    cell(one.instance_id), element('td', { class: one.after }, element('span', { class: 'dot', 'aria-hidden': 'true' }), change(one)), cell(one.reason))));
+  const change = (one) =>
+    one.before === one.after ? one.after : `${one.before || 'absent'} → ${one.after || 'absent'}`;
+  if (!changes.length)
+    $('history').tBodies[0].replaceChildren(
+      element('tr', {}, element('td', { colspan: '4', class: 'dim' }, 'No changes yet.')),
+    );
+  else
+    $('history').tBodies[0].replaceChildren(
+      ...changes.map((one) =>
+        element(
+          'tr',
+          {},
+          cell(element('time', { datetime: new Date(one.at_ms).toISOString() }, dateTime(one.at_ms))),
+          cell(one.instance_id),
+          element('td', { class: one.after }, element('span', { class: 'dot', 'aria-hidden': 'true' }), change(one)),
+          cell(one.reason),
+        ),
+      ),
+    );
 }
 
 /** Update the ages every second. */
@@ -187,17 +270,32 @@ function tick() {
 
 $('views').addEventListener('click', (event) => {
   const { view } = event.target.dataset;
-  if (view) { state.set({ view }); layOut(); }
+  if (view) {
+    state.set({ view });
+    layOut();
+  }
 });
-$('by-zone').addEventListener('click', () => { state.set({ group: state.values.group ? '' : 'zone' }); layOut(); });
-$('show-tokens').addEventListener('click', () => { state.set({ tokens: state.values.tokens ? '' : 'true' }); layOut(); });
-document.addEventListener('ringacted', () => { auditedAt = -Infinity; poller.now(); });
+$('by-zone').addEventListener('click', () => {
+  state.set({ group: state.values.group ? '' : 'zone' });
+  layOut();
+});
+$('show-tokens').addEventListener('click', () => {
+  state.set({ tokens: state.values.tokens ? '' : 'true' });
+  layOut();
+});
+document.addEventListener('ringacted', () => {
+  auditedAt = -Infinity;
+  poller.now();
+});
 const poller = new Poller({
   what: 'the ring',
   host: $('waiting'),
   seconds: PERIOD_SECONDS,
   request: (signal) => getJson('/api/v1/ring', { signal }),
   show: take,
-  notices: ({ verdict, notices }) => [...(verdict.causes.length ? healthNotices(verdict) : []), ...notices.map((text) => ['info', text])],
+  notices: ({ verdict, notices }) => [
+    ...(verdict.causes.length ? healthNotices(verdict) : []),
+    ...notices.map((text) => ['info', text]),
+  ],
   tick,
 });

@@ -12,13 +12,20 @@ export class ActionBar {
   constructor(id) {
     this.node = $('actions')?.content.firstElementChild.cloneNode(true) ?? null;
     this.node?.setAttribute('aria-label', `Actions for ${id}`);
-    this.node?.addEventListener('click', ({ target }) => { if (target.closest('button')) confirm(this.one, target); });
+    this.node?.addEventListener('click', ({ target }) => {
+      if (target.closest('button')) confirm(this.one, target);
+    });
   }
 
   update(one) {
     this.one = one;
     if (!this.node) return;
-    const flags = { healthy: one.healthy, absent: one.isAbsent, readOnly: one.read_only, prepared: one.status.shutdown_prepared };
+    const flags = {
+      healthy: one.healthy,
+      absent: one.isAbsent,
+      readOnly: one.read_only,
+      prepared: one.status.shutdown_prepared,
+    };
     const holds = (name) => !name || (name.startsWith('!') ? !flags[name.slice(1)] : Boolean(flags[name]));
     const focused = document.activeElement;
     for (const button of this.node.children) {
@@ -27,7 +34,8 @@ export class ActionBar {
       button.disabled = !holds(enabled);
       button.title = button.disabled ? disabledReason : '';
     }
-    if (this.node.contains(focused) && (focused.hidden || focused.disabled)) this.node.querySelector(':enabled:not([hidden])').focus();
+    if (this.node.contains(focused) && (focused.hidden || focused.disabled))
+      this.node.querySelector(':enabled:not([hidden])').focus();
   }
 }
 
@@ -36,20 +44,29 @@ export function showShutDown(ids) {
   const host = $('shut-down');
   if (host.dataset.names === ids.join()) return;
   host.dataset.names = ids.join();
-  host.replaceChildren(...ids.map((id) => {
-    const node = $('left').content.cloneNode(true);
-    node.querySelector('b').textContent = id;
-    node.querySelector('button')?.addEventListener('click', () => act(`Restart: ${id}`, 'POST', `${pathOf(id)}/restart`));
-    return node;
-  }));
+  host.replaceChildren(
+    ...ids.map((id) => {
+      const node = $('left').content.cloneNode(true);
+      node.querySelector('b').textContent = id;
+      node
+        .querySelector('button')
+        ?.addEventListener('click', () => act(`Restart: ${id}`, 'POST', `${pathOf(id)}/restart`));
+      return node;
+    }),
+  );
 }
 
-function confirm(one, { textContent: title, dataset: { method, path, consequence, forecast, typed, style = 'primary' } }) {
+function confirm(
+  one,
+  { textContent: title, dataset: { method, path, consequence, forecast, typed, style = 'primary' } },
+) {
   const dialog = $('confirm');
   const field = $('confirm-typed');
   const go = $('confirm-go');
   const plain = title.replace('…', '');
-  const held = one.status.head_bytes ? `${quantity(one.status.head_bytes, 'bytes')} of data in memory` : 'its data in memory';
+  const held = one.status.head_bytes
+    ? `${quantity(one.status.head_bytes, 'bytes')} of data in memory`
+    : 'its data in memory';
   $('confirm-title').textContent = `${plain}: ${one.id}`;
   $('confirm-text').textContent = consequence.replace('{id}', one.id).replace('{held}', held);
   $('confirm-type').hidden = !typed;
@@ -57,11 +74,18 @@ function confirm(one, { textContent: title, dataset: { method, path, consequence
   go.textContent = plain;
   go.className = `push ${style}`;
   field.value = '';
-  const check = () => { go.disabled = typed && field.value.trim() !== one.id; };
+  const check = () => {
+    go.disabled = typed && field.value.trim() !== one.id;
+  };
   field.oninput = check;
   check();
   // Enter in the field triggers the button beside it, not the form's first button.
-  field.onkeydown = (event) => { if (event.key === 'Enter') { event.preventDefault(); if (!go.disabled) dialog.close('go'); } };
+  field.onkeydown = (event) => {
+    if (event.key === 'Enter') {
+      event.preventDefault();
+      if (!go.disabled) dialog.close('go');
+    }
+  };
   const controller = new AbortController();
   showForecast(one.id, forecast, controller.signal);
   dialog.onclose = async () => {
@@ -82,7 +106,9 @@ async function showForecast(id, action, signal) {
   if (!action) return;
   try {
     showNotices(healthNotices(await getJson(`${pathOf(id)}/forecast`, { parameters: { action }, signal })), host);
-  } catch (error) { if (!signal.aborted) showNotices([failure('Could not check which requests would be rejected', error)], host); }
+  } catch (error) {
+    if (!signal.aborted) showNotices([failure('Could not check which requests would be rejected', error)], host);
+  }
 }
 
 const pathOf = (id) => `/api/v1/ring/instances/${encodeURIComponent(id)}`;

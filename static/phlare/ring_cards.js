@@ -50,13 +50,20 @@ function textsOf(one, scene) {
     [scene.isOneSeries ? 'stores' : 'shard']: scene.highlighted && (scene.highlighted.has(one.id) ? 'yes' : 'no'),
     canStop: [known(one.stop_risk, (risk) => (risk ? 'no' : 'yes')), one.stop_risk ? 'late' : ''],
     stopRisk: one.stop_risk,
-    notReady: one.isAbsent ? 'Has not rejoined the ring, and may have data that is not uploaded. Start it, or forget it.' : status.why_not_ready,
+    notReady: one.isAbsent
+      ? 'Has not rejoined the ring, and may have data that is not uploaded. Start it, or forget it.'
+      : status.why_not_ready,
     nextStop: status.shutdown_prepared ? 'uploads all data and leaves the ring' : null,
-    noWrites: status.read_only ? status.read_only_reason || 'The disk is full or the write-ahead log is not writable.' : null,
+    noWrites: status.read_only
+      ? status.read_only_reason || 'The disk is full or the write-ahead log is not writable.'
+      : null,
     readOnly: one.read_only ? known(one.read_only_updated_at, (at) => ago(now - at)) : null,
     failingTenants: status.failing_tenants?.join(', '),
     error: status.last_error,
-    replay: status.phase === 'starting' && status.replay_total_bytes ? `Replaying WAL: ${bytes(status.replayed_bytes)} of ${bytes(status.replay_total_bytes)}` : null,
+    replay:
+      status.phase === 'starting' && status.replay_total_bytes
+        ? `Replaying WAL: ${bytes(status.replayed_bytes)} of ${bytes(status.replay_total_bytes)}`
+        : null,
     lastAction: act ? `${act.action} by ${act.actor}, ${ago(now - Date.parse(act.at) / 1000)}: ${act.outcome}` : null,
   };
 }
@@ -74,7 +81,10 @@ export class Member {
 
   update(one, scene) {
     this.node.className = `${this.kind} ${one.shown_state}${one.read_only ? ' read-only' : ''}${one.condition === 'stalled' ? ' stalled' : ''}${scene.highlighted && !scene.highlighted.has(one.id) ? ' outside' : ''}`;
-    this.node.style.setProperty('--own', `color-mix(in srgb, var(--state, var(--dim)) ${100 * shadeOf(one)}%, transparent)`);
+    this.node.style.setProperty(
+      '--own',
+      `color-mix(in srgb, var(--state, var(--dim)) ${100 * shadeOf(one)}%, transparent)`,
+    );
     this.node.style.setProperty('--share', one.ownership);
     this.actions.update(one);
     this.tick(one, scene);
@@ -87,7 +97,10 @@ export class Member {
     for (const node of this.texts) {
       const [text, how] = [texts[node.dataset.text]].flat();
       setText(node, text ?? '');
-      if (how !== undefined) { node.classList.remove('fine', 'late', 'lost'); if (how) node.classList.add(how); }
+      if (how !== undefined) {
+        node.classList.remove('fine', 'late', 'lost');
+        if (how) node.classList.add(how);
+      }
       node.closest('.fact')?.toggleAttribute('hidden', !text);
     }
   }
@@ -103,7 +116,10 @@ export class Member {
     line.firstChild.setAttribute('points', corners(points, Date.now()));
     line.ariaLabel = describeQueue(points, Date.now());
     this.node.querySelector('.share').hidden = !tokens;
-    Object.assign(this.node.querySelector('progress'), { value: status.replayed_bytes / status.replay_total_bytes || 0, ariaLabel: `Replay of ${id}` });
+    Object.assign(this.node.querySelector('progress'), {
+      value: status.replayed_bytes / status.replay_total_bytes || 0,
+      ariaLabel: `Replay of ${id}`,
+    });
     this.node.querySelector('.last-action').title = lastActions.get(id)?.detail ?? '';
   }
 }

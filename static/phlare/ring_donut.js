@@ -8,7 +8,14 @@ const INNER = 0.65;
 const INNER_WIDTH = 0.17; // of all zones together
 const GAP = 0.002; // between two ingesters' shares, as a fraction of the circle
 const FADED = 0.16;
-const STATE_COLOURS = { ACTIVE: '--ok', JOINING: '--info', PENDING: '--dim', LEAVING: '--warn', UNHEALTHY: '--bad', ABSENT: '--bad' }; // as in theme.css
+const STATE_COLOURS = {
+  ACTIVE: '--ok',
+  JOINING: '--info',
+  PENDING: '--dim',
+  LEAVING: '--warn',
+  UNHEALTHY: '--bad',
+  ABSENT: '--bad',
+}; // as in theme.css
 const SHADES = [1, 0.45, 0.7];
 
 const shades = new Map(); // id -> opacity
@@ -43,7 +50,10 @@ export class Donut {
    * null = all.
    */
   show(ring, highlighted = null) {
-    const key = JSON.stringify([ring.instances.map((one) => [one.id, one.zone, one.ownership, one.shown_state]), highlighted && [...highlighted]]);
+    const key = JSON.stringify([
+      ring.instances.map((one) => [one.id, one.zone, one.ownership, one.shown_state]),
+      highlighted && [...highlighted],
+    ]);
     if (key === this.key) return;
     Object.assign(this, { key, ring, highlighted });
     this.paint();
@@ -65,7 +75,8 @@ export class Donut {
     };
     const style = getComputedStyle(canvas);
     const opacityOf = (one) => (!highlighted ? shadeOf(one) : highlighted.has(one.id) ? 1 : FADED);
-    const arcOf = (one, radius, width, from, to) => arc(radius, width, from, to, style.getPropertyValue(STATE_COLOURS[one.shown_state] ?? '--dim'), opacityOf(one));
+    const arcOf = (one, radius, width, from, to) =>
+      arc(radius, width, from, to, style.getPropertyValue(STATE_COLOURS[one.shown_state] ?? '--dim'), opacityOf(one));
     const middle = OUTER - OUTER_WIDTH / 2;
     if (!circle.tokens.length) arc(middle, OUTER_WIDTH, 0, 1, style.getPropertyValue('--raised'), 1); // an empty ring
     const steps = Math.max(360, Math.round(2 * Math.PI * OUTER * half));
@@ -79,7 +90,13 @@ export class Donut {
       for (const one of ring.instances) {
         if (one.zone !== zone || !one.ownership) continue;
         const gap = Math.min(GAP, one.ownership / 4);
-        arcOf(one, INNER - (number + 0.5) * width, Math.max(1 / half, width - (2 * devicePixelRatio) / half), from + gap, from + one.ownership - gap);
+        arcOf(
+          one,
+          INNER - (number + 0.5) * width,
+          Math.max(1 / half, width - (2 * devicePixelRatio) / half),
+          from + gap,
+          from + one.ownership - gap,
+        );
         from += one.ownership;
       }
     });
@@ -106,6 +123,9 @@ export class Donut {
 
 /** A description of the ring for screen readers. */
 export function describeRing(ring, healthyCount) {
-  const shares = ring.instances.map((one) => `${one.id} ${percent(one.ownership)}${one.zone ? ` of ${one.zone}` : ''}${one.healthy ? '' : ', unhealthy'}`);
+  const shares = ring.instances.map(
+    (one) =>
+      `${one.id} ${percent(one.ownership)}${one.zone ? ` of ${one.zone}` : ''}${one.healthy ? '' : ', unhealthy'}`,
+  );
   return `${healthyCount} of ${ring.instances.length} ingesters are healthy. Ownership: ${shares.join('; ') || 'none'}.`;
 }

@@ -7,8 +7,13 @@ export const RING_SIZE = 2 ** 32;
  * Returns {tokens: Float64Array[T] ascending, owners: Uint16Array[T]}; a duplicate token is listed twice, once with an empty arc.
  */
 export function circleOf(lists) {
-  const pairs = lists.flatMap((list, owner) => list.map((token) => [token, owner])).sort((one, other) => one[0] - other[0]);
-  return { tokens: Float64Array.from(pairs, ([token]) => token), owners: Uint16Array.from(pairs, ([, owner]) => owner) };
+  const pairs = lists
+    .flatMap((list, owner) => list.map((token) => [token, owner]))
+    .sort((one, other) => one[0] - other[0]);
+  return {
+    tokens: Float64Array.from(pairs, ([token]) => token),
+    owners: Uint16Array.from(pairs, ([, owner]) => owner),
+  };
 }
 
 /** Index of the instance that owns a key, which has the first token after it; -1 for an empty ring. */
@@ -17,7 +22,8 @@ export function ownerAt({ tokens, owners }, key) {
   let high = tokens.length;
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (tokens[middle] > key) high = middle; else low = middle + 1;
+    if (tokens[middle] > key) high = middle;
+    else low = middle + 1;
   }
   return tokens.length ? owners[low % tokens.length] : -1;
 }
@@ -35,13 +41,17 @@ export function bands({ tokens, owners }, steps) {
     const last = Math.min(steps - 1, Math.floor(to * scale));
     for (let step = first; step <= last; step += 1) {
       const length = Math.min(to * scale, step + 1) - Math.max(from * scale, step);
-      if (length > longest[step]) { longest[step] = length; found[step] = owner; }
+      if (length > longest[step]) {
+        longest[step] = length;
+        found[step] = owner;
+      }
     }
   };
   for (let index = 0; index < tokens.length; index += 1) {
     if (index) arc(tokens[index - 1], tokens[index], owners[index]);
   }
-  if (tokens.length) { // the arc that wraps around
+  if (tokens.length) {
+    // the arc that wraps around
     arc(tokens[tokens.length - 1], RING_SIZE, owners[0]);
     arc(0, tokens[0], owners[0]);
   }

@@ -11,9 +11,22 @@ const names = (list) => (list.length ? list.join(', ') : 'none');
 /** The search form below the ring. `onchange()` is called when the result changes. */
 export class Lookup {
   constructor(state, onchange) {
-    Object.assign(this, { state, onchange, shard: null, owners: null, key: '', loader: new Loader($('lookup-result')) });
-    $('lookup').addEventListener('submit', (event) => { event.preventDefault(); this.take(); });
-    $('lookup-clear').addEventListener('click', () => { state.set({ shard: '', series: '' }); this.restore(); });
+    Object.assign(this, {
+      state,
+      onchange,
+      shard: null,
+      owners: null,
+      key: '',
+      loader: new Loader($('lookup-result')),
+    });
+    $('lookup').addEventListener('submit', (event) => {
+      event.preventDefault();
+      this.take();
+    });
+    $('lookup-clear').addEventListener('click', () => {
+      state.set({ shard: '', series: '' });
+      this.restore();
+    });
     $('lookup-series').addEventListener('focus', () => this.suggest(), { once: true });
     this.restore(false);
     suggestTenants().catch(() => {}); // names can be typed as well
@@ -40,7 +53,11 @@ export class Lookup {
     if (key === this.key) return;
     this.key = key;
     $('lookup-clear').hidden = !shard && !series;
-    if (!shard && !series) { this.loader.cancel(); this.found(null, null, []); return; }
+    if (!shard && !series) {
+      this.loader.cancel();
+      this.found(null, null, []);
+      return;
+    }
     const path = series ? '/api/v1/ring/owners' : '/api/v1/ring/shard';
     const parameters = { tenant: shard || tenant() || 'anonymous', labels: series };
     try {
@@ -54,8 +71,13 @@ export class Lookup {
 
   found(shard, owners, notices) {
     Object.assign(this, { shard, owners });
-    showNotices(owners?.why_not ? [['bad', `Pushes to this series are currently rejected: ${owners.why_not}`]] : notices, $('lookup-notices'));
-    $('lookup-result').replaceChildren(...terms([...(owners ? ownerTerms(owners) : []), ...(shard ? shardTerms(shard) : [])]));
+    showNotices(
+      owners?.why_not ? [['bad', `Pushes to this series are currently rejected: ${owners.why_not}`]] : notices,
+      $('lookup-notices'),
+    );
+    $('lookup-result').replaceChildren(
+      ...terms([...(owners ? ownerTerms(owners) : []), ...(shard ? shardTerms(shard) : [])]),
+    );
     this.onchange();
   }
 
@@ -66,26 +88,41 @@ export class Lookup {
   }
 
   /** The token of the series; null = none. */
-  get needle() { return this.owners ? this.owners.token : null; }
+  get needle() {
+    return this.owners ? this.owners.token : null;
+  }
 
   /** Suggest the series of the last hour that the user may see. */
   async suggest() {
     const whose = $('lookup-tenant').value.trim();
     try {
-      const { series } = await getJson('/api/v1/series', { parameters: { limit: MAX_LISTED }, headers: whose ? { 'X-Scope-OrgID': whose } : {} });
+      const { series } = await getJson('/api/v1/series', {
+        parameters: { limit: MAX_LISTED },
+        headers: whose ? { 'X-Scope-OrgID': whose } : {},
+      });
       const texts = new Set(series.map(seriesText));
       $('lookup-known').replaceChildren(...[...texts].slice(0, MAX_SUGGESTED).map((text) => new Option(text)));
-    } catch { /* it can be typed as well */ }
+    } catch {
+      /* it can be typed as well */
+    }
   }
 }
 
 function ownerTerms({ token, instances, absent, max_errors: errors, why_not: rejection }) {
   const stored = ['Stored by', `${names(instances)}; tolerates ${counted(errors, 'failure')}`];
-  return [['Token', token], ...(rejection ? [] : [stored]), ...(absent.length ? [['Unavailable', `${names(absent)}; pushes wait in the queue`]] : [])];
+  return [
+    ['Token', token],
+    ...(rejection ? [] : [stored]),
+    ...(absent.length ? [['Unavailable', `${names(absent)}; pushes wait in the queue`]] : []),
+  ];
 }
 
 const shardTerms = ({ tenant: whose, size, members, reasons }) => [
-  [$('lookup-tenant').parentNode.hidden ? 'Shard' : `Shard of ${whose}`, size > 0 ? `${counted(members.length, 'ingester')}: ${names(members)}` : 'all ingesters'], ['Reason', reasons.join(' ')],
+  [
+    $('lookup-tenant').parentNode.hidden ? 'Shard' : `Shard of ${whose}`,
+    size > 0 ? `${counted(members.length, 'ingester')}: ${names(members)}` : 'all ingesters',
+  ],
+  ['Reason', reasons.join(' ')],
 ];
 
 async function suggestTenants() {

@@ -19,11 +19,13 @@ export function showPushes(intervals) {
 function column(interval, most) {
   const start = dateTime(interval.start * 1000);
   if (interval.accepted === null) return element('div', { class: 'unknown', title: `${start}: unknown` });
-  const bars = ['failed', 'accepted'].filter((name) => interval[name]).map((name) => {
-    const bar = element('i', { class: name });
-    bar.style.height = `${(100 * interval[name]) / most}%`;
-    return bar;
-  });
+  const bars = ['failed', 'accepted']
+    .filter((name) => interval[name])
+    .map((name) => {
+      const bar = element('i', { class: name });
+      bar.style.height = `${(100 * interval[name]) / most}%`;
+      return bar;
+    });
   return element('div', { title: `${start}: ${interval.accepted} accepted, ${interval.failed} failed` }, bars);
 }
 
@@ -38,7 +40,9 @@ export function latencyText({ condition, write_latency_seconds: latencies = [] }
 
 /** The points of an ingester's latency sparkline, as [[at_ms, microseconds], ...], and their description. */
 export function latencyLine({ write_latency_seconds: latencies = [] }, intervals) {
-  const points = latencies.flatMap((seconds, index) => (seconds === null ? [] : [[intervals[index].start * 1000, seconds * 1e6]]));
+  const points = latencies.flatMap((seconds, index) =>
+    seconds === null ? [] : [[intervals[index].start * 1000, seconds * 1e6]],
+  );
   const highest = Math.max(...points.map(([, microseconds]) => microseconds / 1e6));
   return { points, description: `${points.length ? `At most ${duration(highest)}` : 'No ack'} in the last 5 minutes` };
 }

@@ -9,10 +9,18 @@ const HEIGHT = 18;
 /** Records queue depths; the history survives a page reload. */
 export class QueueHistory {
   constructor(now = Date.now()) {
-    try { this.points = new Map(JSON.parse(sessionStorage.getItem(STORE) ?? '[]')); } catch { this.points = new Map(); }
+    try {
+      this.points = new Map(JSON.parse(sessionStorage.getItem(STORE) ?? '[]'));
+    } catch {
+      this.points = new Map();
+    }
     this.drop(now);
     addEventListener('pagehide', () => {
-      try { sessionStorage.setItem(STORE, JSON.stringify([...this.points])); } catch { /* the window starts anew then */ }
+      try {
+        sessionStorage.setItem(STORE, JSON.stringify([...this.points]));
+      } catch {
+        /* the window starts anew then */
+      }
     });
   }
 
@@ -29,19 +37,27 @@ export class QueueHistory {
   drop(now) {
     for (const [id, points] of this.points) {
       const recent = points.filter(([at]) => at > now - WINDOW_MS);
-      if (recent.length) this.points.set(id, recent); else this.points.delete(id);
+      if (recent.length) this.points.set(id, recent);
+      else this.points.delete(id);
     }
   }
 
   /** The points of one ingester, oldest first: [[at_ms, depth], ...]. */
-  of(id) { return this.points.get(id) ?? []; }
+  of(id) {
+    return this.points.get(id) ?? [];
+  }
 }
 
 /** The points of a 72 x 18 SVG sparkline that spans one to five minutes, with the largest depth at the top. */
 export function corners(points, now) {
   const most = Math.max(1, ...points.map(([, depth]) => depth));
   const span = Math.min(WINDOW_MS, Math.max(SHORTEST_MS, now - (points[0]?.[0] ?? now)));
-  return points.map(([at, depth]) => `${(WIDTH * (1 - (now - at) / span)).toFixed(1)},${(HEIGHT - 1.5 - (HEIGHT - 3) * (depth / most)).toFixed(1)}`).join(' ');
+  return points
+    .map(
+      ([at, depth]) =>
+        `${(WIDTH * (1 - (now - at) / span)).toFixed(1)},${(HEIGHT - 1.5 - (HEIGHT - 3) * (depth / most)).toFixed(1)}`,
+    )
+    .join(' ');
 }
 
 /** A description of the sparkline for screen readers. */

@@ -8,14 +8,24 @@ async function save(mayReplace) {
   const headers = { 'Content-Type': 'application/yaml', ...(mayReplace ? {} : { 'If-None-Match': '*' }) };
   showNotices([], $('rule-notices'));
   try {
-    await sendJson('POST', `/prometheus/config/v1/rules/${encodeURIComponent(namespace)}`, { body: $('rule-text').value, headers });
+    await sendJson('POST', `/prometheus/config/v1/rules/${encodeURIComponent(namespace)}`, {
+      body: $('rule-text').value,
+      headers,
+    });
   } catch (error) {
     const replace = element('button', { type: 'button', onclick: () => save(true) }, 'Replace');
-    showNotices([error.status === EXISTS ? ['warn', error.message, replace] : failure('Could not save the rule', error)], $('rule-notices'));
+    showNotices(
+      [error.status === EXISTS ? ['warn', error.message, replace] : failure('Could not save the rule', error)],
+      $('rule-notices'),
+    );
     return;
   }
   $('rule').close();
-  const alerts = element('a', { class: 'button', href: withParameters(address('/alerts'), { tenant: tenant() }) }, 'Open alerts');
+  const alerts = element(
+    'a',
+    { class: 'button', href: withParameters(address('/alerts'), { tenant: tenant() }) },
+    'Open alerts',
+  );
   showNotices([['ok', `Saved in the namespace ${namespace}.`, alerts]], $('outcome'));
 }
 
@@ -30,5 +40,8 @@ export function offerRule(button, draft) {
   });
   $('rule-cancel').addEventListener('click', () => $('rule').close());
   $('rule-form').addEventListener('input', () => showNotices([], $('rule-notices'))); // "Replace" referred to the previous text
-  $('rule-form').addEventListener('submit', (event) => { event.preventDefault(); save(false); });
+  $('rule-form').addEventListener('submit', (event) => {
+    event.preventDefault();
+    save(false);
+  });
 }

@@ -8,12 +8,16 @@ import { element } from './page.js';
 export class Sandwich {
   /** @param {HTMLElement} host the container @param {{onmenu?: Function, onselect?: Function}} callbacks of both flame graphs */
   constructor(host, { onmenu, onselect } = {}) {
-    const hover = (frame) => { for (const graph of this.halves ?? []) graph.hover(frame?.name ?? null); };
+    const hover = (frame) => {
+      for (const graph of this.halves ?? []) graph.hover(frame?.name ?? null);
+    };
     const [above, below] = [element('div'), element('div')];
     this.heading = element('p', { class: 'sandwich-heading' });
     host.classList.add('sandwich');
     host.replaceChildren(above, this.heading, below);
-    this.halves = [this.callers, this.callees] = [above, below].map((half) => new FlameGraph(half, { onframe: hover, onmenu, onselect }));
+    this.halves = [this.callers, this.callees] = [above, below].map(
+      (half) => new FlameGraph(half, { onframe: hover, onmenu, onselect }),
+    );
     this.callers.view = 'flame';
   }
 
@@ -21,14 +25,25 @@ export class Sandwich {
    * @param {import('./flame_data.js').Graph} graph with callers above callees @param {string} name of the function
    * @param options those of FlameGraph.show, and `mode`: the comparison mode
    */
-  show(graph, name, { unit = '', whole = graph.total[0], totals = graph.sides && [graph.sides.left[0], graph.sides.right[0]], mode } = {}) {
+  show(
+    graph,
+    name,
+    {
+      unit = '',
+      whole = graph.total[0],
+      totals = graph.sides && [graph.sides.left[0], graph.sides.right[0]],
+      mode,
+    } = {},
+  ) {
     const { callers, callees } = sandwich(graph, name);
-    const called = visible(name), scale = { unit, whole, totals };
+    const called = visible(name),
+      scale = { unit, whole, totals };
     this.callers.show(callers, { ...scale, title: `Callers of ${called}` });
     this.callees.show(callees, { ...scale, title: `Callees of ${called}` });
     const [total] = valuesOf(callees, 0);
     this.heading.textContent = callees.total[0]
-      ? `↑ callers · ${called} · ${valuesText([total], { ...scale, mode }).replace('total ', '')} · callees ↓` : `${called} is not in this flame graph.`;
+      ? `↑ callers · ${called} · ${valuesText([total], { ...scale, mode }).replace('total ', '')} · callees ↓`
+      : `${called} is not in this flame graph.`;
   }
 
   /** Set options of both flame graphs. */

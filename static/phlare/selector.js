@@ -28,7 +28,8 @@ function unquoted(text) {
 }
 
 /** Format matchers as a selector. */
-export const formatSelector = (matchers) => `{${matchers.map(({ name, op, value }) => `${written(name)}${op}${quoted(value)}`).join(', ')}}`;
+export const formatSelector = (matchers) =>
+  `{${matchers.map(({ name, op, value }) => `${written(name)}${op}${quoted(value)}`).join(', ')}}`;
 
 /** Add an equality matcher, which replaces all other matchers on its label. */
 export function including(matchers, name, value) {
@@ -37,17 +38,22 @@ export function including(matchers, name, value) {
 
 /** Add a matcher that excludes a value, replacing any = or != matcher with that value. */
 export function excluding(matchers, name, value) {
-  const others = matchers.filter((one) => !(one.name === name && one.value === value && (one.op === '=' || one.op === '!=')));
+  const others = matchers.filter(
+    (one) => !(one.name === name && one.value === value && (one.op === '=' || one.op === '!=')),
+  );
   return [...others, { name, op: '!=', value }];
 }
 
 /** The completion context at `caret`: {kind: 'name' | 'operator' | 'value' | 'none', name, typed, from, until}. */
 export function completionAt(text, caret) {
-  const before = text.slice(0, caret), open = before.indexOf('{');
+  const before = text.slice(0, caret),
+    open = before.indexOf('{');
   const at = (kind, name = '', typed = '') => ({ kind, name, typed, from: caret - typed.length, until: caret });
   if (open < 0) return at(before.trim() ? 'none' : 'name');
   const comma = before.replace(QUOTED, (string) => string.replaceAll(',', ' ')).lastIndexOf(',');
-  const [, name, op, quote, typed] = /^\s*([\w.]*)\s*(=~|!~|!=|=)?\s*(["'`]?)(.*)$/s.exec(before.slice(Math.max(open, comma) + 1));
+  const [, name, op, quote, typed] = /^\s*([\w.]*)\s*(=~|!~|!=|=)?\s*(["'`]?)(.*)$/s.exec(
+    before.slice(Math.max(open, comma) + 1),
+  );
   if (!op) return typed ? at('operator', name) : at('name', '', name);
   if (quote && typed.trimEnd().endsWith(quote)) return at('none');
   const [rest] = (quote && new RegExp(`^[^,}${quote}]*${quote}`).exec(text.slice(caret))) || [''];

@@ -15,7 +15,8 @@ export function aheadBy(serverMs, receivedMs) {
 }
 
 /** Both sizes are 0 until the page is completely loaded. */
-const isFromCache = ({ deliveryType, transferSize, decodedBodySize }) => deliveryType === 'cache' || (!transferSize && decodedBodySize > 0);
+const isFromCache = ({ deliveryType, transferSize, decodedBodySize }) =>
+  deliveryType === 'cache' || (!transferSize && decodedBodySize > 0);
 
 function measured() {
   const navigation = globalThis.performance?.getEntriesByType('navigation')[0];

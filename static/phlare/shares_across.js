@@ -10,8 +10,13 @@ export const inOrder = (values) => [...values].sort((a, b) => a.localeCompare(b,
 
 /** The labels that have several values among the series. Release and instance labels come first. */
 export function labelsToCompare({ labels, truncated }) {
-  const several = [...labels].filter(([name, values]) => !truncated.has(name) && values.filter(([value]) => value).length > 1).map(([name]) => name);
-  return [...PREFERRED.filter((name) => several.includes(name)), ...several.filter((name) => !PREFERRED.includes(name))];
+  const several = [...labels]
+    .filter(([name, values]) => !truncated.has(name) && values.filter(([value]) => value).length > 1)
+    .map(([name]) => name);
+  return [
+    ...PREFERRED.filter((name) => several.includes(name)),
+    ...several.filter((name) => !PREFERRED.includes(name)),
+  ];
 }
 
 /** Add a matcher to a query. It is inserted as text, because the query may use syntax that the page cannot parse. */
@@ -21,7 +26,8 @@ export function narrowed(query, name, value) {
 }
 
 /** The values that get a column: the selected ones, or else the largest. */
-export const columnsOf = (chosen, largestFirst) => inOrder(chosen.length ? [...new Set(chosen)].slice(0, MAX_COLUMNS) : largestFirst.slice(0, FIRST_COLUMNS));
+export const columnsOf = (chosen, largestFirst) =>
+  inOrder(chosen.length ? [...new Set(chosen)].slice(0, MAX_COLUMNS) : largestFirst.slice(0, FIRST_COLUMNS));
 
 /**
  * The share of each function in each column, sorted by descending spread. A share is null where it is not known: the
@@ -33,10 +39,13 @@ export const columnsOf = (chosen, largestFirst) => inOrder(chosen.length ? [...n
  */
 export function sharesAcross(columns, measure) {
   const byName = columns.map(({ rows }) => new Map(rows.map((row) => [row.name, row[measure]])));
-  return [...new Set(byName.flatMap((one) => [...one.keys()]))].map((name) => {
-    const values = columns.map(({ total, isCut }, at) => byName[at].get(name) ?? (total && !isCut ? 0 : null));
-    const shares = values.map((value, at) => (value === null ? null : value / columns[at].total));
-    const known = shares.filter((share) => share !== null);
-    return { name, values, shares, spread: Math.max(...known) - Math.min(...known) };
-  }).filter(({ values }) => values.some(Boolean)).sort((a, b) => b.spread - a.spread || (a.name < b.name ? -1 : 1));
+  return [...new Set(byName.flatMap((one) => [...one.keys()]))]
+    .map((name) => {
+      const values = columns.map(({ total, isCut }, at) => byName[at].get(name) ?? (total && !isCut ? 0 : null));
+      const shares = values.map((value, at) => (value === null ? null : value / columns[at].total));
+      const known = shares.filter((share) => share !== null);
+      return { name, values, shares, spread: Math.max(...known) - Math.min(...known) };
+    })
+    .filter(({ values }) => values.some(Boolean))
+    .sort((a, b) => b.spread - a.spread || (a.name < b.name ? -1 : 1));
 }

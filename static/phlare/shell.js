@@ -23,7 +23,10 @@ async function tenantSwitch() {
   const input = $('tenant');
   if (!input) return;
   showTenant();
-  $('tenant-form').addEventListener('submit', (event) => { event.preventDefault(); choose(input.value.trim()); });
+  $('tenant-form').addEventListener('submit', (event) => {
+    event.preventDefault();
+    choose(input.value.trim());
+  });
   input.addEventListener('change', () => choose(input.value.trim()));
   const who = await whoAmI();
   input.placeholder = who.tenant || 'Select tenant';
@@ -44,13 +47,18 @@ function showTenant() {
 async function choose(name) {
   if (name === tenant()) return;
   const who = await whoAmI();
-  if (who.access_enabled && name && !name.includes('|')) await sendJson('POST', '/api/v1/whoami/tenant', { parameters: { tenant: name } }).catch(() => {});
+  if (who.access_enabled && name && !name.includes('|'))
+    await sendJson('POST', '/api/v1/whoami/tenant', { parameters: { tenant: name } }).catch(() => {});
   const query = new URLSearchParams(location.search);
-  if (name) query.set('tenant', name); else query.delete('tenant');
+  if (name) query.set('tenant', name);
+  else query.delete('tenant');
   location.assign(`${location.pathname}${query.size ? `?${query}` : ''}`);
 }
 
-for (const button of document.querySelectorAll('.expander')) button.addEventListener('click', () => { button.ariaExpanded = button.ariaExpanded !== 'true'; });
+for (const button of document.querySelectorAll('.expander'))
+  button.addEventListener('click', () => {
+    button.ariaExpanded = button.ariaExpanded !== 'true';
+  });
 themeButton();
 timeZoneButton();
 watchHealth();

@@ -8,5 +8,7 @@ export function offerSkipLink(host) {
     event.preventDefault(); // a fragment would add a history entry
     (visible('.flame-graph') ?? visible('[tabindex="0"], button'))?.focus();
   };
-  document.querySelector('.skip').after(element('a', { class: 'skip', href: `#${host.id}`, onclick: skip }, 'Skip to flame graph'));
+  document
+    .querySelector('.skip')
+    .after(element('a', { class: 'skip', href: `#${host.id}`, onclick: skip }, 'Skip to flame graph'));
 }

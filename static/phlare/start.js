@@ -4,7 +4,19 @@ import { queryOf } from './explore_data.js';
 import { counted, quantity } from './format.js';
 import { allowedScopes } from './identity.js';
 import { step } from './menu.js';
-import { $, address, badge, element, failure, getJson, sendJson, setText, showNotices, tenant, withParameters } from './page.js';
+import {
+  $,
+  address,
+  badge,
+  element,
+  failure,
+  getJson,
+  sendJson,
+  setText,
+  showNotices,
+  tenant,
+  withParameters,
+} from './page.js';
 import { since } from './server_clock.js';
 import { PageState } from './state.js';
 import { Poller } from './poller.js';
@@ -39,12 +51,17 @@ function choose(tab) {
 }
 
 function fillIn() {
-  for (const [code, text] of codes) code.textContent = text.replaceAll('@TOKEN@', token || 'YOUR_TOKEN').replaceAll('@TENANT@', tenant() || 'YOUR_TENANT');
+  for (const [code, text] of codes)
+    code.textContent = text
+      .replaceAll('@TOKEN@', token || 'YOUR_TOKEN')
+      .replaceAll('@TENANT@', tenant() || 'YOUR_TENANT');
 }
 
 async function copy(button, text) {
-  button.textContent = await copyText(text) ? 'Copied' : 'Copy failed';
-  setTimeout(() => { button.textContent = 'Copy'; }, 2000);
+  button.textContent = (await copyText(text)) ? 'Copied' : 'Copy failed';
+  setTimeout(() => {
+    button.textContent = 'Copy';
+  }, 2000);
 }
 
 function offer(scopes) {
@@ -57,7 +74,11 @@ function offer(scopes) {
 /** Run the action of a button. Its error stays visible until the next action succeeds. */
 async function attempt(what, work) {
   let wrong = [];
-  try { await work(); } catch (error) { wrong = [failure(what, error)]; }
+  try {
+    await work();
+  } catch (error) {
+    wrong = [failure(what, error)];
+  }
   showNotices(wrong, $('outcome'));
 }
 
@@ -68,8 +89,10 @@ async function isMeant() {
 }
 
 async function createToken() {
-  if (!await isMeant()) return;
-  ({ token } = await sendJson('POST', '/api/v1/tokens', { parameters: { name: $('token-name').value.trim() || 'first agent', scopes: 'push' } }));
+  if (!(await isMeant())) return;
+  ({ token } = await sendJson('POST', '/api/v1/tokens', {
+    parameters: { name: $('token-name').value.trim() || 'first agent', scopes: 'push' },
+  }));
   $('token').textContent = token;
   $('token-result').hidden = false;
   $('token-form').hidden = true;
@@ -78,7 +101,11 @@ async function createToken() {
 
 async function sendDemo() {
   const body = $('demo-stacks').content.textContent.trim();
-  await sendJson('POST', '/api/v1/upload', { parameters: { service_name: 'demo', sample_rate: 100 }, body, headers: { 'Content-Type': 'text/plain' } });
+  await sendJson('POST', '/api/v1/upload', {
+    parameters: { service_name: 'demo', sample_rate: 100 },
+    body,
+    headers: { 'Content-Type': 'text/plain' },
+  });
   poller.now();
 }
 
@@ -87,36 +114,65 @@ function show({ rows }) {
   const stored = rows.filter((row) => row.samples > 0 && !REJECTED.includes(row.verdict));
   openedAfterMs ??= Math.max(0, ...rows.map((row) => row.last_ms));
   newCount = stored.filter((row) => row.last_ms > openedAfterMs).length;
-  waitingText = newCount ? 'Data received' : stored.length ? 'Data received earlier. Waiting for more:'
-    : rejected.length ? 'No data stored yet; some pushes were rejected. Waiting for data:' : 'Waiting for data:';
+  waitingText = newCount
+    ? 'Data received'
+    : stored.length
+      ? 'Data received earlier. Waiting for more:'
+      : rejected.length
+        ? 'No data stored yet; some pushes were rejected. Waiting for data:'
+        : 'Waiting for data:';
   $('check').classList.toggle('green', stored.length > 0);
-  $('received').replaceChildren(...stored.slice(0, MAX_ROWS).map(storedRow), ...rejected.slice(0, MAX_ROWS).map(rejectedRow));
+  $('received').replaceChildren(
+    ...stored.slice(0, MAX_ROWS).map(storedRow),
+    ...rejected.slice(0, MAX_ROWS).map(rejectedRow),
+  );
   const profile = stored.find((row) => !isMetrics(row));
   $('to-flame').hidden = !profile;
-  if (profile) $('to-flame').href = withParameters(address('/explore'), { query: queryOf(profile.service_name || null), tenant: tenant() });
+  if (profile)
+    $('to-flame').href = withParameters(address('/explore'), {
+      query: queryOf(profile.service_name || null),
+      tenant: tenant(),
+    });
   $('to-graph').hidden = !stored.some(isMetrics);
   $('to-graph').href = withParameters(address('/graph'), { tenant: tenant() });
 }
 
 const isMetrics = (row) => row.profile === 'metrics' && !row.service_name;
 
-const line = (style, word, of, sender, ...more) => element('li', { class: style }, badge(word), element('span', {}, of, element('b', {}, sender), more));
+const line = (style, word, of, sender, ...more) =>
+  element('li', { class: style }, badge(word), element('span', {}, of, element('b', {}, sender), more));
 
-const storedRow = (row) => line('ok', 'stored', ...(isMetrics(row) ? ['', 'metrics'] : [`${row.profile || 'profile'} of `, row.service_name || '(no service name)']),
-  `${row.raw_bytes ? `, ${quantity(row.raw_bytes, 'bytes')}` : ''}, ${counted(row.samples, 'sample')}, ${since(row.last_ms)}`);
+const storedRow = (row) =>
+  line(
+    'ok',
+    'stored',
+    ...(isMetrics(row)
+      ? ['', 'metrics']
+      : [`${row.profile || 'profile'} of `, row.service_name || '(no service name)']),
+    `${row.raw_bytes ? `, ${quantity(row.raw_bytes, 'bytes')}` : ''}, ${counted(row.samples, 'sample')}, ${since(row.last_ms)}`,
+  );
 
-const rejectedRow = (row) => line('bad', row.verdict, `${counted(row.count, 'push', 'pushes')} from `, row.service_name || row.client || 'unknown client',
-  `, ${since(row.last_ms)}: ${row.words.join(' ') || row.message}`,
-  row.reason && element('code', { class: 'request-id' }, row.reason));
+const rejectedRow = (row) =>
+  line(
+    'bad',
+    row.verdict,
+    `${counted(row.count, 'push', 'pushes')} from `,
+    row.service_name || row.client || 'unknown client',
+    `, ${since(row.last_ms)}: ${row.words.join(' ') || row.message}`,
+    row.reason && element('code', { class: 'request-id' }, row.reason),
+  );
 
 function updateWaiting() {
   setText($('waiting-text'), waitingText);
   setText($('waiting-clock'), newCount ? '' : new Date(performance.now() - began).toISOString().slice(11, 19));
 }
 
-$('tabs').addEventListener('click', ({ target }) => { if (tabs.includes(target)) choose(target); });
+$('tabs').addEventListener('click', ({ target }) => {
+  if (tabs.includes(target)) choose(target);
+});
 $('tabs').addEventListener('keydown', (event) => step(event, tabs, ['ArrowRight', 'ArrowLeft'], choose));
-for (const button of document.querySelectorAll('.copy')) button.addEventListener('click', () => copy(button, button.previousElementSibling.textContent));
+for (const button of document.querySelectorAll('.copy'))
+  button.addEventListener('click', () => copy(button, button.previousElementSibling.textContent));
 $('token-create')?.addEventListener('click', () => attempt('Could not create the token', createToken));
 $('demo').addEventListener('click', async () => {
   $('demo').disabled = true;
@@ -132,5 +188,8 @@ const poller = new Poller({
   host: $('received'),
   seconds: PERIOD_SECONDS,
   request: (signal) => getJson('/api/v1/inbox', { parameters: { limit: 100 }, signal }),
-  show: (response) => { show(response); updateWaiting(); },
+  show: (response) => {
+    show(response);
+    updateWaiting();
+  },
 });

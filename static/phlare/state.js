@@ -5,10 +5,12 @@
  */
 export function readState(search, defaults) {
   const query = new URLSearchParams(search);
-  return Object.fromEntries(Object.entries(defaults).map(([name, value]) => {
-    if (!query.has(name)) return [name, value];
-    return [name, Array.isArray(value) ? query.getAll(name).filter(Boolean) : query.get(name)];
-  }));
+  return Object.fromEntries(
+    Object.entries(defaults).map(([name, value]) => {
+      if (!query.has(name)) return [name, value];
+      return [name, Array.isArray(value) ? query.getAll(name).filter(Boolean) : query.get(name)];
+    }),
+  );
 }
 
 /** Write values to a query string, omitting defaults and preserving other parameters such as the tenant. */
@@ -29,7 +31,10 @@ export class PageState {
   constructor(defaults, onchange = () => {}) {
     this.defaults = defaults;
     this.values = readState(location.search, defaults);
-    addEventListener('popstate', () => { this.values = readState(location.search, defaults); onchange(this.values); });
+    addEventListener('popstate', () => {
+      this.values = readState(location.search, defaults);
+      onchange(this.values);
+    });
   }
 
   /** Change some values. `replace` adds no history entry, for changes during typing or dragging. */

@@ -23,8 +23,13 @@ export function hasHidden({ names, name, first, total }, node) {
  * @returns {Graph} the graph with everything under that frame from `deep`
  */
 export function withSubtree(graph, path, deep) {
-  const top = follow(graph, path), names = [...graph.names];
+  const top = follow(graph, path),
+    names = [...graph.names];
   if (!top) return graph; // a newer response may not have the frame
-  return remap({ ...graph, names }, 0, (tree, node, above, own) => (above < 0 || node === top ? -1 : tree.child(above, own)),
-    (tree) => tree.addGraph(deep, numbering(names), [0]));
+  return remap(
+    { ...graph, names },
+    0,
+    (tree, node, above, own) => (above < 0 || node === top ? -1 : tree.child(above, own)),
+    (tree) => tree.addGraph(deep, numbering(names), [0]),
+  );
 }

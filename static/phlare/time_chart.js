@@ -2,12 +2,16 @@
 import { tickText, timeTicks } from './time_ticks.js';
 import { quantity } from './format.js';
 
-export const LEFT = 64, RIGHT = 10, TOP = 8, BOTTOM = 22; // plot margins in pixels
+export const LEFT = 64,
+  RIGHT = 10,
+  TOP = 8,
+  BOTTOM = 22; // plot margins in pixels
 const DRAG = 4; // pixels; less is a click
 const HUES = [215, 32, 150, 280, 95, 350, 185, 55, 250, 120];
 
 /** The colour of the line at an index, for chart and legend. A canvas cannot use CSS variables. */
-export const lineColour = (index, lightness = 'var(--line-lightness)') => `hsl(${HUES[index % HUES.length]} ${index >= HUES.length ? 30 : 62}% ${lightness})`;
+export const lineColour = (index, lightness = 'var(--line-lightness)') =>
+  `hsl(${HUES[index % HUES.length]} ${index >= HUES.length ? 30 : 62}% ${lightness})`;
 
 export class TimeChart {
   /**
@@ -29,15 +33,20 @@ export class TimeChart {
       this.start = this.x = event.offsetX;
     });
     on('pointermove', (event) => this.move(event.offsetX, event.offsetY));
-    on('pointerleave', () => { if (this.start === null) this.move(null); });
+    on('pointerleave', () => {
+      if (this.start === null) this.move(null);
+    });
     on('pointercancel', () => this.drop());
     on('pointerup', (event) => {
       const isDrag = this.isDrag();
       if (this.start === null) return;
-      if (isDrag) this.dragged(); else this.clicked(event.offsetX, event.offsetY);
+      if (isDrag) this.dragged();
+      else this.clicked(event.offsetX, event.offsetY);
       this.drop();
     });
-    on('keydown', (event) => { if (!this.isBlank() && this.key(event)) event.preventDefault(); });
+    on('keydown', (event) => {
+      if (!this.isBlank() && this.key(event)) event.preventDefault();
+    });
   }
 
   /** Set the ARIA attributes of the canvas, which is a slider for keyboards and screen readers. */
@@ -46,7 +55,9 @@ export class TimeChart {
   }
 
   /** Whether no time range has been shown yet. */
-  isBlank() { return this.from === this.until; }
+  isBlank() {
+    return this.from === this.until;
+  }
 
   moved() {}
 
@@ -54,7 +65,9 @@ export class TimeChart {
 
   clicked() {}
 
-  key() { return false; }
+  key() {
+    return false;
+  }
 
   move(x, y) {
     if (this.isBlank()) return;
@@ -68,20 +81,35 @@ export class TimeChart {
     this.queue();
   }
 
-  isDrag() { return this.start !== null && Math.abs(this.x - this.start) >= DRAG; }
+  isDrag() {
+    return this.start !== null && Math.abs(this.x - this.start) >= DRAG;
+  }
 
-  px(time) { return LEFT + ((time - this.from) / (this.until - this.from)) * this.wide; }
+  px(time) {
+    return LEFT + ((time - this.from) / (this.until - this.from)) * this.wide;
+  }
 
-  py(value) { return TOP + ((this.axis.top - value) / (this.axis.top - this.axis.bottom)) * this.tall; }
+  py(value) {
+    return TOP + ((this.axis.top - value) / (this.axis.top - this.axis.bottom)) * this.tall;
+  }
 
   /** The timestamp at an x coordinate, in whole milliseconds. */
-  time(px) { return Math.round(this.from + Math.min(1, Math.max(0, (px - LEFT) / this.wide)) * (this.until - this.from)); }
+  time(px) {
+    return Math.round(this.from + Math.min(1, Math.max(0, (px - LEFT) / this.wide)) * (this.until - this.from));
+  }
 
   /** Draw in the next animation frame, so that several changes cause one redraw. */
-  queue() { this.queued ??= requestAnimationFrame(() => { this.queued = null; this.draw(); }); }
+  queue() {
+    this.queued ??= requestAnimationFrame(() => {
+      this.queued = null;
+      this.draw();
+    });
+  }
 
   draw() {
-    const { canvas, context, host } = this, { clientWidth: width, clientHeight: height } = host, ratio = devicePixelRatio || 1;
+    const { canvas, context, host } = this,
+      { clientWidth: width, clientHeight: height } = host,
+      ratio = devicePixelRatio || 1;
     if (!width || !height || this.isBlank()) return;
     Object.assign(this, { wide: width - LEFT - RIGHT, tall: height - TOP - BOTTOM, style: getComputedStyle(host) });
     canvas.width = width * ratio; // resizing clears the canvas and its context state
@@ -95,7 +123,9 @@ export class TimeChart {
     this.paint();
   }
 
-  token(name) { return this.style.getPropertyValue(name).trim(); }
+  token(name) {
+    return this.style.getPropertyValue(name).trim();
+  }
 
   /** Fill a rectangle in a theme colour, with its edges on whole pixels for sharpness. */
   box(token, x, y, width, height, opacity = 1) {
@@ -106,14 +136,21 @@ export class TimeChart {
   }
 
   write(text, x, y, align, token = '--dim', weight = '') {
-    Object.assign(this.context, { font: `${weight} 11px system-ui, sans-serif`, textAlign: align, fillStyle: this.token(token) });
+    Object.assign(this.context, {
+      font: `${weight} 11px system-ui, sans-serif`,
+      textAlign: align,
+      fillStyle: this.token(token),
+    });
     this.context.fillText(text, x, y);
   }
 
   /** The ticks of the value axis with their positions. @returns {[number, number][]} */
   levels() {
     const { step, top, bottom } = this.axis;
-    return Array.from({ length: Math.round((top - bottom) / step) + 1 }, (_, at) => bottom + at * step).map((value) => [value, this.py(value)]);
+    return Array.from({ length: Math.round((top - bottom) / step) + 1 }, (_, at) => bottom + at * step).map((value) => [
+      value,
+      this.py(value),
+    ]);
   }
 
   axes() {

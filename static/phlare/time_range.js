@@ -6,17 +6,32 @@ import { readings, trimmed } from './written_numbers.js';
 /** Milliseconds. */
 export const UNITS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 };
 /** Milliseconds by unit name. */
-const WORDS = Object.fromEntries([
-  ['ns nanosecond nanoseconds', 1e-6], ['us µs μs microsecond microseconds', 1e-3], ['ms msec millisecond milliseconds', 1],
-  ['s sec secs second seconds', UNITS.s], ['m min mins minute minutes', UNITS.m], ['h hr hrs hour hours', UNITS.h],
-  ['d day days', UNITS.d], ['w week weeks', UNITS.w], ['mon month months', 30 * UNITS.d], ['y year years', 365 * UNITS.d],
-].flatMap(([words, ms]) => words.split(' ').map((word) => [word, ms])));
+const WORDS = Object.fromEntries(
+  [
+    ['ns nanosecond nanoseconds', 1e-6],
+    ['us µs μs microsecond microseconds', 1e-3],
+    ['ms msec millisecond milliseconds', 1],
+    ['s sec secs second seconds', UNITS.s],
+    ['m min mins minute minutes', UNITS.m],
+    ['h hr hrs hour hours', UNITS.h],
+    ['d day days', UNITS.d],
+    ['w week weeks', UNITS.w],
+    ['mon month months', 30 * UNITS.d],
+    ['y year years', 365 * UNITS.d],
+  ].flatMap(([words, ms]) => words.split(' ').map((word) => [word, ms])),
+);
 const PART = /(\d+(?:\.\d+)?)\s*([a-zµμ]+)\s*/g;
 const SPAN = new RegExp(`^(?:${PART.source})+$`);
 const EPOCH = /^(\d+(?:[ _,]\d{3})*)(?:\.(\d+))?$/;
-const EPOCH_DIGITS = [[11, 3], [14, 0], [17, -3], [19, -6]]; // most digits before the point, and the power that makes them milliseconds
+const EPOCH_DIGITS = [
+  [11, 3],
+  [14, 0],
+  [17, -3],
+  [19, -6],
+]; // most digits before the point, and the power that makes them milliseconds
 const MIN_DIGITS = 9; // shorter numbers are before 1973; 30 does not mean a time in 1970
-const ISO = /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(?:\s*(Z|UTC|GMT)|\s*([+ -])([01]\d|2[0-3]):?([0-5]\d)?)?)?$/i;
+const ISO =
+  /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(?:\s*(Z|UTC|GMT)|\s*([+ -])([01]\d|2[0-3]):?([0-5]\d)?)?)?$/i;
 const OTHER_DATE = /^(\d{1,4})([./-])(\d{1,2})\2(\d{1,4})((?:[T ].*)?)$/; // a date in a regional format
 const LAST_MS = 9_223_372_036_854; // of the server's clock
 const MAX_CHARS = 64;
@@ -30,13 +45,22 @@ const TIME_FORMS = 'now-1h30m, 2h ago, 2026-01-31 08:00 or Unix time';
 function calendar(...parts) {
   const [year, month, day, hour = 0, minute = 0, second = 0] = parts.map((part) => Number(part ?? 0));
   const date = new Date(Date.UTC(year, month - 1, day, hour, minute, second));
-  const isThere = date.getUTCMonth() === month - 1 && date.getUTCDate() === day && hour < 24 && minute < 60 && second < 60 && year > 99;
+  const isThere =
+    date.getUTCMonth() === month - 1 &&
+    date.getUTCDate() === day &&
+    hour < 24 &&
+    minute < 60 &&
+    second < 60 &&
+    year > 99;
   return isThere ? date.getTime() : NaN;
 }
 
 function spanMs(text) {
   if (!SPAN.test(text)) return NaN;
-  return [...text.matchAll(PART)].reduce((sum, [, number, unit]) => sum + Number(number) * (Object.hasOwn(WORDS, unit) ? WORDS[unit] : NaN), 0);
+  return [...text.matchAll(PART)].reduce(
+    (sum, [, number, unit]) => sum + Number(number) * (Object.hasOwn(WORDS, unit) ? WORDS[unit] : NaN),
+    0,
+  );
 }
 
 function epochMs(text) {
@@ -50,7 +74,9 @@ function epochMs(text) {
   if (digits.length < MIN_DIGITS) return NaN;
   const power = EPOCH_DIGITS.find(([most]) => digits.length <= most)?.[1];
   if (power === undefined) return NaN;
-  return Number(power > 0 ? digits + fraction.slice(0, power).padEnd(power, '0') : digits.slice(0, digits.length + power));
+  return Number(
+    power > 0 ? digits + fraction.slice(0, power).padEnd(power, '0') : digits.slice(0, digits.length + power),
+  );
 }
 
 /** `zoned` converts a date without a time zone, read as UTC, to its timestamp. */
@@ -68,7 +94,8 @@ export function parseTime(text, nowMs, zoned = (ms) => ms) {
   const clean = trimmed(text);
   if (clean.length > MAX_CHARS) return NaN;
   if (clean.toLowerCase() === 'now') return nowMs;
-  const written = epochMs(clean), fixed = Number.isNaN(written) ? isoMs(clean, zoned) : written;
+  const written = epochMs(clean),
+    fixed = Number.isNaN(written) ? isoMs(clean, zoned) : written;
   if (!Number.isNaN(fixed)) return fixed >= 0 && fixed <= LAST_MS ? fixed : NaN;
   const [only = '', another] = readings(clean);
   if (another !== undefined) return NaN;
@@ -85,14 +112,33 @@ export const parsePageTime = (text, nowMs) => parseTime(text, nowMs, fromWallClo
 function days(text) {
   const [, first, , second, third, rest] = OTHER_DATE.exec(text) ?? [];
   if (first === undefined) return [];
-  const orders = first.length === 4 ? [[first, second, third]] : [[third, second, first], [third, first, second]];
-  return [...new Set(orders.map(([year, month, day]) => `${year.length === 4 ? year : `20${year}`}-${month.padStart(2, '0')}-${day.padStart(2, '0')}${rest}`))];
+  const orders =
+    first.length === 4
+      ? [[first, second, third]]
+      : [
+          [third, second, first],
+          [third, first, second],
+        ];
+  return [
+    ...new Set(
+      orders.map(
+        ([year, month, day]) =>
+          `${year.length === 4 ? year : `20${year}`}-${month.padStart(2, '0')}-${day.padStart(2, '0')}${rest}`,
+      ),
+    ),
+  ];
 }
 
 /** The error message for an invalid time, with suggestions; `where` is the name of the field. */
 export function noTime(text, where) {
-  const clean = trimmed(text), shown = `"${clean.slice(0, 40)}" (${where})`;
-  const meant = clean.length > MAX_CHARS ? [] : [readings, days].map((ways) => ways(clean).filter((one) => !Number.isNaN(parseTime(one, LAST_MS)))).find((ways) => ways.length) ?? [];
+  const clean = trimmed(text),
+    shown = `"${clean.slice(0, 40)}" (${where})`;
+  const meant =
+    clean.length > MAX_CHARS
+      ? []
+      : ([readings, days]
+          .map((ways) => ways(clean).filter((one) => !Number.isNaN(parseTime(one, LAST_MS))))
+          .find((ways) => ways.length) ?? []);
   if (meant.length > 1) return `${shown} is ambiguous: write ${meant.join(' or ')}.`;
   return `${shown} is not a valid time. Use ${meant[0] ?? `a format such as ${TIME_FORMS}`}.`;
 }
@@ -107,7 +153,9 @@ export function resolve({ from, until }, nowMs) {
 export function rangeError(range, nowMs) {
   const wrong = ['from', 'until'].find((edge) => Number.isNaN(parseTime(range[edge], nowMs)));
   if (wrong) return noTime(range[wrong], wrong);
-  return parseTime(range.from, nowMs) < parseTime(range.until, nowMs) ? '' : 'The start time must be before the end time.';
+  return parseTime(range.from, nowMs) < parseTime(range.until, nowMs)
+    ? ''
+    : 'The start time must be before the end time.';
 }
 
 /** Whether a time, or a range, is relative to now. */
@@ -124,7 +172,8 @@ export function selectedRange(text) {
 export function innerRange(text, outer) {
   const selected = selectedRange(text);
   if (!selected) return null;
-  const from = Math.max(selected.from, outer.from), until = Math.min(selected.until, outer.until);
+  const from = Math.max(selected.from, outer.from),
+    until = Math.min(selected.until, outer.until);
   return from < until ? { from, until } : null;
 }
 
@@ -139,11 +188,13 @@ export const dateTime = (ms) => zonedFormat(style(ms)).format(ms);
 export const clock = (ms) => zonedFormat(CLOCK).format(ms);
 
 /** A range as text with its time zone, without repeating what both ends have in common. */
-export const rangeText = ({ from, until }) => zonedFormat({ ...style(from), timeZoneName: 'short' }).formatRange(from, until);
+export const rangeText = ({ from, until }) =>
+  zonedFormat({ ...style(from), timeZoneName: 'short' }).formatRange(from, until);
 
 /** Convert to and from the value of a datetime-local field, in the page's time zone. */
 export const toField = (ms) => new Date(ms + offsetAt(ms)).toISOString().slice(0, 19);
 export const fromField = (text) => isoMs(text, fromWallClock);
 
 /** Convert the UTC times in a message of the server. */
-export const inPageZone = (message) => message.replace(/[\d-]{10} [\d:]{8} UTC/g, (text) => `${toField(isoMs(text)).replace('T', ' ')} ${timeZone()}`);
+export const inPageZone = (message) =>
+  message.replace(/[\d-]{10} [\d:]{8} UTC/g, (text) => `${toField(isoMs(text)).replace('T', ' ')} ${timeZone()}`);

@@ -11,14 +11,17 @@ const formats = new Map();
 
 /** A cached date format in the page's time zone, with a 24-hour clock as on the server. */
 export function zonedFormat(options, locale = []) {
-  const all = { ...options, timeZone: timeZone(), hourCycle: 'h23' }, key = JSON.stringify([all, locale]);
+  const all = { ...options, timeZone: timeZone(), hourCycle: 'h23' },
+    key = JSON.stringify([all, locale]);
   if (!formats.has(key)) formats.set(key, new Intl.DateTimeFormat(locale, all));
   return formats.get(key);
 }
 
 /** The offset of the page's time zone at a timestamp, in milliseconds east of UTC. */
 export function offsetAt(ms) {
-  const [, sign, hours = 0, minutes = 0] = /GMT(?:(.)(\d+):(\d+))?/.exec(zonedFormat({ timeZoneName: 'longOffset' }, 'en').format(ms));
+  const [, sign, hours = 0, minutes = 0] = /GMT(?:(.)(\d+):(\d+))?/.exec(
+    zonedFormat({ timeZoneName: 'longOffset' }, 'en').format(ms),
+  );
   return (sign === '+' ? 60_000 : -60_000) * (hours * 60 + Number(minutes));
 }
 

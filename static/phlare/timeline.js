@@ -24,7 +24,10 @@ export class Timeline extends TimeChart {
   /** `series`: API series, [{labels, timestamps_ms, values}]; a point at t is the sum over (t - step, t]. */
   show({ series, ...range }) {
     Object.assign(this, layOut(series), range, { series, cursor: -1 });
-    this.largest = (this.stacked ? this.tops.slice(-1) : this.values).reduce((most, column) => column.reduce((a, b) => Math.max(a, b), most), 0);
+    this.largest = (this.stacked ? this.tops.slice(-1) : this.values).reduce(
+      (most, column) => column.reduce((a, b) => Math.max(a, b), most),
+      0,
+    );
     this.axis = valueAxis(this.largest, this.unit);
     this.update();
   }
@@ -36,18 +39,31 @@ export class Timeline extends TimeChart {
   }
 
   /** Draw vertical markers: [{time, text}], sorted by time. */
-  mark(marks) { this.marks = marks; this.queue(); }
+  mark(marks) {
+    this.marks = marks;
+    this.queue();
+  }
 
   /** Highlight one line, or -1 for none. */
-  highlight(index) { this.highlighted = index; this.queue(); }
+  highlight(index) {
+    this.highlighted = index;
+    this.queue();
+  }
 
   update() {
     if (this.isBlank()) return;
     const { series, times, inner, cursor } = this;
-    const points = times.length ? `${counted(times.length, 'point')} in ${counted(series.length, 'series', 'series')}, maximum ${quantity(this.largest, this.unit)}` : 'no data';
+    const points = times.length
+      ? `${counted(times.length, 'point')} in ${counted(series.length, 'series', 'series')}, maximum ${quantity(this.largest, this.unit)}`
+      : 'no data';
     const chosen = inner ? `Selected: ${rangeText(inner)}.` : 'No selection.';
     this.description.textContent = `${rangeText(this)}: ${points}. ${chosen}`;
-    this.slide(0, Math.max(0, times.length - 1), Math.max(0, cursor), cursor < 0 ? 'no point selected' : this.pointText(cursor));
+    this.slide(
+      0,
+      Math.max(0, times.length - 1),
+      Math.max(0, cursor),
+      cursor < 0 ? 'no point selected' : this.pointText(cursor),
+    );
     this.queue();
   }
 
@@ -62,12 +78,18 @@ export class Timeline extends TimeChart {
   }
 
   /** The index of the point at an x coordinate, or -1. */
-  pointAt(x) { return barAt(this.times, this.step, this.time(x)); }
+  pointAt(x) {
+    return barAt(this.times, this.step, this.time(x));
+  }
 
   /** The time at which a point is drawn. */
-  centreOf(index) { return this.times[index] - this.step / 2; }
+  centreOf(index) {
+    return this.times[index] - this.step / 2;
+  }
 
-  dragged() { this.choose(this.drawn()); }
+  dragged() {
+    this.choose(this.drawn());
+  }
 
   choose(inner) {
     if (inner && inner.until - inner.from < 1) return;
@@ -86,7 +108,9 @@ export class Timeline extends TimeChart {
 
   /** The selection of the current drag. */
   drawn() {
-    const { inner } = this, [start, at] = [this.time(this.start), this.time(this.x)], grip = this.grip(this.start);
+    const { inner } = this,
+      [start, at] = [this.time(this.start), this.time(this.x)],
+      grip = this.grip(this.start);
     if (grip !== 'move') return ordered({ from: inner?.until, until: inner?.from, draw: start }[grip], at);
     const width = inner.until - inner.from;
     const from = Math.round(Math.min(this.until - width, Math.max(this.from, inner.from + at - start)));
@@ -94,20 +118,26 @@ export class Timeline extends TimeChart {
   }
 
   key({ key, shiftKey }) {
-    const last = this.times.length - 1, { cursor } = this;
+    const last = this.times.length - 1,
+      { cursor } = this;
     const step = { ArrowLeft: -1, ArrowRight: 1, PageUp: 10, PageDown: -10, Home: -Infinity, End: Infinity }[key];
     if (key === 'Escape') this.choose(null);
-    else if (key === 'Enter') { if (this.inner) this.onzoom(this.inner); } else if (!step || last < 0) return false;
+    else if (key === 'Enter') {
+      if (this.inner) this.onzoom(this.inner);
+    } else if (!step || last < 0) return false;
     else this.moveCursor(Math.min(last, Math.max(0, (cursor < 0 && step < 0 ? last + 1 : cursor) + step)), shiftKey);
     return true;
   }
 
   /** Move the keyboard cursor to a point; Shift extends the selection. */
   moveCursor(next, selects) {
-    this.anchor = selects ? this.anchor ?? Math.max(0, this.cursor) : null;
+    this.anchor = selects ? (this.anchor ?? Math.max(0, this.cursor)) : null;
     if (selects) {
       const { from, until } = ordered(this.anchor, next);
-      this.choose({ from: Math.max(this.from, this.times[from] - this.step), until: Math.min(this.until, this.times[until]) });
+      this.choose({
+        from: Math.max(this.from, this.times[from] - this.step),
+        until: Math.min(this.until, this.times[until]),
+      });
     }
     this.point(next);
   }
@@ -120,10 +150,18 @@ export class Timeline extends TimeChart {
   }
 
   paint() {
-    if (this.stacked) this.bars(); else this.lines();
+    if (this.stacked) this.bars();
+    else this.lines();
     this.selection();
     this.flags();
-    if (this.cursor >= 0) this.box('--dim', Math.round(this.px(Math.min(this.until, this.centreOf(this.cursor)))), TOP - 4, 1, this.tall + 4);
+    if (this.cursor >= 0)
+      this.box(
+        '--dim',
+        Math.round(this.px(Math.min(this.until, this.centreOf(this.cursor)))),
+        TOP - 4,
+        1,
+        this.tall + 4,
+      );
   }
 
   bars() {
@@ -132,9 +170,11 @@ export class Timeline extends TimeChart {
     for (let line = tops.length - 1; line >= 0; line--) {
       const path = new Path2D();
       times.forEach((time, index) => {
-        const value = tops[line][index], below = line ? tops[line - 1][index] : 0;
+        const value = tops[line][index],
+          below = line ? tops[line - 1][index] : 0;
         if (value === below) return;
-        const left = this.px(time - step), y = this.py(value);
+        const left = this.px(time - step),
+          y = this.py(value);
         path.rect(left, y, Math.max(1, this.px(time) - left - gap), Math.max(1, this.py(below) - y));
       });
       this.trace(path, line, 'fill');
@@ -161,10 +201,12 @@ export class Timeline extends TimeChart {
 
   /** Draw the markers, omitting labels that would overlap the previous one. Crowded ones are only ticks at the top. */
   flags() {
-    const end = LEFT + this.wide, areCrowded = this.marks.length * MIN_MARK_SPACING > this.wide;
+    const end = LEFT + this.wide,
+      areCrowded = this.marks.length * MIN_MARK_SPACING > this.wide;
     let free = LEFT;
     for (const { time, text } of this.marks) {
-      const x = Math.round(this.px(time)), { width } = this.context.measureText(text);
+      const x = Math.round(this.px(time)),
+        { width } = this.context.measureText(text);
       this.box('--accent', x, 0, 2, areCrowded ? TOP / 2 : TOP + this.tall);
       const left = x + width + 10 > end ? x - width - 8 : x + 2;
       if (areCrowded || left < free) continue;
@@ -177,7 +219,10 @@ export class Timeline extends TimeChart {
   selection() {
     const inner = this.isDrag() ? this.drawn() : this.inner;
     if (!inner) return;
-    const top = TOP - 4, tall = this.tall + 4, left = this.px(inner.from), right = this.px(inner.until);
+    const top = TOP - 4,
+      tall = this.tall + 4,
+      left = this.px(inner.from),
+      right = this.px(inner.until);
     this.box('--bg', LEFT, top, left - LEFT, tall, 0.6);
     this.box('--bg', right, top, LEFT + this.wide - right, tall, 0.6);
     for (const x of [left, right]) {

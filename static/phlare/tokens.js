@@ -8,17 +8,37 @@ import { dateTime } from './time_range.js';
 
 const PATH = '/api/v1/tokens';
 
-function row({ prefix, name, scopes, created_at: created, created_by: author, last_used_at: used, expires_at: expires }) {
+function row({
+  prefix,
+  name,
+  scopes,
+  created_at: created,
+  created_by: author,
+  last_used_at: used,
+  expires_at: expires,
+}) {
   const expiresMs = Date.parse(expires);
-  const onclick = () => confirmDeletion(`Revoke ${name} (${prefix})? Programs that use it are rejected within seconds.`, `${PATH}/${prefix}`, () => {
-    $('created').hidden ||= $('variables').textContent.includes(prefix);
-    return load();
-  });
-  return element('tr', { 'data-key': prefix },
-    cell(name, ' ', element('code', {}, `${prefix}…`)), cell(scopes.join(', ')), cell(`${dateTime(Date.parse(created))} by ${author}`),
-    cell(used ? element('span', { title: 'Updated once per hour' }, `used ${since(Date.parse(used))}`) : 'no use recorded'),
+  const onclick = () =>
+    confirmDeletion(
+      `Revoke ${name} (${prefix})? Programs that use it are rejected within seconds.`,
+      `${PATH}/${prefix}`,
+      () => {
+        $('created').hidden ||= $('variables').textContent.includes(prefix);
+        return load();
+      },
+    );
+  return element(
+    'tr',
+    { 'data-key': prefix },
+    cell(name, ' ', element('code', {}, `${prefix}…`)),
+    cell(scopes.join(', ')),
+    cell(`${dateTime(Date.parse(created))} by ${author}`),
+    cell(
+      used ? element('span', { title: 'Updated once per hour' }, `used ${since(Date.parse(used))}`) : 'no use recorded',
+    ),
     cell(expires ? `${expiresMs > serverNow() ? 'expires' : 'expired'} ${dateTime(expiresMs)}` : 'never expires'),
-    cell(element('button', { 'aria-label': `Revoke ${name}`, onclick }, 'Revoke')));
+    cell(element('button', { 'aria-label': `Revoke ${name}`, onclick }, 'Revoke')),
+  );
 }
 
 async function load() {
@@ -32,21 +52,31 @@ async function load() {
     $('tokens').parentNode.hidden = !tokens.length;
     $('manage').hidden = false;
     showNotices([]);
-  } catch (error) { showNotices([failure('Could not load the tokens', error, load)]); }
+  } catch (error) {
+    showNotices([failure('Could not load the tokens', error, load)]);
+  }
 }
 
 async function create({ target: button }) {
-  const parameters = { name: $('token-name').value.trim() || button.name, scopes: button.value, expires_in: $('token-lifetime').value };
+  const parameters = {
+    name: $('token-name').value.trim() || button.name,
+    scopes: button.value,
+    expires_in: $('token-lifetime').value,
+  };
   button.disabled = true;
   try {
     const { token } = await sendJson('POST', PATH, { parameters });
     $('variables').textContent = `export PHLARE_URL=${$('manage').dataset.origin}\nexport PHLARE_TOKEN=${token}`;
-    $('copy-token').onclick = async () => { $('copied').textContent = await copyText(token) ? 'Copied.' : 'Could not copy: select the token instead.'; };
+    $('copy-token').onclick = async () => {
+      $('copied').textContent = (await copyText(token)) ? 'Copied.' : 'Could not copy: select the token instead.';
+    };
     $('token-name').value = $('copied').textContent = '';
     $('created').hidden = false;
     $('copy-token').focus();
     await load();
-  } catch (error) { showNotices([failure('Could not create the token', error)]); }
+  } catch (error) {
+    showNotices([failure('Could not create the token', error)]);
+  }
   button.disabled = false;
 }
 

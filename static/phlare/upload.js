@@ -12,7 +12,18 @@ import { FunctionTable } from './function_table.js';
 import { Loader } from './loader.js';
 import { step } from './menu.js';
 import { onDemand } from './on_demand.js';
-import { $, complain, element, failure, getJson, noticeElement, sendJson, showNotices, showStatus, withParameters } from './page.js';
+import {
+  $,
+  complain,
+  element,
+  failure,
+  getJson,
+  noticeElement,
+  sendJson,
+  showNotices,
+  showStatus,
+  withParameters,
+} from './page.js';
 import { PageState } from './state.js';
 import { clock } from './time_range.js';
 import { explainWidth } from './width_hint.js';
@@ -30,13 +41,22 @@ let tabs = [];
 let tab = null; // the shown tab
 let times = null; // the flame chart, while it is shown
 
-const panel = new FunctionPanel(state, (action, frame) => ($('compare').hidden ? act(action, frame) : compare.act(action, frame)));
+const panel = new FunctionPanel(state, (action, frame) =>
+  $('compare').hidden ? act(action, frame) : compare.act(action, frame),
+);
 const flame = new FlameGraph($('flame'), {
-  onframe: (frame) => table.hover(frame && frame.node > 0 ? frame.name : null), onmenu: act, onselect: (frame) => panel.follow(frame, flame),
-  onchange: ({ trail }) => { $('back').disabled = !trail.length; },
+  onframe: (frame) => table.hover(frame && frame.node > 0 ? frame.name : null),
+  onmenu: act,
+  onselect: (frame) => panel.follow(frame, flame),
+  onchange: ({ trail }) => {
+    $('back').disabled = !trail.length;
+  },
 });
 const timeOrder = onDemand('timeOrder', ({ TimeOrder }) => new TimeOrder($('time-order'), FlameGraph, act));
-const table = new FunctionTable($('functions'), { onhover: (name) => flame.hover(name), onselect: (name) => panel.open(name) });
+const table = new FunctionTable($('functions'), {
+  onhover: (name) => flame.hover(name),
+  onselect: (name) => panel.open(name),
+});
 const compare = new DiffView($('compare'), panel, { onset: (changes) => state.set(changes, { replace: true }) });
 
 function act(action, frame) {
@@ -68,7 +88,9 @@ function take(chosen) {
   if (!brought.length) return;
   state.set({ fn: '' }, { replace: true });
   files = brought.length < MAX_FILES ? [...files.slice(0, MAX_FILES - 1), ...brought] : brought;
-  showNotices(chosen.length > MAX_FILES ? [['info', `Only the first two of ${chosen.length} files are compared.`]] : []);
+  showNotices(
+    chosen.length > MAX_FILES ? [['info', `Only the first two of ${chosen.length} files are compared.`]] : [],
+  );
   read();
 }
 
@@ -90,9 +112,18 @@ async function read() {
 async function inspect(one, signal) {
   const { file } = one;
   try {
-    if (file.size > maxBytes) throw new Error(`The file is too large: ${quantity(file.size, 'bytes')}, the limit is ${quantity(maxBytes, 'bytes')}.`);
-    const response = one.response = await sendJson('POST', '/api/v1/inspect', { parameters: { ...hints(), max_nodes: MAX_NODES }, body: file, headers: { 'Content-Type': 'application/octet-stream' }, signal });
-    if (!response.profiles.length) throw new Error(`The file has no samples with a positive value. ${negativeText(response)}`.trim());
+    if (file.size > maxBytes)
+      throw new Error(
+        `The file is too large: ${quantity(file.size, 'bytes')}, the limit is ${quantity(maxBytes, 'bytes')}.`,
+      );
+    const response = (one.response = await sendJson('POST', '/api/v1/inspect', {
+      parameters: { ...hints(), max_nodes: MAX_NODES },
+      body: file,
+      headers: { 'Content-Type': 'application/octet-stream' },
+      signal,
+    }));
+    if (!response.profiles.length)
+      throw new Error(`The file has no samples with a positive value. ${negativeText(response)}`.trim());
   } catch (error) {
     if (!signal.aborted) Object.assign(one, { response: null, error });
   }
@@ -106,13 +137,32 @@ function drawFiles() {
   if (files.length) $('formats').open = false;
   $('swap').hidden = files.length < MAX_FILES;
   const letter = (at) => (files.length > 1 ? element('strong', { class: 'letter' }, 'AB'[at]) : null);
-  $('file-list').replaceChildren(...files.map((one, at) => element('li', { class: files.length > 1 ? `side-${at}` : null },
-    element('div', { class: 'controls' }, letter(at), element('span', { class: 'file-name' }, one.file.name), element('span', { class: 'dim' }, factsOf(one)),
-      element('span', { class: 'push file-actions' }, one.response ? element('button', { onclick: () => openSaveDialog(one) }, 'Save…') : null,
-        element('button', { 'aria-label': `Remove ${one.file.name}`, onclick: () => remove(one) }, 'Remove'))),
-    one.error ? wrong(one) : null,
-    ...(one.response ? [negativeText(one.response), ...one.response.notes] : []).filter(Boolean).map((note) => noticeElement(['warn', note])),
-    one.saved ?? null)));
+  $('file-list').replaceChildren(
+    ...files.map((one, at) =>
+      element(
+        'li',
+        { class: files.length > 1 ? `side-${at}` : null },
+        element(
+          'div',
+          { class: 'controls' },
+          letter(at),
+          element('span', { class: 'file-name' }, one.file.name),
+          element('span', { class: 'dim' }, factsOf(one)),
+          element(
+            'span',
+            { class: 'push file-actions' },
+            one.response ? element('button', { onclick: () => openSaveDialog(one) }, 'Save…') : null,
+            element('button', { 'aria-label': `Remove ${one.file.name}`, onclick: () => remove(one) }, 'Remove'),
+          ),
+        ),
+        one.error ? wrong(one) : null,
+        ...(one.response ? [negativeText(one.response), ...one.response.notes] : [])
+          .filter(Boolean)
+          .map((note) => noticeElement(['warn', note])),
+        one.saved ?? null,
+      ),
+    ),
+  );
 }
 
 function factsOf({ file, response, error }) {
@@ -130,11 +180,16 @@ function droppedText({ dropped: { negative_samples: _, ...others } }) {
 
 /** Files that are the difference of two profiles have negative values, which a flame graph cannot show. */
 function negativeText({ dropped: { negative_samples: count } }) {
-  return count ? `${counted(count, 'negative sample')} ignored. This looks like a diff: upload its two source profiles to compare them.` : '';
+  return count
+    ? `${counted(count, 'negative sample')} ignored. This looks like a diff: upload its two source profiles to compare them.`
+    : '';
 }
 
 function wrong(one) {
-  const again = () => { one.error = null; read(); };
+  const again = () => {
+    one.error = null;
+    read();
+  };
   return noticeElement(failure('Could not open this file', one.error, again), ALERT);
 }
 
@@ -149,7 +204,17 @@ function draw() {
   const responses = files.map(({ response }) => response).filter(Boolean);
   const both = files.length === MAX_FILES && responses.length === MAX_FILES;
   tabs = both ? pairsOf(...responses) : responses.length ? tabsOf(responses[0]) : [];
-  if (both) showNotices(tabs.length ? [] : [['warn', `These files have no sample type in common. A: ${kinds(responses[0])}; B: ${kinds(responses[1])}. Remove one to view the other.`]]);
+  if (both)
+    showNotices(
+      tabs.length
+        ? []
+        : [
+            [
+              'warn',
+              `These files have no sample type in common. A: ${kinds(responses[0])}; B: ${kinds(responses[1])}. Remove one to view the other.`,
+            ],
+          ],
+    );
   const { values } = state;
   const chosen = tabs.findIndex(({ label }) => label === values.tab);
   tab = tabs[chosen < 0 ? firstTab(tabs) : chosen] ?? null;
@@ -191,7 +256,9 @@ async function showOrder(file, hasTimes) {
     $('back').disabled = false;
     view.search(state.values.q);
     view.show(file);
-  } catch (error) { showNotices([failure('Could not open the view', error)]); }
+  } catch (error) {
+    showNotices([failure('Could not open the view', error)]);
+  }
 }
 
 function showPair({ graphs, unit }) {
@@ -202,18 +269,39 @@ function showPair({ graphs, unit }) {
 
 function drawTabs() {
   $('tabs').hidden = tabs.length < 2;
-  const choose = (one) => { state.set({ tab: one.label, q: '' }); draw(); $('tabs').querySelector('[aria-selected="true"]').focus(); };
-  $('tabs').replaceChildren(...tabs.map((one) => element('button', {
-    role: 'tab', title: one.type, 'aria-selected': one === tab, tabindex: one === tab ? '0' : '-1', onclick: () => choose(one),
-    onkeydown: (event) => step(event, [...$('tabs').children], ['ArrowRight', 'ArrowLeft'], (button) => button.click()),
-  }, one.label, ' ', element('span', { class: 'dim' }, quantity(one.total, one.unit)))));
+  const choose = (one) => {
+    state.set({ tab: one.label, q: '' });
+    draw();
+    $('tabs').querySelector('[aria-selected="true"]').focus();
+  };
+  $('tabs').replaceChildren(
+    ...tabs.map((one) =>
+      element(
+        'button',
+        {
+          role: 'tab',
+          title: one.type,
+          'aria-selected': one === tab,
+          tabindex: one === tab ? '0' : '-1',
+          onclick: () => choose(one),
+          onkeydown: (event) =>
+            step(event, [...$('tabs').children], ['ArrowRight', 'ArrowLeft'], (button) => button.click()),
+        },
+        one.label,
+        ' ',
+        element('span', { class: 'dim' }, quantity(one.total, one.unit)),
+      ),
+    ),
+  );
 }
 
 function openSaveDialog(one) {
   const form = $('save-form');
   $('save-file').textContent = one.file.name;
   form.elements.service_name.value = serviceNameOf(one.file.name);
-  form.onsubmit = () => { save(one, form.elements.service_name.value, form.elements.now.checked); };
+  form.onsubmit = () => {
+    save(one, form.elements.service_name.value, form.elements.now.checked);
+  };
   $('save').showModal();
 }
 
@@ -225,9 +313,21 @@ async function save(one, service, now) {
     const response = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
     const stored = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
     const rejection = response.rejected.map(({ message }) => message).join(' ');
-    const link = withParameters($('pages').dataset.explore, { query: queryOf(service), type: one.response.profiles[0].profile_type });
-    one.saved = noticeElement(['ok', `Saved ${counted(stored, 'profile')} to ${service}. ${rejection}`.trim(), element('a', { class: 'button', href: link }, 'Open in Explore')], { role: 'status' });
-  } catch (error) { one.saved = noticeElement(failure('Could not save the file', error), ALERT); }
+    const link = withParameters($('pages').dataset.explore, {
+      query: queryOf(service),
+      type: one.response.profiles[0].profile_type,
+    });
+    one.saved = noticeElement(
+      [
+        'ok',
+        `Saved ${counted(stored, 'profile')} to ${service}. ${rejection}`.trim(),
+        element('a', { class: 'button', href: link }, 'Open in Explore'),
+      ],
+      { role: 'status' },
+    );
+  } catch (error) {
+    one.saved = noticeElement(failure('Could not save the file', error), ALERT);
+  }
   drawFiles();
 }
 
@@ -240,17 +340,32 @@ async function readLimit() {
 }
 
 $('choose').addEventListener('click', () => $('picker').click());
-$('picker').addEventListener('change', () => { take($('picker').files); $('picker').value = ''; });
-$('search').addEventListener('input', () => search($('search').value));
-$('swap').addEventListener('click', () => { files.reverse(); drawFiles(); draw(); });
-$('back').addEventListener('click', () => (times ?? flame).undo());
-for (const button of $('orders').children) button.addEventListener('click', () => { state.set({ order: button.value }); draw(); });
-for (const name of ['kind', 'rate']) $(name).addEventListener('change', () => {
-  const wrong = noCount($('rate').value);
-  if (wrong) { complain($('rate'), wrong); return; }
-  files = files.map(({ file }) => ({ file, response: null, error: null }));
-  read();
+$('picker').addEventListener('change', () => {
+  take($('picker').files);
+  $('picker').value = '';
 });
+$('search').addEventListener('input', () => search($('search').value));
+$('swap').addEventListener('click', () => {
+  files.reverse();
+  drawFiles();
+  draw();
+});
+$('back').addEventListener('click', () => (times ?? flame).undo());
+for (const button of $('orders').children)
+  button.addEventListener('click', () => {
+    state.set({ order: button.value });
+    draw();
+  });
+for (const name of ['kind', 'rate'])
+  $(name).addEventListener('change', () => {
+    const wrong = noCount($('rate').value);
+    if (wrong) {
+      complain($('rate'), wrong);
+      return;
+    }
+    files = files.map(({ file }) => ({ file, response: null, error: null }));
+    read();
+  });
 $('save-cancel').addEventListener('click', () => $('save').close());
 addEventListener('paste', (event) => {
   if (event.target.closest('input, textarea')) return;
@@ -258,8 +373,16 @@ addEventListener('paste', (event) => {
   if (event.clipboardData.files.length) take(event.clipboardData.files);
   else if (text) take([new File([text], 'pasted text')]);
 });
-for (const kind of ['dragenter', 'dragover']) addEventListener(kind, (event) => { event.preventDefault(); $('drop').classList.add('over'); });
-for (const kind of ['dragleave', 'drop']) addEventListener(kind, (event) => { event.preventDefault(); if (kind === 'drop' || !event.relatedTarget) $('drop').classList.remove('over'); });
+for (const kind of ['dragenter', 'dragover'])
+  addEventListener(kind, (event) => {
+    event.preventDefault();
+    $('drop').classList.add('over');
+  });
+for (const kind of ['dragleave', 'drop'])
+  addEventListener(kind, (event) => {
+    event.preventDefault();
+    if (kind === 'drop' || !event.relatedTarget) $('drop').classList.remove('over');
+  });
 addEventListener('drop', (event) => take(event.dataTransfer.files));
 searchBySlash();
 explainWidth($('flame'));

@@ -21,8 +21,11 @@ export class VirtualList {
     Object.assign(this, { scroller, height, make, fill, onactive, onchoose, onpoint, count: 0, active: -1, pool: [] });
     this.id = `list-${++lists}`;
     this.body = element('div', {
-      class: 'list-body', role: 'rowgroup', onclick: (event) => this.click(event),
-      onpointerover: (event) => this.onpoint(this.indexOf(event.target)), onpointerleave: () => this.onpoint(-1),
+      class: 'list-body',
+      role: 'rowgroup',
+      onclick: (event) => this.click(event),
+      onpointerover: (event) => this.onpoint(this.indexOf(event.target)),
+      onpointerleave: () => this.onpoint(-1),
     });
     scroller.append(this.body);
     scroller.tabIndex = 0;
@@ -35,12 +38,18 @@ export class VirtualList {
   show(count, keep = false) {
     this.count = Math.min(count, Math.floor(MAX_PIXELS / this.height));
     this.body.style.height = `${this.count * this.height}px`;
-    if (!keep) { this.scroller.scrollTop = 0; this.active = -1; }
+    if (!keep) {
+      this.scroller.scrollTop = 0;
+      this.active = -1;
+    }
     this.refresh();
   }
 
   queue() {
-    this.queued ||= requestAnimationFrame(() => { this.queued = 0; this.refresh(); });
+    this.queued ||= requestAnimationFrame(() => {
+      this.queued = 0;
+      this.refresh();
+    });
   }
 
   /** Fill the rows in view. */
@@ -51,7 +60,8 @@ export class VirtualList {
     while (pool.length < wanted) pool.push(body.appendChild(this.make()));
     while (pool.length > wanted) pool.pop().remove();
     for (let place = 0; place < wanted; place++) {
-      const row = pool[place], index = first + place;
+      const row = pool[place],
+        index = first + place;
       row.id = `${this.id}-${index}`;
       row.dataset.index = index;
       row.style.transform = `translateY(${index * height}px)`;
@@ -85,7 +95,8 @@ export class VirtualList {
   }
 
   bring(index) {
-    const { scroller, height, body } = this, top = index * height;
+    const { scroller, height, body } = this,
+      top = index * height;
     const least = top + height + body.offsetTop - scroller.clientHeight; // below it the end of the row is out of view
     scroller.scrollTop = Math.min(top, Math.max(least, scroller.scrollTop));
   }
@@ -93,7 +104,9 @@ export class VirtualList {
   key(event) {
     if (event.ctrlKey || event.metaKey || event.altKey || event.target !== this.scroller || !this.count) return;
     const page = Math.max(1, Math.floor(this.scroller.clientHeight / this.height) - 2);
-    const step = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity }[event.key];
+    const step = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity }[
+      event.key
+    ];
     if (step) this.activate(Math.max(0, Math.min(this.count - 1, this.active + step)));
     else if (event.key === 'Enter' && this.active >= 0) this.onchoose(this.active, event);
     else return;

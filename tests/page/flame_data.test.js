@@ -40,8 +40,20 @@ for (const sides of [1, 2]) {
         const through = stacks.filter(({ path }) => path.includes(name));
         const ends = stacks.filter(({ path }) => path.at(-1) === name);
         const side = (some, index) => sum(some.map(({ values }) => values[index]));
-        const both = { name, self: sum(ends.map(({ values }) => sum(values))), total: sum(through.map(({ values }) => sum(values))) };
-        return sides === 1 ? both : { ...both, left: side(through, 0), right: side(through, 1), leftSelf: side(ends, 0), rightSelf: side(ends, 1) };
+        const both = {
+          name,
+          self: sum(ends.map(({ values }) => sum(values))),
+          total: sum(through.map(({ values }) => sum(values))),
+        };
+        return sides === 1
+          ? both
+          : {
+              ...both,
+              left: side(through, 0),
+              right: side(through, 1),
+              leftSelf: side(ends, 0),
+              rightSelf: side(ends, 1),
+            };
       });
       const byName = (a, b) => (a.name < b.name ? -1 : 1);
       assert.deepEqual(rows.slice().sort(byName), expected.sort(byName));
@@ -56,7 +68,9 @@ test('a search counts each matching stack once', () => {
     const found = search(decode(responseOf(stacks)), '[AB]');
     const names = new Set(stacks.flatMap(({ path }) => path));
     const total = stacks.reduce((sum, { values }) => sum + values[0], 0);
-    const under = stacks.filter(({ path }) => path.some((name) => 'ab'.includes(name))).reduce((sum, { values }) => sum + values[0], 0);
+    const under = stacks
+      .filter(({ path }) => path.some((name) => 'ab'.includes(name)))
+      .reduce((sum, { values }) => sum + values[0], 0);
     assert.equal(found.functions, Number(names.has('a')) + Number(names.has('b')));
     assert.equal(found.share, under / total);
   }
@@ -66,16 +80,38 @@ test('an invalid regular expression is searched for literally', () => {
   const graph = decode(responseOf([{ path: ['run(', 'run'], values: [1] }]));
   assert.equal(search(graph, 'RUN(').functions, 1);
   const pasted = 'Foo::bar(int)';
-  assert.equal(search({ ...graph, names: graph.names.map((name, index) => (index === graph.name[1] ? pasted : name)) }, pasted).functions, 1);
+  assert.equal(
+    search({ ...graph, names: graph.names.map((name, index) => (index === graph.name[1] ? pasted : name)) }, pasted)
+      .functions,
+    1,
+  );
 });
 
 test('an empty name can be searched for', () => {
-  const graph = decode({ names: ['total', '', 'a'], levels: [[0, 3, 0, 0], [0, 1, 1, 1, 0, 2, 2, 2]] });
+  const graph = decode({
+    names: ['total', '', 'a'],
+    levels: [
+      [0, 3, 0, 0],
+      [0, 1, 1, 1, 0, 2, 2, 2],
+    ],
+  });
   for (const pattern of [literally(''), `^${literally('')}$`]) assert.equal(search(graph, pattern).share, 1 / 3);
 });
 
 test('a literal search finds names with special characters', () => {
-  for (const name of ['operator[]', 'main.(*Server).Serve', 'a|b', 'f()', '$^', 'x{2}', 'C:\\run\\d', '[unknown]', '多+', '</script>', 'שלום?']) {
+  for (const name of [
+    'operator[]',
+    'main.(*Server).Serve',
+    'a|b',
+    'f()',
+    '$^',
+    'x{2}',
+    'C:\\run\\d',
+    '[unknown]',
+    '多+',
+    '</script>',
+    'שלום?',
+  ]) {
     const graph = decode(responseOf([{ path: [name, 'other.function'], values: [1] }]));
     assert.equal(search(graph, literally(name)).functions, 1, name);
     assert.equal(search(graph, `^${literally(name)}$`).functions, 1, name);
@@ -101,7 +137,11 @@ test('a path resolves to the deepest node that exists', () => {
 });
 
 test('an empty response is decoded into a root with the value 0', () => {
-  for (const response of [{ names: null, levels: [] }, { names: ['total'], levels: [] }, { names: ['total'], levels: [[0, 0, 0, 0]] }]) {
+  for (const response of [
+    { names: null, levels: [] },
+    { names: ['total'], levels: [] },
+    { names: ['total'], levels: [[0, 0, 0, 0]] },
+  ]) {
     const graph = decode(response);
     assert.deepEqual([graph.count, graph.total[0], functions(graph), search(graph, 'a').share], [1, 0, [], 0]);
   }

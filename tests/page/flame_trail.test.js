@@ -13,22 +13,28 @@ const trailFor = (stacks) => trailOf(decode(responseOf(stacks)));
 const taking = (trail, ...steps) => steps.reduce(extended, trail);
 
 /** Total of each node by its path. */
-const widths = (graph) => Object.fromEntries(Array.from(graph.total, (total, node) => [pathOf(graph, node).join(';'), total]).slice(1));
+const widths = (graph) =>
+  Object.fromEntries(Array.from(graph.total, (total, node) => [pathOf(graph, node).join(';'), total]).slice(1));
 
 /** Return the expected width of each frame in an inverted tree: the sum of all stacks that end in its path. */
 function byEnds(stacks) {
   const sums = {};
-  for (const { path, values } of stacks) path.forEach((_, at) => {
-    const end = path.slice(path.length - 1 - at).reverse().join(';');
-    sums[end] = (sums[end] ?? 0) + values.reduce((a, b) => a + b, 0);
-  });
+  for (const { path, values } of stacks)
+    path.forEach((_, at) => {
+      const end = path
+        .slice(path.length - 1 - at)
+        .reverse()
+        .join(';');
+      sums[end] = (sums[end] ?? 0) + values.reduce((a, b) => a + b, 0);
+    });
   return sums;
 }
 
 for (const sides of [1, 2]) {
   test(`an inverted tree has callers below callees and the same functions, ${sides} sides`, () => {
     for (const seed of SEEDS) {
-      const stacks = randomStacks(seed, { sides }), trail = trailFor(stacks);
+      const stacks = randomStacks(seed, { sides }),
+        trail = trailFor(stacks);
       const { profile, drawn } = shown(extended(trail, INVERT));
       assert.deepEqual(widths(drawn), byEnds(stacks));
       assert.deepEqual(functions(drawn), functions(trail.base));
@@ -41,7 +47,10 @@ for (const sides of [1, 2]) {
     for (const step of [{ kind: 'hide', name: 'b' }, { kind: 'merge', name: 'b' }, { kind: 'collapse' }]) {
       for (const seed of SEEDS) {
         const trail = trailFor(randomStacks(seed, { sides }));
-        assert.deepEqual(widths(shown(taking(trail, INVERT, step)).drawn), widths(shown(taking(trail, step, INVERT)).drawn));
+        assert.deepEqual(
+          widths(shown(taking(trail, INVERT, step)).drawn),
+          widths(shown(taking(trail, step, INVERT)).drawn),
+        );
       }
     }
   });
@@ -49,41 +58,79 @@ for (const sides of [1, 2]) {
 
 test('focusing in an inverted tree keeps whole stacks, so that self values are preserved', () => {
   for (const seed of SEEDS) {
-    const stacks = randomStacks(seed), end = stacks[0].path.slice(-2);
+    const stacks = randomStacks(seed),
+      end = stacks[0].path.slice(-2);
     const trail = extended(trailFor(stacks), INVERT);
     const left = (step) => stacksOf(shown(extended(trail, step)).profile);
     assert.deepEqual(left({ kind: 'focus', name: 'b' }), summed(stacks.filter(({ path }) => path.includes('b'))));
-    assert.deepEqual(left({ kind: 'subtree', path: end.slice().reverse() }), summed(stacks.filter(({ path }) => path.slice(-end.length).join() === end.join())));
+    assert.deepEqual(
+      left({ kind: 'subtree', path: end.slice().reverse() }),
+      summed(stacks.filter(({ path }) => path.slice(-end.length).join() === end.join())),
+    );
   }
 });
 
 test('a frame of an inverted tree reports the total and self of its function, and its own width', () => {
-  const trail = trailFor([{ path: ['main', 'work', 'sort'], values: [5] }, { path: ['main', 'sort'], values: [2] }, { path: ['main'], values: [1] }]);
+  const trail = trailFor([
+    { path: ['main', 'work', 'sort'], values: [5] },
+    { path: ['main', 'sort'], values: [2] },
+    { path: ['main'], values: [1] },
+  ]);
   const { drawn } = shown(extended(trail, INVERT));
   const byName = new Map(functions(drawn).map((row) => [row.name, row]));
-  const valuesAt = (...path) => valuesOf(drawn, follow(drawn, path), (name) => byName.get(name)).map(({ label, value }) => [label, value]);
-  assert.deepEqual(valuesAt('sort'), [['Total', 7], ['Self', 7]]);
-  assert.deepEqual(valuesAt('sort', 'main'), [['Total', 8], ['Self', 1], ['In sort', 2]]);
-  assert.deepEqual(valuesAt('main'), [['Total', 8], ['Self', 1]]);
+  const valuesAt = (...path) =>
+    valuesOf(drawn, follow(drawn, path), (name) => byName.get(name)).map(({ label, value }) => [label, value]);
+  assert.deepEqual(valuesAt('sort'), [
+    ['Total', 7],
+    ['Self', 7],
+  ]);
+  assert.deepEqual(valuesAt('sort', 'main'), [
+    ['Total', 8],
+    ['Self', 1],
+    ['In sort', 2],
+  ]);
+  assert.deepEqual(valuesAt('main'), [
+    ['Total', 8],
+    ['Self', 1],
+  ]);
 });
 
 test('a zoom stays on its frame, or on the nearest remaining ancestor', () => {
-  const trail = zoomedOn(trailFor([{ path: ['a', 'b', 'a', 'c'], values: [5] }, { path: ['a', 'b'], values: [1] }, { path: ['a', 'd', 'c'], values: [9] }]), ['a', 'b', 'a', 'c']);
+  const trail = zoomedOn(
+    trailFor([
+      { path: ['a', 'b', 'a', 'c'], values: [5] },
+      { path: ['a', 'b'], values: [1] },
+      { path: ['a', 'd', 'c'], values: [9] },
+    ]),
+    ['a', 'b', 'a', 'c'],
+  );
   for (const [step, zoomed] of [
-    [{ kind: 'merge', name: 'b' }, ['a', 'a', 'c']], [{ kind: 'merge', name: 'c' }, ['a', 'b', 'a']], [{ kind: 'hide', name: 'd' }, ['a', 'b', 'a', 'c']],
-    [{ kind: 'hide', name: 'c' }, ['a', 'b']], [{ kind: 'hide', name: 'a' }, []], [{ kind: 'collapse' }, ['a', 'c']], [{ kind: 'focus', name: 'c' }, []],
+    [{ kind: 'merge', name: 'b' }, ['a', 'a', 'c']],
+    [{ kind: 'merge', name: 'c' }, ['a', 'b', 'a']],
+    [{ kind: 'hide', name: 'd' }, ['a', 'b', 'a', 'c']],
+    [{ kind: 'hide', name: 'c' }, ['a', 'b']],
+    [{ kind: 'hide', name: 'a' }, []],
+    [{ kind: 'collapse' }, ['a', 'c']],
+    [{ kind: 'focus', name: 'c' }, []],
   ]) {
     const after = extended(trail, step);
     assert.deepEqual(shown(after).zoomed, zoomed, JSON.stringify(step));
-    if (zoomed.length) assert.deepEqual(zoomedOn(after, []).steps.map(({ transform }) => transform), [step]);
+    if (zoomed.length)
+      assert.deepEqual(
+        zoomedOn(after, []).steps.map(({ transform }) => transform),
+        [step],
+      );
     assert.deepEqual(shown(cutTo(after, 1)).zoomed, ['a', 'b', 'a', 'c']);
   }
 });
 
 test('inverting a zoomed graph inverts only the zoomed part, and preserves its function values', () => {
   for (const seed of SEEDS) {
-    const stacks = randomStacks(seed), { path } = stacks[0], all = trailFor(stacks);
-    const zoomed = zoomedOn(all, path.slice(0, 2)), after = turned(zoomed);
+    const stacks = randomStacks(seed),
+      { path } = stacks[0],
+      all = trailFor(stacks);
+    const zoomed = zoomedOn(all, path.slice(0, 2)),
+      after = turned(zoomed);
     assert.deepEqual(functions(shown(after).drawn), functions(partOf(zoomed).profile));
     assert.equal(shown(after).within, path.slice(0, 2).at(-1));
     const ending = zoomedOn(turned(all), path.slice(-2).reverse());
@@ -100,7 +147,11 @@ test('inverting twice restores the trail', () => {
 });
 
 test('the zoomed part is the subtree of the frame, or in an inverted tree the stacks that end in it', () => {
-  const stacks = [{ path: ['a', 'b'], values: [5] }, { path: ['b'], values: [1] }, { path: ['a', 'c'], values: [9] }];
+  const stacks = [
+    { path: ['a', 'b'], values: [5] },
+    { path: ['b'], values: [1] },
+    { path: ['a', 'c'], values: [9] },
+  ];
   const partAt = (trail, path) => stacksOf(partOf(zoomedOn(trail, path)).profile);
   assert.deepEqual(partAt(trailFor(stacks), ['a']), { 'a;b': [5], 'a;c': [9] });
   assert.deepEqual(partAt(turned(trailFor(stacks)), ['b']), { 'a;b': [5], b: [1] });
@@ -111,7 +162,10 @@ test('a trail can be extended and truncated, and tracks its zoom', () => {
   const start = trailFor(randomStacks(3));
   const zoomed = extended(start, { kind: 'zoom', path: ['a', 'b'] });
   const focused = extended(zoomed, { kind: 'focus', name: 'c' });
-  assert.deepEqual([start, zoomed, focused].map((one) => shown(one).zoomed), [[], ['a', 'b'], []]);
+  assert.deepEqual(
+    [start, zoomed, focused].map((one) => shown(one).zoomed),
+    [[], ['a', 'b'], []],
+  );
   assert.equal(shown(zoomed).drawn, start.base);
   assert.deepEqual(stacksOf(shown(focused).drawn), stacksOf(transformed(start.base, { kind: 'focus', name: 'c' })));
   assert.equal(shown(cutTo(focused, 1)).drawn, start.base);

@@ -11,7 +11,8 @@ function folded(path) {
   const kept = [];
   for (const name of path) {
     const at = kept.indexOf(name);
-    if (at >= 0) kept.length = at + 1; else kept.push(name);
+    if (at >= 0) kept.length = at + 1;
+    else kept.push(name);
   }
   return kept;
 }
@@ -46,7 +47,8 @@ for (const sides of [1, 2]) {
     for (const seed of SEEDS) {
       const graph = decode(responseOf(randomStacks(seed, { sides })));
       const again = transformed(graph, { kind: 'merge', name: 'nobody' });
-      for (const column of ['x', 'total', 'self', 'parent', 'first', 'offsets']) assert.deepEqual(again[column], graph[column], column);
+      for (const column of ['x', 'total', 'self', 'parent', 'first', 'offsets'])
+        assert.deepEqual(again[column], graph[column], column);
       assert.deepEqual(again.sides, graph.sides);
     }
   });
@@ -57,7 +59,8 @@ test('focusing on a subtree keeps only the descendants of that frame', () => {
     const stacks = randomStacks(seed);
     const { path } = stacks[0];
     const start = path.slice(0, Math.ceil(path.length / 2));
-    const kept = stacks.filter((one) => startsWith(one.path, start))
+    const kept = stacks
+      .filter((one) => startsWith(one.path, start))
       .map((one) => ({ ...one, path: one.path.slice(start.length - 1) }));
     assert.deepEqual(stacksOf(transformed(decode(responseOf(stacks)), { kind: 'subtree', path: start })), summed(kept));
   }
@@ -78,17 +81,41 @@ test('a sandwich shows callers and callees, and counts recursion once', () => {
 });
 
 test('the frame "other" stays rightmost', () => {
-  const graph = decode(responseOf([{ path: ['z'], values: [1] }, { path: ['other'], values: [1] }, { path: ['a'], values: [1] }]));
+  const graph = decode(
+    responseOf([
+      { path: ['z'], values: [1] },
+      { path: ['other'], values: [1] },
+      { path: ['a'], values: [1] },
+    ]),
+  );
   const { names, name } = transformed(graph, { kind: 'collapse' });
-  assert.deepEqual([...name].map((index) => names[index]), ['total', 'a', 'z', 'other']);
+  assert.deepEqual(
+    [...name].map((index) => names[index]),
+    ['total', 'a', 'z', 'other'],
+  );
 });
 
 const RUNTIME = {
-  go: [['runtime.mallocgc', 'runtime.(*mheap).alloc', 'runtime/internal/atomic.Load', 'internal/runtime/maps.(*Map).get'], ['main.runtime', 'net/http.(*conn).serve', 'runtimes.Start', 'myruntime.f']],
-  python: [['_PyEval_EvalFrameDefault', 'PyEval_EvalCode', '<frozen importlib._bootstrap> _find_and_load', 'threading.py run'], ['app/views.py handler', 'mythreading.py run', 'PyramidView']],
-  libc: [['__libc_start_main', 'malloc', '__GI___poll', 'start_thread', 'clone3'], ['my_malloc_pool', 'starting', 'cloned']],
-  jvm: [['java.lang.Thread.run', 'java/lang/Thread.run', 'jdk.internal.misc.Unsafe.park', 'JavaCalls::call'], ['com.acme.Thread.run', 'java.util.HashMap.get']],
-  v8: [['(program)', '(garbage collector)', 'node:internal/timers listOnTimeout', 'node::Start'], ['app.js handler', 'program']],
+  go: [
+    ['runtime.mallocgc', 'runtime.(*mheap).alloc', 'runtime/internal/atomic.Load', 'internal/runtime/maps.(*Map).get'],
+    ['main.runtime', 'net/http.(*conn).serve', 'runtimes.Start', 'myruntime.f'],
+  ],
+  python: [
+    ['_PyEval_EvalFrameDefault', 'PyEval_EvalCode', '<frozen importlib._bootstrap> _find_and_load', 'threading.py run'],
+    ['app/views.py handler', 'mythreading.py run', 'PyramidView'],
+  ],
+  libc: [
+    ['__libc_start_main', 'malloc', '__GI___poll', 'start_thread', 'clone3'],
+    ['my_malloc_pool', 'starting', 'cloned'],
+  ],
+  jvm: [
+    ['java.lang.Thread.run', 'java/lang/Thread.run', 'jdk.internal.misc.Unsafe.park', 'JavaCalls::call'],
+    ['com.acme.Thread.run', 'java.util.HashMap.get'],
+  ],
+  v8: [
+    ['(program)', '(garbage collector)', 'node:internal/timers listOnTimeout', 'node::Start'],
+    ['app.js handler', 'program'],
+  ],
 };
 
 for (const [preset, [runtime, own]] of Object.entries(RUNTIME)) {
@@ -102,13 +129,19 @@ for (const [preset, [runtime, own]] of Object.entries(RUNTIME)) {
 test('transforms survive a JSON round trip, as in a URL', () => {
   for (const [transform] of CASES) {
     const graph = decode(responseOf(randomStacks(5)));
-    assert.deepEqual(stacksOf(transformed(graph, JSON.parse(JSON.stringify(transform)))), stacksOf(transformed(graph, transform)));
+    assert.deepEqual(
+      stacksOf(transformed(graph, JSON.parse(JSON.stringify(transform)))),
+      stacksOf(transformed(graph, transform)),
+    );
   }
 });
 
 test('a graph of 5 000 levels can be inverted, collapsed and sandwiched', () => {
   const path = Array.from({ length: 5000 }, (_, index) => `f${index}`);
-  const graph = decode({ names: ['total', ...path], levels: Array.from({ length: 5001 }, (_, depth) => [0, 1, depth === 5000 ? 1 : 0, depth]) });
+  const graph = decode({
+    names: ['total', ...path],
+    levels: Array.from({ length: 5001 }, (_, depth) => [0, 1, depth === 5000 ? 1 : 0, depth]),
+  });
   assert.equal(inverted(graph).depth, 5001);
   assert.equal(transformed(graph, { kind: 'collapse' }).depth, 5001);
   assert.equal(sandwich(graph, 'f2500').callers.depth, 2501);

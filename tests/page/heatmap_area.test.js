@@ -10,7 +10,8 @@ const cell = (column, bucket) => ({ column, bucket });
 test('an area has exactly the times and values that are counted in its cells', () => {
   const area = areaOf(HEATMAP, cell(4, 1), cell(2, 2));
   assert.deepEqual(area, { from: 1101, until: 1400, least: 20, most: 39 });
-  for (let value = 0; value < 60; value++) assert.equal(area.least <= value && value <= area.most, [1, 2].includes(bucketOf(HEATMAP.floors, value)));
+  for (let value = 0; value < 60; value++)
+    assert.equal(area.least <= value && value <= area.most, [1, 2].includes(bucketOf(HEATMAP.floors, value)));
 });
 
 test('the outer buckets are open, and the last column ends with the range', () => {
@@ -31,13 +32,29 @@ test('a value band in the URL applies only with a heatmap, and to the items that
 });
 
 test('the page says which values are shown', () => {
-  const text = (least, most) => bandText({ least, most }, 'spans', 'nanoseconds').replace('Showing the spans of the selected area', '');
-  assert.deepEqual([text(1e6, 2e6 - 1), text(1e9, null), text(0, 999), text(0, null)], [': 1 ms to 2 ms each.', ': 1 s or more each.', ': below 1 µs each.', '.']);
+  const text = (least, most) =>
+    bandText({ least, most }, 'spans', 'nanoseconds').replace('Showing the spans of the selected area', '');
+  assert.deepEqual(
+    [text(1e6, 2e6 - 1), text(1e9, null), text(0, 999), text(0, null)],
+    [': 1 ms to 2 ms each.', ': 1 s or more each.', ': below 1 µs each.', '.'],
+  );
 });
 
 test('the value axis has round values at their positions between the bucket edges', () => {
   const floors = Array.from({ length: 20 }, (_, bucket) => 130e6 + bucket * 40e6);
-  assert.deepEqual(bucketAxis(floors, 'nanoseconds'), { step: 200e6, ticks: [[200e6, 1.75], [400e6, 6.75], [600e6, 11.75], [800e6, 16.75]] });
-  assert.deepEqual(bucketAxis([1234, 1234, 1234], '').ticks, [[1234, 2]], 'equal values are counted in the last bucket');
+  assert.deepEqual(bucketAxis(floors, 'nanoseconds'), {
+    step: 200e6,
+    ticks: [
+      [200e6, 1.75],
+      [400e6, 6.75],
+      [600e6, 11.75],
+      [800e6, 16.75],
+    ],
+  });
+  assert.deepEqual(
+    bucketAxis([1234, 1234, 1234], '').ticks,
+    [[1234, 2]],
+    'equal values are counted in the last bucket',
+  );
   assert.deepEqual(bucketAxis([], '').ticks, []);
 });

@@ -14,8 +14,21 @@ test('a range has about 240 points, aligned to the step so that a refresh reques
 });
 
 test('non-finite values become gaps, and the series with the largest value comes first', () => {
-  const small = { metric: { pod: 'a' }, values: [[1.5, '1'], [2.5, 'NaN'], [3.5, '-2']] };
-  const large = { metric: { pod: 'b' }, values: [[1.5, '+Inf'], [2.5, '7']] };
+  const small = {
+    metric: { pod: 'a' },
+    values: [
+      [1.5, '1'],
+      [2.5, 'NaN'],
+      [3.5, '-2'],
+    ],
+  };
+  const large = {
+    metric: { pod: 'b' },
+    values: [
+      [1.5, '+Inf'],
+      [2.5, '7'],
+    ],
+  };
   assert.deepEqual(linesOf({ data: { result: [small, large] } }), [
     { labels: { pod: 'b' }, timestamps_ms: [2500], values: [7] },
     { labels: { pod: 'a' }, timestamps_ms: [1500, 3500], values: [1, -2] },
@@ -23,8 +36,16 @@ test('non-finite values become gaps, and the series with the largest value comes
 });
 
 test('an axis extends below zero for negative values', () => {
-  for (const [largest, smallest] of [[10, -3], [0, -0.02], [0, 0], [5, 0]]) {
+  for (const [largest, smallest] of [
+    [10, -3],
+    [0, -0.02],
+    [0, 0],
+    [5, 0],
+  ]) {
     const { step, top, bottom } = valueAxis(largest, '', 2, smallest);
-    assert.ok(top >= largest && bottom <= smallest && top > bottom && (top - bottom) / step <= 5, `${largest} ${smallest}`);
+    assert.ok(
+      top >= largest && bottom <= smallest && top > bottom && (top - bottom) / step <= 5,
+      `${largest} ${smallest}`,
+    );
   }
 });

@@ -15,8 +15,13 @@ before(async () => {
   await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve));
   base = `http://127.0.0.1:${server.address().port}/`;
 });
-after(() => { server.closeAllConnections(); server.close(); });
-beforeEach(() => { seen = []; });
+after(() => {
+  server.closeAllConnections();
+  server.close();
+});
+beforeEach(() => {
+  seen = [];
+});
 
 const whole = (response) => response.end('{"n": 1}');
 const cut = (response) => {
@@ -24,8 +29,14 @@ const cut = (response) => {
   response.write('{"n": ');
   setImmediate(() => response.destroy());
 };
-const proxy = (status) => (response) => { response.writeHead(status, { 'Content-Type': 'text/html' }); response.end(PROXY_PAGE); };
-const own = (status, message) => (response) => { response.writeHead(status, { 'Content-Type': 'application/json' }); response.end(JSON.stringify({ message, reason: 'deadline' })); };
+const proxy = (status) => (response) => {
+  response.writeHead(status, { 'Content-Type': 'text/html' });
+  response.end(PROXY_PAGE);
+};
+const own = (status, message) => (response) => {
+  response.writeHead(status, { 'Content-Type': 'application/json' });
+  response.end(JSON.stringify({ message, reason: 'deadline' }));
+};
 
 test('a truncated response is retried once', async () => {
   responses = [cut, whole];
@@ -35,7 +46,10 @@ test('a truncated response is retried once', async () => {
 
 test('a second truncated response is reported with its request id', async () => {
   responses = [cut];
-  await assert.rejects(getJson(base), (error) => error.reason === 'incomplete' && error.requestId === 'feedc0de' && error.isTransient);
+  await assert.rejects(
+    getJson(base),
+    (error) => error.reason === 'incomplete' && error.requestId === 'feedc0de' && error.isTransient,
+  );
   assert.equal(seen.length, 2);
 });
 
@@ -64,27 +78,43 @@ for (const status of [413, 429, 502, 504]) {
 
 test('a hanging request is reported as a timeout', async () => {
   responses = [() => {}];
-  await assert.rejects(getJson(base, { signal: AbortSignal.timeout(500) }), { name: 'RequestError', reason: 'timeout', status: 0 });
+  await assert.rejects(getJson(base, { signal: AbortSignal.timeout(500) }), {
+    name: 'RequestError',
+    reason: 'timeout',
+    status: 0,
+  });
   assert.equal(seen.length, 1);
 });
 
 test('the first error is reported if the retry times out', async () => {
   responses = [own(503, 'Redis is away.'), () => {}];
-  await assert.rejects(getJson(base, { signal: AbortSignal.timeout(1900) }), { message: 'Redis is away.', status: 503 });
+  await assert.rejects(getJson(base, { signal: AbortSignal.timeout(1900) }), {
+    message: 'Redis is away.',
+    status: 503,
+  });
   responses = [own(503, 'Redis is away.')];
   await assert.rejects(getJson(base, { signal: AbortSignal.timeout(900) }), { message: 'Redis is away.' });
 });
 
 test('cancelling during the response raises AbortError', async () => {
-  responses = [(response) => { response.writeHead(200, { 'Content-Length': '100' }); response.write('{'); }];
+  responses = [
+    (response) => {
+      response.writeHead(200, { 'Content-Length': '100' });
+      response.write('{');
+    },
+  ];
   const controller = new AbortController();
   setTimeout(() => controller.abort(), 500);
   await assert.rejects(getJson(base, { signal: controller.signal }), { name: 'AbortError' });
 });
 
 test('an aborted query is cancelled on the server, and a finished one is not', async () => {
-  const sent = [], { fetch } = globalThis;
-  const untilAborted = (signal) => new Promise((_, reject) => { signal.addEventListener('abort', () => reject(signal.reason)); });
+  const sent = [],
+    { fetch } = globalThis;
+  const untilAborted = (signal) =>
+    new Promise((_, reject) => {
+      signal.addEventListener('abort', () => reject(signal.reason));
+    });
   globalThis.fetch = (path, { method, headers, signal }) => {
     sent.push([method, path, headers['Phlare-Query-Id']]);
     return path.endsWith('slow') ? untilAborted(signal) : Promise.resolve(new Response('{}'));
@@ -95,7 +125,9 @@ test('an aborted query is cancelled on the server, and a finished one is not', a
     const slow = getJson('/slow', { signal: controller.signal });
     controller.abort();
     await assert.rejects(slow, { name: 'AbortError' });
-  } finally { globalThis.fetch = fetch; }
+  } finally {
+    globalThis.fetch = fetch;
+  }
   const [, [, , name]] = sent;
   assert.match(name, /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/);
   assert.deepEqual(sent.slice(2), [['DELETE', `/api/v1/queries/${name}`, undefined]]);

@@ -9,7 +9,10 @@ const PER_CALL = { ...DEFAULTS, query: '{a="1"}', type: 't', per: 'call' };
 
 test('a value per call gets the unit of the quotient', () => {
   const shown = (total, unit, calls) => quantity(total, perCall({ unit }, { calls }).unit);
-  assert.deepEqual([shown(76e9, 'nanoseconds', 2000), shown(3, 'count', 200), shown(76e9, 'nanoseconds', null)], ['38 ms', '0.015', '1.27 min']);
+  assert.deepEqual(
+    [shown(76e9, 'nanoseconds', 2000), shown(3, 'count', 200), shown(76e9, 'nanoseconds', null)],
+    ['38 ms', '0.015', '1.27 min'],
+  );
 });
 
 test('a single profile, span or trace is never divided by the calls of the range', () => {
@@ -21,6 +24,13 @@ test('a single profile, span or trace is never divided by the calls of the range
 });
 
 test('trace ids and traceparent headers are distinguished from selectors', () => {
-  const texts = [TRACE.toUpperCase(), `00-${TRACE}-00f067aa0ba902b7-01`, TRACE.slice(16), TRACE.slice(1), `{id="${TRACE}"}`, ''];
+  const texts = [
+    TRACE.toUpperCase(),
+    `00-${TRACE}-00f067aa0ba902b7-01`,
+    TRACE.slice(16),
+    TRACE.slice(1),
+    `{id="${TRACE}"}`,
+    '',
+  ];
   assert.deepEqual(texts.map(traceOf), [TRACE, TRACE, TRACE.slice(16), '', '', '']);
 });

@@ -3,7 +3,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { offeredTypes, samplesNotice } from '../phlare/profile_types.js';
 
-const PLAIN = ['wall:wall:nanoseconds::', 'sql:queries:count::', 'call_failures:failures:count::', 'process_deaths:deaths:count::'];
+const PLAIN = [
+  'wall:wall:nanoseconds::',
+  'sql:queries:count::',
+  'call_failures:failures:count::',
+  'process_deaths:deaths:count::',
+];
 const INTERNAL = ['call_durations:calls:count::', 'call_samples:wall:nanoseconds::', 'running_calls:samples:count::'];
 
 test('internal types are offered on request, or if one is selected', () => {

@@ -3,19 +3,29 @@ import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { firstWithData } from '../phlare/recent_data.js';
 
-const CPU = 'process_cpu:cpu:nanoseconds:cpu:nanoseconds', WALL = 'wall:wall:nanoseconds:wall:nanoseconds';
+const CPU = 'process_cpu:cpu:nanoseconds:cpu:nanoseconds',
+  WALL = 'wall:wall:nanoseconds:wall:nanoseconds';
 const RANGE = { from: 1000, until: 2000 };
 const realFetch = globalThis.fetch;
 
-afterEach(() => { globalThis.fetch = realFetch; });
+afterEach(() => {
+  globalThis.fetch = realFetch;
+});
 
 /** Mock the API with one point per service and type: [service, type, timestamp, value]. */
 function serve(...points) {
   globalThis.fetch = async (url) => {
     const { pathname, searchParams } = new URL(url, 'http://here');
-    if (pathname === '/api/v1/series') return Response.json({ series: points.map(([name, type]) => ({ service_name: name, __profile_type__: type })) });
+    if (pathname === '/api/v1/series')
+      return Response.json({ series: points.map(([name, type]) => ({ service_name: name, __profile_type__: type })) });
     const lines = points.filter(([, type]) => type === searchParams.get('profile_type'));
-    return Response.json({ series: lines.map(([name, , timestamp, value]) => ({ labels: { service_name: name }, timestamps_ms: [timestamp], values: [value] })) });
+    return Response.json({
+      series: lines.map(([name, , timestamp, value]) => ({
+        labels: { service_name: name },
+        timestamps_ms: [timestamp],
+        values: [value],
+      })),
+    });
   };
 }
 

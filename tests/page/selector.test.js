@@ -6,9 +6,22 @@ import { complete, completionAt, excluding, formatSelector, including, parseSele
 const PARSED = [
   ['{}', []],
   [' { a = "1" , } ', [{ name: 'a', op: '=', value: '1' }]],
-  ['{a!="1",b=~\'x|y\',c!~`z\\.`}', [{ name: 'a', op: '!=', value: '1' }, { name: 'b', op: '=~', value: 'x|y' }, { name: 'c', op: '!~', value: 'z\\.' }]],
+  [
+    '{a!="1",b=~\'x|y\',c!~`z\\.`}',
+    [
+      { name: 'a', op: '!=', value: '1' },
+      { name: 'b', op: '=~', value: 'x|y' },
+      { name: 'c', op: '!~', value: 'z\\.' },
+    ],
+  ],
   ['{"k8s.node"="say \\"hi\\"\\\\"}', [{ name: 'k8s.node', op: '=', value: 'say "hi"\\' }]],
-  ['{a="}", b="{,"}', [{ name: 'a', op: '=', value: '}' }, { name: 'b', op: '=', value: '{,' }]],
+  [
+    '{a="}", b="{,"}',
+    [
+      { name: 'a', op: '=', value: '}' },
+      { name: 'b', op: '=', value: '{,' },
+    ],
+  ],
 ];
 for (const [text, matchers] of PARSED) {
   test(`${text} is parsed, and survives a round trip`, () => {
@@ -17,7 +30,18 @@ for (const [text, matchers] of PARSED) {
   });
 }
 
-for (const text of ['', 'cpu{a="1"}', '{', '{a}', '{a=}', '{a="1"', '{a="1" b="2"}', '{a="1"} x', '{a="\\q"}', '{="1"}']) {
+for (const text of [
+  '',
+  'cpu{a="1"}',
+  '{',
+  '{a}',
+  '{a=}',
+  '{a="1"',
+  '{a="1" b="2"}',
+  '{a="1"} x',
+  '{a="\\q"}',
+  '{="1"}',
+]) {
   test(`${JSON.stringify(text)} is left to the server`, () => assert.equal(parseSelector(text), null));
 }
 
@@ -44,13 +68,21 @@ test('excluding a value replaces its equality matcher, and is idempotent', () =>
   assert.equal(formatSelector(excluding(once, 'a', '2')), '{b="3", a!="1", a!="2"}');
 });
 
-const COMPLETED = [ // the caret is at the bar
-  ['|', 'name', '', '{x=|'], ['{|', 'name', '', '{x=|'], ['{ser|}', 'name', 'ser', '{x=|}'], ['{a="b, c", re|', 'name', 're', '{a="b, c", x=|'],
-  ['{a=|', 'value', '', '{a="x"|}'], ['{a="|"}', 'value', '', '{a="x"|}'], ['{a="we|b"}', 'value', 'we', '{a="x"|}'], ['{a=~"we|, b="1"}', 'value', 'we', '{a=~"x"|, b="1"}'],
+const COMPLETED = [
+  // the caret is at the bar
+  ['|', 'name', '', '{x=|'],
+  ['{|', 'name', '', '{x=|'],
+  ['{ser|}', 'name', 'ser', '{x=|}'],
+  ['{a="b, c", re|', 'name', 're', '{a="b, c", x=|'],
+  ['{a=|', 'value', '', '{a="x"|}'],
+  ['{a="|"}', 'value', '', '{a="x"|}'],
+  ['{a="we|b"}', 'value', 'we', '{a="x"|}'],
+  ['{a=~"we|, b="1"}', 'value', 'we', '{a=~"x"|, b="1"}'],
 ];
 for (const [marked, kind, typed, after] of COMPLETED) {
   test(`at ${marked}, a ${kind} is suggested and inserted`, () => {
-    const caret = marked.indexOf('|'), text = marked.replace('|', '');
+    const caret = marked.indexOf('|'),
+      text = marked.replace('|', '');
     const at = completionAt(text, caret);
     assert.equal(at.kind, kind);
     assert.equal(at.typed, typed);
@@ -59,6 +91,12 @@ for (const [marked, kind, typed, after] of COMPLETED) {
   });
 }
 
-for (const [text, kind] of [['{a="b"', 'none'], ['cpu', 'none'], ['{a ', 'name'], ['{a !', 'operator']]) {
-  test(`the completion after ${text} is of kind ${kind}`, () => assert.equal(completionAt(text, text.length).kind, kind));
+for (const [text, kind] of [
+  ['{a="b"', 'none'],
+  ['cpu', 'none'],
+  ['{a ', 'name'],
+  ['{a !', 'operator'],
+]) {
+  test(`the completion after ${text} is of kind ${kind}`, () =>
+    assert.equal(completionAt(text, text.length).kind, kind));
 }

@@ -26,8 +26,10 @@ export function randomStacks(seed, { sides = 1, stacks = 40, names = 6, depth = 
 export function summed(stacks) {
   const sums = {};
   for (const { path, values } of stacks) {
-    const sum = sums[path.join(';')] ??= values.map(() => 0);
-    values.forEach((value, side) => { sum[side] += value; });
+    const sum = (sums[path.join(';')] ??= values.map(() => 0));
+    values.forEach((value, side) => {
+      sum[side] += value;
+    });
   }
   return sums;
 }
@@ -40,7 +42,10 @@ export function responseOf(stacks) {
   const root = node('total');
   for (const { path, values } of stacks) {
     let at = root;
-    const add = (sums) => values.forEach((value, side) => { sums[side] += value; });
+    const add = (sums) =>
+      values.forEach((value, side) => {
+        sums[side] += value;
+      });
     add(root.total);
     for (const name of path) {
       if (!at.children.has(name)) at.children.set(name, node(name));
@@ -52,16 +57,23 @@ export function responseOf(stacks) {
   const levels = [];
   let level = [{ one: root, left: Array(sides).fill(0) }];
   while (level.length) {
-    const end = Array(sides).fill(0), numbers = [], next = [];
+    const end = Array(sides).fill(0),
+      numbers = [],
+      next = [];
     for (const { one, left } of level) {
-      left.forEach((start, side) => { numbers.push(start - end[side], one.total[side], one.self[side]); end[side] = start + one.total[side]; });
+      left.forEach((start, side) => {
+        numbers.push(start - end[side], one.total[side], one.self[side]);
+        end[side] = start + one.total[side];
+      });
       if (!names.includes(one.name)) names.push(one.name);
       numbers.push(names.indexOf(one.name));
       const child = left.map((start, side) => start + one.self[side]);
       for (const name of [...one.children.keys()].sort()) {
         const below = one.children.get(name);
         next.push({ one: below, left: [...child] });
-        below.total.forEach((total, side) => { child[side] += total; });
+        below.total.forEach((total, side) => {
+          child[side] += total;
+        });
       }
     }
     levels.push(numbers);

@@ -17,22 +17,29 @@ function responseOf(stacks, least = 0) {
     }
     node.self += value;
   }
-  const names = ['total'], levels = [];
+  const names = ['total'],
+    levels = [];
   const cut = (node) => {
-    const kept = [...node.children.values()].filter((one) => one.total >= least).sort((a, b) => (a.name < b.name ? -1 : 1));
+    const kept = [...node.children.values()]
+      .filter((one) => one.total >= least)
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
     const rest = node.total - node.self - kept.reduce((sum, one) => sum + one.total, 0);
     return rest ? [...kept, { name: 'other', self: rest, total: rest, children: new Map() }] : kept;
   };
   let row = [[0, root]];
   while (row.length) {
     let end = 0;
-    const level = [], below = [];
+    const level = [],
+      below = [];
     for (const [x, node] of row) {
       if (!names.includes(node.name)) names.push(node.name);
       level.push(x - end, node.total, node.self, names.indexOf(node.name));
       end = x + node.total;
       let left = x + node.self;
-      for (const child of cut(node)) { below.push([left, child]); left += child.total; }
+      for (const child of cut(node)) {
+        below.push([left, child]);
+        left += child.total;
+      }
     }
     levels.push(level);
     row = below;
@@ -43,11 +50,20 @@ function responseOf(stacks, least = 0) {
 /** Self values by stack. */
 function sums(graph) {
   const found = {};
-  for (let node = 1; node < graph.count; node++) if (graph.self[node]) found[pathOf(graph, node).join(';')] = graph.self[node];
+  for (let node = 1; node < graph.count; node++)
+    if (graph.self[node]) found[pathOf(graph, node).join(';')] = graph.self[node];
   return found;
 }
 
-const STACKS = [['a;b;c', 9], ['a;b;d', 1], ['a;b;d;e', 1], ['a;x', 1], ['a;b', 2], ['z;b', 1], ['z', 8]];
+const STACKS = [
+  ['a;b;c', 9],
+  ['a;b;d', 1],
+  ['a;b;d;e', 1],
+  ['a;x', 1],
+  ['a;b', 2],
+  ['z;b', 1],
+  ['z', 8],
+];
 
 test('the subtree is expanded in full, and the rest is unchanged', () => {
   const graph = decode(responseOf(STACKS, 3));

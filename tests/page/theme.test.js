@@ -11,11 +11,18 @@ function opened(storage) {
   const document = Object.assign(new EventTarget(), { documentElement: { dataset: {} } });
   const media = Object.assign(new EventTarget(), { matches: true });
   const paper = Object.assign(new EventTarget(), { matches: false });
-  const context = { document, matchMedia: (query) => (query === 'print' ? paper : media), addEventListener: () => {}, Event };
+  const context = {
+    document,
+    matchMedia: (query) => (query === 'print' ? paper : media),
+    addEventListener: () => {},
+    Event,
+  };
   Object.defineProperty(context, 'localStorage', { get: storage });
   vm.runInNewContext(SCRIPT, context);
   return {
-    media, paper, theme: () => document.documentElement.dataset.theme,
+    media,
+    paper,
+    theme: () => document.documentElement.dataset.theme,
     choose: (detail) => document.dispatchEvent(new CustomEvent('themechosen', { detail })),
   };
 }
@@ -35,7 +42,9 @@ test('the chosen theme persists to the next page', () => {
 });
 
 test('without storage, the chosen theme applies to the current page', () => {
-  const page = opened(() => { throw new Error('storage is off'); });
+  const page = opened(() => {
+    throw new Error('storage is off');
+  });
   page.choose('dark');
   assert.equal(page.theme(), 'dark');
 });

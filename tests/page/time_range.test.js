@@ -2,14 +2,37 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readFileSync } from 'node:fs';
-import { fromField, innerRange, isRelative, parseTime, moves, noTime, rangeError, rangeText, resolve, toField } from '../phlare/time_range.js';
+import {
+  fromField,
+  innerRange,
+  isRelative,
+  parseTime,
+  moves,
+  noTime,
+  rangeError,
+  rangeText,
+  resolve,
+  toField,
+} from '../phlare/time_range.js';
 import { noCount, readings } from '../phlare/written_numbers.js';
 
-const { now_ms: NOW, times, no_times: noTimes, proposals, numbers } = JSON.parse(readFileSync(new URL('written_times.json', import.meta.url), 'utf-8'));
-for (const [text, ms] of times) test(`${JSON.stringify(text)} is read as the server reads it`, () => assert.equal(parseTime(text, NOW), ms));
-for (const text of noTimes) test(`${JSON.stringify(text)} is not a timestamp`, () => assert.ok(Number.isNaN(parseTime(text, NOW))));
-for (const [text, ways] of numbers) test(`the numbers of ${JSON.stringify(text)} are read as the server reads them`, () => assert.deepEqual(readings(text), ways));
-for (const [text, meant] of Object.entries(proposals)) test(`${JSON.stringify(text)} is rejected with its possible meanings`, () => assert.ok(Number.isNaN(parseTime(text, NOW)) && noTime(text, 'from').includes(meant.join(' or '))));
+const {
+  now_ms: NOW,
+  times,
+  no_times: noTimes,
+  proposals,
+  numbers,
+} = JSON.parse(readFileSync(new URL('written_times.json', import.meta.url), 'utf-8'));
+for (const [text, ms] of times)
+  test(`${JSON.stringify(text)} is read as the server reads it`, () => assert.equal(parseTime(text, NOW), ms));
+for (const text of noTimes)
+  test(`${JSON.stringify(text)} is not a timestamp`, () => assert.ok(Number.isNaN(parseTime(text, NOW))));
+for (const [text, ways] of numbers)
+  test(`the numbers of ${JSON.stringify(text)} are read as the server reads them`, () =>
+    assert.deepEqual(readings(text), ways));
+for (const [text, meant] of Object.entries(proposals))
+  test(`${JSON.stringify(text)} is rejected with its possible meanings`, () =>
+    assert.ok(Number.isNaN(parseTime(text, NOW)) && noTime(text, 'from').includes(meant.join(' or '))));
 
 test('an ambiguous number in a form is rejected with both interpretations', () => {
   assert.deepEqual(['', ' 100 ', "1'000"].map(noCount), ['', '', '']);
@@ -29,7 +52,8 @@ test('the error for an invalid range names the value and the field', () => {
 test('a formatted range names its time zone', () => assert.match(rangeText({ from: NOW - 60_000, until: NOW }), /UTC/));
 
 test('a formatted range names each day once, and the year only if it is not the current one', () => {
-  const noon = Date.UTC(2023, 4, 6, 12), today = new Date().setUTCHours(12, 0, 0, 0);
+  const noon = Date.UTC(2023, 4, 6, 12),
+    today = new Date().setUTCHours(12, 0, 0, 0);
   assert.match(rangeText({ from: noon, until: noon + 60_000 }), /^[^–]*\bMay\b[^–]*–[^–]*$/);
   assert.match(rangeText({ from: noon, until: noon + 60_000 }), /2023/);
   assert.equal(rangeText({ from: noon, until: noon + 60_000 }).match(/May/g).length, 1);

@@ -7,7 +7,10 @@ import { Sandwich } from '/static/phlare/sandwich.js';
 
 const $ = (id) => document.getElementById(id);
 const actions = [];
-const table = new FunctionTable($('functions'), { onhover: (name) => flame.hover(name), onselect: (name) => actions.push(['select', name]) });
+const table = new FunctionTable($('functions'), {
+  onhover: (name) => flame.hover(name),
+  onselect: (name) => actions.push(['select', name]),
+});
 const tree = new CallTree($('tree'), { onselect: (node) => flame.zoom(node) });
 const sandwich = new Sandwich($('sandwich'));
 const flame = new FlameGraph($('flame'), {
@@ -26,7 +29,12 @@ const flame = new FlameGraph($('flame'), {
   },
 });
 
-const painted = () => new Promise((resolve) => { requestAnimationFrame(() => { setTimeout(resolve); }); });
+const painted = () =>
+  new Promise((resolve) => {
+    requestAnimationFrame(() => {
+      setTimeout(resolve);
+    });
+  });
 
 /** Decode and draw an answer as text. */
 async function paint(text) {
