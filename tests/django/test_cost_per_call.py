@@ -23,6 +23,7 @@ from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import HOUR_MS
 from tests.support.querying.memory_sources import TENANT
+from tests.support.site.page_text import html_of
 
 pytestmark = pytest.mark.django_db
 
@@ -88,7 +89,7 @@ def test_figures_match_the_simulated_calls_with_uneven_pods_a_gap_and_a_release(
             )
 
         for path, change in (("/service?verdicts=1&", "+41 queries"), ("/report?", "0 → 41 queries (slower)")):
-            page = Client().get(path + urlencode({**RANGE, "service": "shop"})).content.decode()
+            page = html_of(Client().get(path + urlencode({**RANGE, "service": "shop"})).content)
             assert change in page
             assert "/&lt;b&gt;search" in page
             assert SEARCH.name not in page
@@ -155,5 +156,7 @@ def test_cpu_time_without_call_counts_is_excluded_from_the_cost_per_call(tmp_pat
         for query in ('{service_name="shop", pod="old"}', '{service_name="uncounted"}'):
             assert per_call(deployment, query)[0] is None
             assert get(deployment, "calls", query=query)["handlers"] == []
-            assert "No calls were counted" in Client().get("/calls", {**RANGE, "query": query}, follow=True).text
+            assert "No calls were counted" in html_of(
+                Client().get("/calls", {**RANGE, "query": query}, follow=True).content
+            )
         assert Client().get("/api/v1/calls", RANGE).status_code == 400

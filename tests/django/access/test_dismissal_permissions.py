@@ -6,6 +6,7 @@ from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
 from tests.django.access.conftest import Site
 from tests.support.findings.stored_incidents import store_findings
+from tests.support.site.page_text import html_of
 from tests.support.site.routes import Persona
 
 FORM = "application/x-www-form-urlencoded"
@@ -31,5 +32,5 @@ def test_a_member_dismisses_for_themselves_and_an_administrator_for_all(site: Si
 def test_the_page_of_another_tenant_reveals_nothing_of_this_tenant(site: Site) -> None:
     store_findings("ours", 1, (ONE,))
     response = site.call(Persona.STRANGER, "GET", "/?tenant=ours")
-    assert "may not query tenant ours" in response.content.decode()
-    assert ONE.text not in response.content.decode()
+    assert "may not query tenant ours" in html_of(response.content)
+    assert ONE.text not in html_of(response.content)

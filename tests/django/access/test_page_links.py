@@ -8,6 +8,8 @@ import pytest
 from django.contrib.auth.models import User
 from django.test import Client
 
+from tests.support.site.page_text import html_of
+
 STAFF_PAGES = {"/ring", "/status", "/admin/"}
 
 
@@ -19,7 +21,7 @@ def client_of(**user: object) -> Client:
 
 def in_the_bar(client: Client) -> set[str]:
     """Return the targets of the navigation bar's links."""
-    bar = client.get("/start").content.decode().split("<nav", 1)[1].split("</nav>", 1)[0]
+    bar = html_of(client.get("/start").content).split("<nav", 1)[1].split("</nav>", 1)[0]
     return set(re.findall(r'href="([^"]+)"', bar))
 
 
@@ -39,8 +41,8 @@ def test_staff_has_all_links() -> None:
 @pytest.mark.usefixtures("site")
 def test_the_admin_login_says_not_staff_to_a_member_but_not_to_an_anonymous_user() -> None:
     response = client_of().get("/admin/", follow=True)
-    assert "visitor is not a staff user" in response.content.decode()
-    assert "not a staff user" not in Client().get("/admin/login/", follow=True).content.decode()
+    assert "visitor is not a staff user" in html_of(response.content)
+    assert "not a staff user" not in html_of(Client().get("/admin/login/", follow=True).content)
 
 
 def test_without_access_control_the_navigation_bar_has_the_staff_links(db: None) -> None:

@@ -12,6 +12,7 @@ from django.test import Client
 from ingest.adapters.login_backend import ALLOWED_FAILURES, MAX_PASSWORD_CHARS
 from ingest.models import AuditEntry
 from tests.django.access.conftest import ADMIN_TOKEN, METRICS_TOKEN, Site
+from tests.support.site.page_text import html_of
 from tests.support.site.routes import Persona
 
 LABELS = "/api/v1/labels"
@@ -29,12 +30,12 @@ def test_a_page_redirects_to_sign_in_and_back(site: Site) -> None:
     client = Client()
     first = client.get("/explore?range=1h")
     assert (first.status_code, first["Location"]) == (302, "/accounts/login/?next=/explore%3Frange%3D1h")
-    page = client.get(first["Location"]).content.decode()
+    page = html_of(client.get(first["Location"]).content)
     assert '<input type="hidden" name="next" value="/explore?range=1h">' in page
     assert "member" not in page
     done = client.post("/accounts/login/", {"username": "member", "password": "right", "next": "/explore?range=1h"})
     assert (done.status_code, done["Location"]) == (302, "/explore?range=1h")
-    shown = client.get("/explore?range=1h").content.decode()
+    shown = html_of(client.get("/explore?range=1h").content)
     assert '<span class="dim">member</span>' in shown
     assert client.post("/accounts/logout/").status_code == 302
     assert client.get("/").status_code == 302
@@ -56,7 +57,7 @@ def test_an_api_client_gets_json_from_a_page_url(site: Site) -> None:
 def test_a_forbidden_page_explains_the_denial(site: Site) -> None:
     response = site.call(Persona.MEMBER, "GET", "/ring")
     assert response.status_code == 403
-    assert "member is not a staff user" in response.content.decode()
+    assert "member is not a staff user" in html_of(response.content)
 
 
 def test_a_token_works_as_the_password_with_any_user_name(site: Site) -> None:
@@ -118,7 +119,7 @@ def test_a_throttled_client_is_told_to_wait_and_costs_no_password_hash(
         sign_in(Client(), "member", "wrong")
     hashed: list[str] = []
     monkeypatch.setattr(MD5PasswordHasher, "encode", lambda _self, password, _salt: hashed.append(password) or "")
-    page = sign_in(Client(), "member", "right").content.decode()
+    page = html_of(sign_in(Client(), "member", "right").content)
     assert "five minutes" in page
     assert sign_in(Client(), "nobody", "right").status_code == 200
     assert hashed == []

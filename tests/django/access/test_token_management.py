@@ -17,6 +17,7 @@ from ingest import models
 from ingest.access.types import Scope
 from ingest.models import ApiToken, AuditEntry, Membership
 from tests.django.access.conftest import ADMIN_TOKEN, BY, Site, make_token
+from tests.support.site.page_text import html_of
 from tests.support.site.routes import Persona
 
 NEVER = "phl_aaaaaaaa"
@@ -108,7 +109,7 @@ def test_the_admin_asks_for_confirmation_of_a_new_tenant(site: Site) -> None:
             {"user": User.objects.get(username="member").pk, "tenant": "thiers", "role": "admin"},
         ),
     ):
-        confirmation = client.post(path, form).content.decode()
+        confirmation = html_of(client.post(path, form).content)
         assert re.search(r"Tenant \w+ is new: .* Did you mean (ours|theirs)\?", confirmation)
         assert form["tenant"] not in repr([*ApiToken.objects.values(), *Membership.objects.values()])
         again = dict(re.findall(r'<input type="hidden" name="(\w+)" value="([^"]*)">', confirmation))
@@ -171,7 +172,7 @@ def test_a_tenant_at_its_token_limit_gets_an_error(site: Site, monkeypatch: pyte
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))
     form = {"name": "x", "tenant": "ours", "can_push": "on"}
-    assert "limit of 1 active tokens" in client.post("/admin/ingest/apitoken/add/", form).content.decode()
+    assert "limit of 1 active tokens" in html_of(client.post("/admin/ingest/apitoken/add/", form).content)
 
 
 def test_without_access_control_only_site_administrators_create_tokens(site: Site, settings) -> None:  # type: ignore[no-untyped-def]
@@ -189,11 +190,11 @@ def test_the_admin_shows_a_token_once(site: Site) -> None:
     made = client.post("/admin/ingest/apitoken/add/", form)
     assert "no-store" in made["Cache-Control"]
     assert "messages" not in made.cookies
-    [text] = TOKEN.findall(made.content.decode())
+    [text] = TOKEN.findall(html_of(made.content))
     assert works(site, text)
     token = ApiToken.objects.get(name="from the admin")
     for path in ("/admin/ingest/apitoken/", f"/admin/ingest/apitoken/{token.id}/change/"):
-        shown = client.get(path).content.decode()
+        shown = html_of(client.get(path).content)
         assert token.prefix in shown
         assert not TOKEN.search(shown)
         assert token.digest not in shown
@@ -202,7 +203,7 @@ def test_the_admin_shows_a_token_once(site: Site) -> None:
     token.refresh_from_db()
     assert (token.name, token.tenant, token.can_push, token.can_query) == ("renamed", "ours", True, False)
     revoke = {"action": "revoke", "_selected_action": [token.id]}
-    assert 'name="confirmed"' in client.post("/admin/ingest/apitoken/", revoke).content.decode()
+    assert 'name="confirmed"' in html_of(client.post("/admin/ingest/apitoken/", revoke).content)
     assert works(site, text)
     client.post("/admin/ingest/apitoken/", {**revoke, "confirmed": "yes"})
     assert not works(site, text)
@@ -223,7 +224,7 @@ def test_the_expiry_of_a_token_is_a_date_in_the_future(site: Site, date: str, wo
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))
     form = {"name": "x", "tenant": "ours", "can_query": "on", "expires_at_0": date, "expires_at_1": ""}
-    page = client.post("/admin/ingest/apitoken/add/", form).content.decode()
+    page = html_of(client.post("/admin/ingest/apitoken/add/", form).content)
     assert words in page
     assert f'value="{date}"' in page, "what was typed stays"
     client.post("/admin/ingest/apitoken/add/", {**form, "expires_at_0": "2099-02-01", "expires_at_1": "08:00"})
@@ -242,7 +243,7 @@ def test_scopes_may_be_repeated(site: Site) -> None:
 def test_a_token_without_scopes_is_rejected_in_the_admin(site: Site) -> None:
     client = Client()
     client.force_login(User.objects.create_superuser("root", password="right"))
-    page = client.post("/admin/ingest/apitoken/add/", {"name": "x", "tenant": "ours"}).content.decode()
+    page = html_of(client.post("/admin/ingest/apitoken/add/", {"name": "x", "tenant": "ours"}).content)
     assert "at least one scope" in page
     assert not ApiToken.objects.filter(name="x").exists()
 

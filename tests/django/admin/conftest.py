@@ -23,6 +23,7 @@ from ingest.querier.types import UnavailableError
 from tests.django.ui.test_pages import FixedRingView, ring_of
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
+from tests.support.site.page_text import html_of
 
 BY = Actor("ada", "192.0.2.1")
 SECOND_NS = 1_000_000_000
@@ -61,7 +62,7 @@ class Admin:
         """Return a page as the superuser or another client gets it."""
         response = (client or self.superuser).get(path)
         assert response.status_code == 200, response.status_code
-        return str(response.content.decode())
+        return html_of(response.content)
 
 
 def client_of(user: User) -> Client:

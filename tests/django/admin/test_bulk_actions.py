@@ -6,6 +6,7 @@ from html import unescape
 
 from ingest.models import ApiToken, AuditEntry, Tenant, TenantChange
 from tests.django.admin.conftest import Admin, make_token, staff_with
+from tests.support.site.page_text import html_of
 
 TOKENS, TENANTS = "/admin/ingest/apitoken/", "/admin/ingest/tenant/"
 
@@ -23,12 +24,12 @@ def test_tokens_are_revoked_after_confirmation(site: Admin) -> None:
     tokens = [site.token, make_token("two", "theirs")]
     form = {"action": "revoke", "_selected_action": [token.pk for token in tokens]}
     before = last_entry()
-    confirmation = unescape(site.superuser.post(TOKENS, form).content.decode())
+    confirmation = unescape(html_of(site.superuser.post(TOKENS, form).content))
     assert "2 tokens" in confirmation
     assert all(str(token) in confirmation for token in tokens)
     assert ApiToken.objects.filter(revoked_at=None).count() == 2
     done = site.superuser.post(TOKENS, {**form, "confirmed": "yes"}, follow=True)
-    assert "2 tokens" in done.content.decode()
+    assert "2 tokens" in html_of(done.content)
     assert not ApiToken.objects.filter(revoked_at=None).exists()
     assert sorted(actions_since(before)) == [("root", "revoke-token", "ours"), ("root", "revoke-token", "theirs")]
     again = site.superuser.post(TOKENS, form)
@@ -38,7 +39,7 @@ def test_tokens_are_revoked_after_confirmation(site: Admin) -> None:
 def test_limits_are_reset_to_the_defaults_after_confirmation(site: Admin) -> None:
     form = {"action": "reset_to_defaults", "_selected_action": [site.tenant.pk]}
     before = last_entry()
-    confirmation = unescape(site.superuser.post(TENANTS, form).content.decode())
+    confirmation = unescape(html_of(site.superuser.post(TENANTS, form).content))
     assert "1 tenant " in confirmation
     assert Tenant.objects.get(name="ours").own_limits() == {"max_profile_size_bytes": 8 << 20}
     site.superuser.post(TENANTS, {**form, "confirmed": "yes"})

@@ -10,6 +10,7 @@ from django.test import Client
 
 from ingest.models import AuditEntry, Membership, ProfileDeletion, RuleGroup, TenantChange
 from tests.django.admin.conftest import Admin
+from tests.support.site.page_text import html_of
 
 LISTS = (
     "tenant",
@@ -48,7 +49,7 @@ def test_a_superuser_sees_all_pages(site: Admin) -> None:
     for path in ["/admin/", *pages(site)]:
         response = site.superuser.get(path)
         assert response.status_code == 200, path
-        assert "phlareweb" in response.content.decode(), path
+        assert "phlareweb" in html_of(response.content), path
 
 
 def test_staff_without_a_permission_sees_only_the_overview(site: Admin) -> None:

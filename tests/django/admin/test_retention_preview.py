@@ -16,6 +16,7 @@ from django.test import override_settings
 
 from ingest.models import AuditEntry, BlockRecord, MetricBlockRecord, Tenant, TenantChange
 from tests.django.admin.conftest import Admin, make_block, staff_with
+from tests.support.site.page_text import html_of
 
 DAY_MS = 86_400_000
 
@@ -35,7 +36,7 @@ def site_with_blocks(site: Admin) -> Admin:
 def preview(site: Admin, period: str) -> str:
     response = site.superuser.post(f"/admin/ingest/tenant/{site.tenant.pk}/preview-retention/", {"period": period})
     assert response.status_code == 200
-    return unescape(response.content.decode())
+    return unescape(html_of(response.content))
 
 
 def result(page: str) -> list[str]:
@@ -99,7 +100,7 @@ def test_an_invalid_period_is_not_previewed(site_with_blocks: Admin, period: str
         f"/admin/ingest/tenant/{site_with_blocks.tenant.pk}/change/",
         {"name": "ours", "compactor_blocks_retention_period": period},
     )
-    assert words in unescape(saved.content.decode())
+    assert words in unescape(html_of(saved.content))
     assert Tenant.objects.get(name="ours").compactor_blocks_retention_period is None
 
 
@@ -194,7 +195,7 @@ def test_falling_back_to_the_defaults_warns_if_they_delete_data(site: Admin) -> 
     form = {"action": "reset_to_defaults", "_selected_action": [site.tenant.pk]}
     note = "retention period is 30d"
     assert note not in site.text(deleting)
-    assert note not in site.superuser.post("/admin/ingest/tenant/", form).content.decode()
+    assert note not in html_of(site.superuser.post("/admin/ingest/tenant/", form).content)
     with override_settings(LIMITS=replace(settings.LIMITS, compactor_blocks_retention_period_ns=30 * DAY_MS * 10**6)):
         assert note in site.text(deleting)
-        assert note in site.superuser.post("/admin/ingest/tenant/", form).content.decode()
+        assert note in html_of(site.superuser.post("/admin/ingest/tenant/", form).content)

@@ -9,6 +9,7 @@ import pytest
 
 from ingest.models import AuditEntry, Tenant, TenantChange
 from tests.django.admin.conftest import Admin, staff_with
+from tests.support.site.page_text import html_of
 
 OWN = "- {action: labeldrop, regex: pod}"
 FORM = {
@@ -22,7 +23,7 @@ FORM = {
 
 def try_rules(site: Admin, **changed: str) -> str:
     response = site.superuser.post(f"/admin/ingest/tenant/{site.tenant.pk}/try-rules/", {**FORM, **changed})
-    return unescape(response.content.decode())
+    return unescape(html_of(response.content))
 
 
 def outcome(page: str) -> str | None:
@@ -97,7 +98,7 @@ def test_label_names_are_escaped(site: Admin) -> None:
     response = site.superuser.post(
         f"/admin/ingest/tenant/{site.tenant.pk}/try-rules/", {**FORM, "labels": "a=<script>alert(1)</script>"}
     )
-    assert "<script>alert(1)" not in response.content.decode()
+    assert "<script>alert(1)" not in html_of(response.content)
 
 
 def test_nothing_is_saved(site: Admin) -> None:

@@ -11,6 +11,7 @@ from django.test import Client
 from ingest.models import AuditEntry, Membership
 from ingest.ui.admin.users import USEFUL_PERMISSIONS
 from tests.django.admin.conftest import Admin, staff_with
+from tests.support.site.page_text import html_of
 
 USERS = "/admin/auth/user/"
 
@@ -59,7 +60,7 @@ def test_roles_are_granted_changed_and_revoked_on_the_user_page(site: Admin, mem
         "memberships-1-user": member.pk,
         "memberships-0-role": "member",
     }
-    confirmation = site.superuser.post(f"{USERS}{member.pk}/change/", form_of(member, **more)).content.decode()
+    confirmation = html_of(site.superuser.post(f"{USERS}{member.pk}/change/", form_of(member, **more)).content)
     assert "Create tenant theirs?" in confirmation
     assert "Tenant theirs is new" in confirmation
     assert Membership.objects.filter(user=member).count() == 1

@@ -151,7 +151,7 @@ def test_the_command_writes_markdown_or_the_named_file(
     monkeypatch.setattr(server.Server, "request", request)
     assert phlare("--service=shop")[1].startswith("# shop: a week\n")
     assert phlare("-o", str(tmp_path / "week.html"))[0] == 0
-    assert (tmp_path / "week.html").read_text().startswith("<!doctype html>")
+    assert (tmp_path / "week.html").read_text().startswith("<!DOCTYPE html>")
     assert '"release": "1.5"' in phlare("--json")[1]
     assert phlare("--json", "--format=html")[0] == 2
     code, said = phlare("-o", str(tmp_path / "no" / "week.md"))

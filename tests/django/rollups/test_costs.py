@@ -19,6 +19,7 @@ from tests.django.rollups.conftest import START_MS, START_NS, TENANT, TYPE, Scen
 from tests.support.profiles.python_stacks import python_stack
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
+from tests.support.site.page_text import html_of
 from tests.support.storage.pushes import Group, Sample
 
 #: Both ends of the range. The profiles start at its beginning.
@@ -65,7 +66,7 @@ def get(scene: Scene, **parameters: object) -> dict[str, Any]:
 
 def page(scene: Scene, **parameters: object) -> str:
     with override(querier=scene.querier(), tenant_settings=default_settings()):
-        return Client().get("/libraries", {**RANGE, "tenant": TENANT, **parameters}).content.decode()
+        return html_of(Client().get("/libraries", {**RANGE, "tenant": TENANT, **parameters}).content)
 
 
 def cores(rows: list[dict[str, Any]], name: str) -> list[tuple[str, float, float]]:

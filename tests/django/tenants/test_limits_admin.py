@@ -15,6 +15,7 @@ from ingest.models import Tenant, TenantChange
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
+from tests.support.site.page_text import html_of
 
 pytestmark = pytest.mark.django_db
 
@@ -38,7 +39,7 @@ def change(tenant: Tenant) -> str:
 
 
 def test_the_form_has_every_limit_with_its_meaning_and_default(page: Client) -> None:
-    text = unescape(page.get(ADD).content.decode())
+    text = unescape(html_of(page.get(ADD).content))
     for info in LIMIT_TABLE:
         assert f'name="{info.column}"' in text
         assert info.meaning in text
@@ -52,23 +53,23 @@ def test_values_are_entered_and_shown_in_human_readable_form(page: Client) -> No
     tenant = Tenant.objects.get(name="team-a")
     assert (tenant.max_profile_size_bytes, tenant.reject_older_than) == (8 << 20, timedelta(days=1))
     assert tenant.max_label_name_length is None
-    text = page.get(change(tenant)).content.decode()
+    text = html_of(page.get(change(tenant)).content)
     assert 'value="8MiB"' in text
     assert 'value="1d"' in text
     # The effective values are those of this process, which has not yet polled the change.
     assert row_of(text, "max_profile_size_bytes")[:4] == ["Max profile size", "16MiB", "8MiB", "16MiB"]
     assert "admin" in row_of(text, "max_profile_size_bytes")[5]
-    assert "max_profile_size_bytes=8MiB, reject_older_than=1d" in page.get("/admin/ingest/tenant/").content.decode()
+    assert "max_profile_size_bytes=8MiB, reject_older_than=1d" in html_of(page.get("/admin/ingest/tenant/").content)
 
 
 def test_the_limits_page_links_authorized_users_to_the_tenant_form(page: Client) -> None:
-    [of] = re.findall(r'data-change="([^"]+)"', page.get("/limits").content.decode())
+    [of] = re.findall(r'data-change="([^"]+)"', html_of(page.get("/limits").content))
     new = page.get(of.replace("TENANT", "team-a"))
     assert new["Location"] == f"{ADD}?name=team-a"
-    assert 'value="team-a"' in page.get(new["Location"]).content.decode()
+    assert 'value="team-a"' in html_of(page.get(new["Location"]).content)
     tenant = Tenant.objects.create(name="team-a")
     assert page.get(of.replace("TENANT", "team-a"))["Location"] == change(tenant)
-    assert "data-change" not in Client().get("/limits").content.decode()
+    assert "data-change" not in html_of(Client().get("/limits").content)
 
 
 def test_only_changed_settings_are_in_the_history(page: Client) -> None:
@@ -95,13 +96,13 @@ def test_only_changed_settings_are_in_the_history(page: Client) -> None:
 def test_an_invalid_limit_is_rejected_with_a_message(page: Client, values: dict[str, str], words: str) -> None:
     response = page.post(ADD, {"name": "team-a", **values})
     assert response.status_code == 200
-    assert words in response.content.decode()
+    assert words in html_of(response.content)
     assert not Tenant.objects.exists()
 
 
 def test_a_setting_with_few_values_is_a_select_field(page: Client) -> None:
     form = {"name": "team-a", "ingestion_relabeling_default_rules_position": "last"}
-    assert '<option value="disabled">' in page.get(ADD).content.decode()
+    assert '<option value="disabled">' in html_of(page.get(ADD).content)
     assert page.post(ADD, form).status_code == 302
     assert Tenant.objects.get(name="team-a").ingestion_relabeling_default_rules_position == "last"
 
@@ -109,7 +110,7 @@ def test_a_setting_with_few_values_is_a_select_field(page: Client) -> None:
 def test_the_form_shows_the_origin_of_a_default_and_when_a_change_applies(page: Client, settings) -> None:  # type: ignore[no-untyped-def]
     settings.LIMITS = replace(settings.LIMITS, max_label_name_length=77)
     page.post(ADD, {"name": "team-a", "ingestion_tenant_shard_size": "6"})
-    text = page.get(change(Tenant.objects.get(name="team-a"))).content.decode()
+    text = html_of(page.get(change(Tenant.objects.get(name="team-a"))).content)
     assert row_of(text, "max_label_name_length")[1].split() == ["77", "PHLARE_LIMIT_MAX_LABEL_NAME_LENGTH"]
     assert "PHLARE" not in row_of(text, "max_label_value_length")[1]
     effective = TenantChange.objects.get(setting="ingestion_tenant_shard_size").effective_at

@@ -21,7 +21,7 @@ from tests.support.comparing.traffic import Traffic
 from tests.support.model.in_process import in_process
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
-from tests.support.site.page_text import figures, open_row, text_of
+from tests.support.site.page_text import figures, html_of, open_row, text_of
 
 pytestmark = pytest.mark.django_db
 
@@ -51,7 +51,7 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
 
         def page(path, start_s=today, **parameters):
             times = {"from": START_MS + 1000 * start_s, "until": START_MS + 1000 * (start_s + 300) - 1}
-            html = deployment.get(path, {**times, **parameters}).decode()
+            html = html_of(deployment.get(path, {**times, **parameters}))
             assert HOST not in html
             return html
 

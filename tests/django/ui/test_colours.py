@@ -21,11 +21,12 @@ Colour = tuple[float, float, float]  # linear red, green and blue, 0 to 1
 
 
 def sheets() -> dict[str, str]:
-    """Return the style sheets of the pages without their comments; the admin has variables of its own."""
+    """Return the style sheets of the pages on one line and without comments; the admin has variables of its own."""
     found = {}
     for path in sorted(FOLDER.glob("*.css")):
         if path.name != "admin.css":
-            found[path.name] = re.sub(r"/\*.*?\*/", "", path.read_text("utf-8"), flags=re.DOTALL)
+            rules = re.sub(r"/\*.*?\*/", "", path.read_text("utf-8"), flags=re.DOTALL)
+            found[path.name] = " ".join(rules.split())
     return found
 
 
@@ -38,7 +39,7 @@ def tokens(theme: str) -> dict[str, str]:
     for sheet in SHEETS.values():
         for selectors, body in re.findall(r"([^{}]+)\{([^{}]*)\}", sheet):
             names = {name.strip() for name in selectors.split(",")}
-            if names & {":root", f':root[data-theme="{theme}"]', ".flame-graph"}:
+            if names & {":root", f":root[data-theme='{theme}']", ".flame-graph"}:
                 found |= {name: value.strip() for name, value in re.findall(r"(--[\w-]+)\s*:\s*([^;]+)", body)}
     return found
 

@@ -14,6 +14,7 @@ from django.test import Client
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
+from tests.support.site.page_text import html_of
 
 MAIN = Path(__file__).resolve().parents[3] / "static" / "phlare" / "main.js"
 PAGES = [
@@ -54,7 +55,7 @@ def policy(response: HttpResponse) -> dict[str, list[str]]:
 @pytest.mark.parametrize("path", PAGES)
 def test_scripts_and_styles_are_same_origin_and_not_inline(client: Client, path: str) -> None:
     response = client.get(path)
-    page = response.content.decode()
+    page = html_of(response.content)
     assert len(re.findall(r"<script", page)) == len(re.findall(r'<script[^>]* src="/static/phlare/', page)) == 2
     assert not re.search(r"\bstyle=|\son[a-z]+=|<style", page)
     found = policy(response)
@@ -65,14 +66,14 @@ def test_scripts_and_styles_are_same_origin_and_not_inline(client: Client, path:
 @pytest.mark.django_db
 @pytest.mark.parametrize("path", PAGES)
 def test_element_ids_are_unique_per_page(client: Client, path: str) -> None:
-    found = Counter(re.findall(r'\sid="([^"]+)"', client.get(path).content.decode()))
+    found = Counter(re.findall(r'\sid="([^"]+)"', html_of(client.get(path).content)))
     assert [name for name, count in found.items() if count > 1] == []
 
 
 @pytest.mark.django_db
 def test_data_page_attributes_match_the_pages_of_the_main_script(client: Client) -> None:
     listed = set(re.findall(r"^  (\w+): (?:\(\) => import|onDemand)\(", MAIN.read_text("utf-8"), re.MULTILINE))
-    named = {re.findall(r'<body data-page="(\w+)">', client.get(path).content.decode())[0] for path in PAGES}
+    named = {re.findall(r'<body data-page="(\w+)">', html_of(client.get(path).content))[0] for path in PAGES}
     assert listed == named - {"docs"}
 
 
@@ -93,5 +94,5 @@ def test_the_admin_policy_allows_inline_scripts_and_defaults_to_same_origin(clie
 def test_the_navigation_bar_marks_the_current_page_or_the_one_that_leads_to_it(client: Client, path: str) -> None:
     parents = dict.fromkeys(("/", "/service", "/endpoint", "/incidents", "/libraries"), "/overview")
     parents |= dict.fromkeys(("/diff", "/upload"), "/explore")
-    (current,) = re.findall(r'<a href="([^"]+)" aria-current=', client.get(path).text.partition("<main")[0])
+    (current,) = re.findall(r'<a href="([^"]+)" aria-current=', html_of(client.get(path).content).partition("<main")[0])
     assert current == parents.get(path, path)

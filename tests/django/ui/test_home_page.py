@@ -14,6 +14,7 @@ from tests.support.findings.stored_incidents import store_findings
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox, default_settings
+from tests.support.site.page_text import html_of
 
 pytestmark = pytest.mark.django_db
 HOSTILE = "<script>alert(1)</script>"
@@ -38,7 +39,7 @@ def judged(size: float = 10.0, text: str = "shop 1.5 got slower") -> Finding:
 def page(client: Client) -> str:
     response = client.get("/")
     assert response.status_code == 200
-    return response.content.decode()
+    return html_of(response.content)
 
 
 @pytest.mark.parametrize("query", ["query=%7Bservice_name%3D%22a%22%7D&from=now-1h", "type=x&tenant=t", "view=table"])
@@ -48,7 +49,7 @@ def test_old_query_bookmarks_redirect_to_the_right_page(client: Client, query: s
 
 
 def test_before_the_first_profile_the_page_explains_how_to_send_one(client: Client, inbox: FixedInbox) -> None:
-    found = client.get("/", headers={"Host": "profiles.example:4040"}).content.decode()
+    found = html_of(client.get("/", headers={"Host": "profiles.example:4040"}).content)
     assert "phlareweb demo --url http://profiles.example:4040" in found
     assert 'href="/start"' in found
 

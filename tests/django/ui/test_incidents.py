@@ -28,7 +28,7 @@ from tests.support.findings.troubles import LINKS, MINUTE_MS, cascade, rise
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox, default_settings
-from tests.support.site.page_text import text_of
+from tests.support.site.page_text import html_of, text_of
 
 pytestmark = pytest.mark.django_db
 TENANT = "anonymous"
@@ -96,7 +96,7 @@ def chat(client: Client, outage: Outage) -> None:
 def test_two_workers_send_each_message_once_with_a_lasting_link(client: Client, outage: Outage, chat: None) -> None:
     assert outage.run(2, 20) == ["firing", "resolved"]
     [link] = {payload["text"].splitlines()[-1] for payload in outage.received}
-    page = client.get(link.removeprefix("http://testserver")).content.decode()
+    page = html_of(client.get(link.removeprefix("http://testserver")).content)
     assert "inventory was slow" in page
     assert f"baseline=%40before&amp;until={outage.start_ms + 10 * MINUTE_MS}" in page
     assert not IncidentDelivery.objects.exists()
@@ -142,7 +142,7 @@ def test_without_successful_calls_an_incident_ends_as_unobserved(client: Client,
         assert outage.run(10, 40) == ["firing"]
         assert outage.run(41, 41) == ["firing", "resolved"]
     assert outage.received[-1]["text"].startswith("No longer observed: inventory was slow for at least 10 min")
-    assert "No recovery was seen." in client.get("/incidents").content.decode()
+    assert "No recovery was seen." in html_of(client.get("/incidents").content)
     assert client.get("/api/v1/incidents").json()["incidents"][0]["is_resolved"] is False
 
 
@@ -159,7 +159,7 @@ def test_receivers_get_incidents_only_on_request(client: Client, outage: Outage,
 def test_a_silence_holds_back_the_message_until_it_expires(client: Client, outage: Outage, chat: None) -> None:
     post(client, "silences", labels={"alertname": "Incident", "service_name": "inventory"}, duration="1h")
     assert outage.run(4, 6) == []
-    assert "silenced until" in client.get("/").content.decode()
+    assert "silenced until" in html_of(client.get("/").content)
     assert len(client.get("/api/v1/alerts/groups").json()["silences"]) == 1
     SilenceRecord.objects.all().delete()
     assert outage.run(7, 8) == ["firing"]
@@ -195,7 +195,7 @@ def test_a_worker_with_an_outdated_view_stores_nothing(outage: Outage) -> None:
 def test_pages_and_commands_show_the_same_incident(client: Client, outage: Outage) -> None:
     outage.run(5, 5)
     for path in ("/", "/incidents"):
-        page = text_of(client.get(path).content.decode())
+        page = text_of(html_of(client.get(path).content))
         assert page.index("inventory is slow") < page.index("GET /price") < page.index("gateway: GET /a")
         assert "needs attention" not in page.lower()
     current, history = client.get("/api/v1/attention").json(), client.get("/api/v1/incidents").json()

@@ -11,6 +11,7 @@ from ingest.insights.findings.shortfalls.jobs import WatchedJob
 from ingest.insights.findings.shortfalls.wording import job_finding
 from tests.django.ui.test_incidents import Outage, outage, post  # noqa: F401
 from tests.support.findings.troubles import MINUTE_MS
+from tests.support.site.page_text import html_of
 
 pytestmark = pytest.mark.django_db
 
@@ -24,11 +25,11 @@ def test_retired_jobs_stay_silent_until_they_resume_and_stop_again(outage: Outag
 
     post(client, "receivers", name="chat", url="https://chat.example/hook", incidents=True)
     assert tick(118, missed=115) == [""]
-    page = client.get("/").content.decode()
+    page = html_of(client.get("/").content)
     [(action, fields)] = re.findall(r'<form class="incident-action"[^>]*action="([^"]*)">(.*)Retired or intended', page)
     client.post(action, {"whom": "all", "finding": re.findall(r'name="finding" value="(\w+)"', fields)})
 
     assert "<i>" not in page
-    assert "Retired or intended" not in client.get("/").content.decode()
+    assert "Retired or intended" not in html_of(client.get("/").content)
     assert tick(121, missed=115) == tick(200, missed=115) == ["", "Marked as intended: "]
     assert tick(300, missed=297) == ["", "Marked as intended: ", ""]

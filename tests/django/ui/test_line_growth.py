@@ -14,7 +14,7 @@ from tests.support.model.in_process import in_process
 from tests.support.profiles.pprof_model import Frame, Profile, Sample
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
-from tests.support.site.page_text import line_rows, open_row, text_of
+from tests.support.site.page_text import html_of, line_rows, open_row, text_of
 
 pytestmark = pytest.mark.django_db
 
@@ -61,7 +61,7 @@ def page(tmp_path: Path) -> Iterator[GetPage]:
         push(deployment, profiles)
 
         def get(path: str, **parameters: str) -> str:
-            html = deployment.get(path, {"from": START_MS, "until": END_MS, "service": "shop", **parameters}).decode()
+            html = html_of(deployment.get(path, {"from": START_MS, "until": END_MS, "service": "shop", **parameters}))
             assert CLIENT not in html
             return html
 

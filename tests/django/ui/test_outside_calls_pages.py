@@ -16,7 +16,7 @@ from tests.support.comparing.consumers import consume, generated_releases, probe
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.model.in_process import in_process
-from tests.support.site.page_text import line_rows, text_of
+from tests.support.site.page_text import html_of, line_rows, text_of
 
 pytestmark = pytest.mark.django_db
 
@@ -42,7 +42,7 @@ def test_a_probe_hides_no_line(tmp_path: Path, seed: int) -> None:
     with in_process(tmp_path, TIMES["until"]) as deployment:
         push(deployment, traffic.profiles)
         alone, probed = (
-            deployment.get("/service", {**TIMES, "service": name}).decode() for name in ("alone", "probed")
+            html_of(deployment.get("/service", {**TIMES, "service": name})) for name in ("alone", "probed")
         )
 
     assert view.name in probed
@@ -58,7 +58,7 @@ def test_a_small_share_is_a_row_that_leads_to_its_lines(tmp_path: Path) -> None:
         push(deployment, traffic.profiles)
 
         def get(path: str, **parameters: str) -> str:
-            return deployment.get(path, {**TIMES, "service": "shop", **parameters}).decode()
+            return html_of(deployment.get(path, {**TIMES, "service": "shop", **parameters}))
 
         page, opened = get("/service"), get("/service", show="outside")
         endpoints, lines = (

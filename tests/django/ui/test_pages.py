@@ -19,6 +19,7 @@ from ring.core.roster import NO_ROSTER, Roster
 from ring.core.states import InstanceState
 from ring.status import InstanceStatus, RingStatus, ring_status
 from tests.support.singletons import override
+from tests.support.site.page_text import html_of
 
 ROOT = Path(__file__).resolve().parents[3]
 SCRIPTS = sorted((ROOT / "static" / "phlare").glob("*.js"))
@@ -75,7 +76,7 @@ class FixedRingView:
 def test_a_page_loads_nothing_external_and_every_referenced_file_exists(client: Client, path: str) -> None:
     response = client.get(path)
     assert response.status_code == 200
-    page = response.content.decode()
+    page = html_of(response.content)
     loaded = re.findall(r'<(?:script|link|img)[^>]*(?:src|href)="([^"]+)"', page)
     assert loaded
     for address in loaded:
@@ -97,14 +98,14 @@ def test_a_script_has_only_relative_imports_and_no_external_urls_or_inner_html(s
 @pytest.mark.parametrize("script", ["explore.js", "graph_panel.js", "ring.js", "ring_actions.js", "ring_lookup.js"])
 def test_every_element_that_a_script_looks_up_is_on_its_page(client: Client, admin_client: Client, script: str) -> None:
     browser_client = admin_client if script == "ring_actions.js" else client
-    page = browser_client.get("/ring" if script.startswith("ring") else "/explore").content.decode()
+    page = html_of(browser_client.get("/ring" if script.startswith("ring") else "/explore").content)
     text = (ROOT / "static" / "phlare" / script).read_text(encoding="utf-8")
     wanted = set(re.findall(r"\$\('([^']+)'\)", text)) | {"notices"}
     assert wanted <= set(re.findall(r'id="([^"]+)"', page))
 
 
 def test_an_empty_database_shows_how_to_push_to_this_server(client: Client) -> None:
-    page = client.get("/explore", headers={"Host": "profiles.example:4040"}).content.decode()
+    page = html_of(client.get("/explore", headers={"Host": "profiles.example:4040"}).content)
     assert "phlareweb demo --url http://profiles.example:4040" in page
 
 
@@ -130,12 +131,12 @@ def test_the_ring_is_a_page_or_json_by_the_accept_header(client: Client, accept:
 def test_only_staff_gets_the_confirmation_dialog_for_ring_actions(
     client: Client, admin_client: Client, django_user_model: type[User]
 ) -> None:
-    assert 'id="confirm"' in admin_client.get("/ring").content.decode()
+    assert 'id="confirm"' in html_of(admin_client.get("/ring").content)
     django_user_model.objects.create_user("joe", password="right")
     sign_in = 'href="/admin/login/?next=/ring"'
-    assert sign_in in client.get("/ring").content.decode()
+    assert sign_in in html_of(client.get("/ring").content)
     client.login(username="joe", password="right")
-    page = client.get("/ring").content.decode()
+    page = html_of(client.get("/ring").content)
     assert sign_in in page
     assert 'id="confirm"' not in page
 

@@ -27,7 +27,7 @@ from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import DAY_MS
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
-from tests.support.site.page_text import figures, line_rows, text_of
+from tests.support.site.page_text import figures, html_of, line_rows, text_of
 
 pytestmark = pytest.mark.django_db
 
@@ -49,7 +49,7 @@ class Site:
         self._deployment = deployment
 
     def page(self, path: str, **parameters: object) -> str:
-        html = self._deployment.get(path, {"from": END_MS - 3_600_000, "until": END_MS, **parameters}).decode()
+        html = html_of(self._deployment.get(path, {"from": END_MS - 3_600_000, "until": END_MS, **parameters}))
         assert MARKUP not in html
         return html
 

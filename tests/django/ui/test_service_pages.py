@@ -23,7 +23,7 @@ from tests.support.model.workload import DAY_MS, HOUR_MS
 from tests.support.profiles.pprof_model import Frame, Profile, Sample
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
-from tests.support.site.page_text import figures, line_rows, open_row, text_of
+from tests.support.site.page_text import figures, html_of, line_rows, open_row, text_of
 
 pytestmark = pytest.mark.django_db
 
@@ -113,7 +113,7 @@ def page(tmp_path: Path) -> Iterator[GetPage]:
         deployment.flush(INGESTERS[0], evict=True)
 
         def get(path: str, start: int = START_MS, **parameters: str) -> str:
-            html = deployment.get(path, {"from": start, "until": END_MS, **parameters}).decode()
+            html = html_of(deployment.get(path, {"from": start, "until": END_MS, **parameters}))
             assert not any(text in html for text in (ROUTE, STATEMENT, ERROR))
             return html
 
@@ -185,7 +185,7 @@ def test_notable_stalls_are_named_beside_their_victims(tmp_path: Path) -> None:
         push(deployment, profiles)
 
         def get(path: str, **parameters: str) -> str:
-            return deployment.get(path, {**TIMES, **BOOKS, **parameters}).decode()
+            return html_of(deployment.get(path, {**TIMES, **BOOKS, **parameters}))
 
         notice = (
             "The event loop stalled 200 times for 900 ms on average, up to 10.0 % of a process's time. "
@@ -224,7 +224,7 @@ def test_outgoing_calls_a_compiled_driver_and_the_queue_are_shown_and_unknown_fo
     with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, profiles)
         html, service, plain = (
-            deployment.get(path, {"from": START_MS, "until": END_MS, **BOOKS, **more}).decode()
+            html_of(deployment.get(path, {"from": START_MS, "until": END_MS, **BOOKS, **more}))
             for path, more in (("/endpoint", {}), ("/service", {}), ("/endpoint", {"service": "plain"}))
         )
         lines = list(line_table_lines(json.loads(deployment.get("/api/v1/lines", {**TIMES, "service": "shop"}))))
@@ -273,7 +273,7 @@ def test_memory_does_not_add_a_pod_to_the_pod_that_it_replaced(tmp_path: Path, o
             profiles += uploads(NEW | {"memory": [(own(20), (size, size))]}, minute, {}, pod=pod, version="1.5")
     with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, profiles)
-        home = deployment.get("/overview", {"from": START_MS, "until": END_MS}).decode()
+        home = html_of(deployment.get("/overview", {"from": START_MS, "until": END_MS}))
     assert figures(home, "shop 1.5")["memory"] == expected
 
 
@@ -289,10 +289,10 @@ def test_a_service_has_a_page_although_its_releases_times_its_routes_exceed_the_
     with in_process(tmp_path, END_MS) as deployment, override(inbox=FixedInbox()):
         push(deployment, profiles)
         for release in ("1.59", "1.3"):
-            overview = deployment.get("/service", {**TIMES, "service": "shop", "release": release}).decode()
+            overview = html_of(deployment.get("/service", {**TIMES, "service": "shop", "release": release}))
             assert figures(overview, "GET /a")["calls"] == "60"
             assert figures(overview)["rate"] == "4/s"
-        releases = deployment.get("/service", {**TIMES, "service": "shop", "tab": "releases"}).decode()
+        releases = html_of(deployment.get("/service", {**TIMES, "service": "shop", "tab": "releases"}))
     assert {figures(releases, f"1.{minute}")["calls"] for minute in range(60)} == {"240"}
     means = re.findall(r'data-title="Mean">([^<]*)', releases)
     assert (means[0], means[-1]) == ("120 ms", oldest_mean)

@@ -14,6 +14,7 @@ from ingest.ui.time_zone import COOKIE
 from tests.support.querying.memory_sources import NOW_MS
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox, default_settings
+from tests.support.site.page_text import html_of
 from tests.unit.insights.service_stats.test_overview import START_MS, Fleet, rolled_back
 
 pytestmark = pytest.mark.django_db
@@ -29,8 +30,8 @@ def shown() -> Iterator[Callable[..., str]]:
     fleet.held("cache", 1 << 20, minutes=0)
     with override(querier=fleet.sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()):
         yield (
-            lambda **parameters: (
-                Client().get("/overview", {"from": START_MS, "until": NOW_MS, **parameters}).content.decode()
+            lambda **parameters: html_of(
+                Client().get("/overview", {"from": START_MS, "until": NOW_MS, **parameters}).content
             )
         )
 
@@ -56,7 +57,7 @@ def test_services_are_sorted_and_filtered(shown: Callable[..., str], parameters:
 def test_a_rollback_is_named_with_its_time_in_the_chosen_zone(client: Client, cookie: str, zone: str) -> None:
     client.cookies[COOKIE] = cookie
     with override(querier=rolled_back(25).sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()):
-        page = client.get("/overview", {"from": START_MS, "until": NOW_MS}).content.decode()
+        page = html_of(client.get("/overview", {"from": START_MS, "until": NOW_MS}).content)
     at = datetime.fromtimestamp((NOW_MS - 25 * 60_000 - 1) // 1000, ZoneInfo(zone))
     assert re.search(rf'>1.4 <small>rolled back from 1.5 at <time [^>]+ {zone}">[^<]+ {at:%H:%M}<', page)
     assert f"disabled>{zone}</button>" in page

@@ -26,7 +26,7 @@ from tests.support.model.reference import Condition, Query
 from tests.support.model.workload import HOUR_MS, MINUTE_MS
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox
-from tests.support.site.page_text import text_of
+from tests.support.site.page_text import html_of, text_of
 
 pytestmark = pytest.mark.django_db
 
@@ -43,7 +43,7 @@ def shop(tmp_path: Path) -> Iterator[InProcessDeployment]:
 
 
 def page(shop: InProcessDeployment, path: str = "/service", **parameters: object) -> str:
-    return text_of(shop.get(path, {"service": "shop", **parameters}).decode())
+    return text_of(html_of(shop.get(path, {"service": "shop", **parameters})))
 
 
 def test_pages_and_the_report_show_the_verdict_of_the_worker(shop: InProcessDeployment, monkeypatch) -> None:

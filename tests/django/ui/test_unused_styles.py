@@ -62,4 +62,4 @@ def test_every_css_variable_is_used() -> None:
     assert defined - used == set()
     assert {name for name in re.findall(r"var\((--[\w-]+)\)", sheets) if not name.startswith("--color-")} - {
         "--border-radius"
-    } <= defined | set(re.findall(r"setProperty\('(--[\w-]+)'", everything))
+    } <= defined | set(re.findall(r"setProperty\(\s*'(--[\w-]+)'", everything))

@@ -5,6 +5,26 @@ from __future__ import annotations
 import re
 from html import escape, unescape
 
+_BLOCK_TAG = (
+    r"</?(?:d[dlt]|details|div|figure|figcaption|form|h[1-4]|li|nav|[ou]l|p|section|summary|table|t[dhr])\b[^>]*>"
+)
+
+
+def html_of(content: bytes) -> str:
+    """Decode a page, and undo the line breaks and indentation that formatting added to its templates.
+
+    Otherwise a test that looks for a phrase or a tag would depend on where a line ends, and a test for its absence
+    could pass by accident. The text in ``<pre>`` is unchanged.
+    """
+    parts = re.split(r"(?s)(<pre\b.*?</pre>)", content.decode())
+    return "".join(part if part.startswith("<pre") else _on_one_line(part) for part in parts)
+
+
+def _on_one_line(html: str) -> str:
+    html = re.sub(r"\s+", " ", html, flags=re.ASCII).replace(" >", ">").replace(" </", "</")
+    html = re.sub(r"(<\w[^>]*>) ", r"\1", html)
+    return re.sub(rf" ?({_BLOCK_TAG}) ?", r"\1", html)
+
 
 def text_of(html: str) -> str:
     """Return the visible text, with single spaces."""
