@@ -100,6 +100,8 @@ setup(
         "client": ["click>=8.2", "protobuf>=7.35.1", "py-spy>=0.4.4", "tqdm>=4.66", "urllib3>=2.0"],
         # For `phlareweb.open` and `phlare sql`.
         "sql": ["duckdb>=2.0", "pyarrow>=26.0"],
+        # For a bucket in Azure Blob Storage.
+        "azure": ["azure-storage-blob==12.31.1"],
         # For symbolizing native code, in general workers and web processes.
         "symbols": ["symbolic==13.9.0", "pycxxfilt==1.2.0"],
     },

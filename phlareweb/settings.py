@@ -233,17 +233,30 @@ _s3_options: dict[str, Any] = {
     "file_overwrite": True,
     "default_acl": None,
 }
+AZURE_CONTAINER = env.env_text("PHLARE_AZURE_CONTAINER")
+_azure_options = {
+    "azure_container": AZURE_CONTAINER,
+    "location": env.env_text("PHLARE_AZURE_PREFIX"),
+    "connection_string": env.env_secret("PHLARE_AZURE_CONNECTION_STRING"),
+}
+#: Whether the bucket is the folder BUCKET_DIR, and not in an object store.
+BUCKET_IS_LOCAL = not (S3_BUCKET or AZURE_CONTAINER)
+_blocks: dict[str, Any]
+if S3_BUCKET:
+    _blocks = {"BACKEND": "ingest.adapters.catalogue.s3_blocks.S3Blocks", "OPTIONS": _s3_options}
+elif AZURE_CONTAINER:
+    _blocks = {"BACKEND": "ingest.adapters.catalogue.azure_blocks.AzureBlocks", "OPTIONS": _azure_options}
+else:
+    _blocks = {
+        "BACKEND": "django.core.files.storage.FileSystemStorage",
+        "OPTIONS": {"location": BUCKET_DIR, "allow_overwrite": True},
+    }
+if AZURE_CONTAINER:
+    env.problems.extend(service_urls.azure_problems(_azure_options["connection_string"], S3_BUCKET))
 STORAGES: dict[str, dict[str, Any]] = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage", "OPTIONS": {"location": DATA_DIR / "files"}},
     "staticfiles": {"BACKEND": "phlareweb.web.static_files.StaticFilesStorage"},
-    "blocks": (
-        {"BACKEND": "ingest.adapters.catalogue.s3_blocks.S3Blocks", "OPTIONS": _s3_options}
-        if S3_BUCKET
-        else {
-            "BACKEND": "django.core.files.storage.FileSystemStorage",
-            "OPTIONS": {"location": BUCKET_DIR, "allow_overwrite": True},
-        }
-    ),
+    "blocks": _blocks,
 }
 
 # ------------------------------------------------------------------------------------------------------------ Celery

@@ -58,7 +58,7 @@ jobs:
           go-version: "1.26"
           cache: false
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.stage == 'profiler'
+        if: matrix.stage == 'profiler' || matrix.stage == 'deployment'
         with:
           init-shell: none
       - uses: actions/cache@v5

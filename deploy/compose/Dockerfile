@@ -12,7 +12,9 @@ RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-ins
 ENV PATH=/opt/venv/bin:$PATH LANG=C.UTF-8
 WORKDIR /opt/phlareweb
 COPY requirements.txt .
-RUN python3 -m venv /opt/venv && pip install --no-cache-dir --disable-pip-version-check -r requirements.txt
+# Optional packages, such as azure-storage-blob.
+ARG EXTRA_PACKAGES=
+RUN python3 -m venv /opt/venv && pip install --no-cache-dir --disable-pip-version-check -r requirements.txt $EXTRA_PACKAGES
 
 COPY manage.py CHANGELOG.md ./
 COPY phlareweb phlareweb

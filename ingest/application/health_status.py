@@ -153,7 +153,7 @@ def _storage_period_seconds(last: StorageFacts) -> float:
     """
     if replace(last, quarantined=(), quarantined_tenants=(), overdue=()) != StorageFacts():  # these may last for days
         return PERIOD_SECONDS / 2
-    return SERVICE_PERIOD_SECONDS if settings.S3_BUCKET else PERIOD_SECONDS
+    return PERIOD_SECONDS if settings.BUCKET_IS_LOCAL else SERVICE_PERIOD_SECONDS
 
 
 # ----------------------------------------------------------------------------------------------------------- command

@@ -79,6 +79,8 @@ def _usual_address(variables: Mapping[str, str]) -> str:
     """Return the bucket location that a server with these environment variables would use."""
     if bucket := variables.get("PHLARE_S3_BUCKET"):
         return f"s3://{bucket}/{variables.get('PHLARE_S3_PREFIX', '')}"
+    if variables.get("PHLARE_AZURE_CONTAINER"):
+        raise click.ClickException("An Azure container cannot be read directly. Give the folder of a backup instead.")
     chosen = variables.get("PHLARE_BUCKET_DIR") or variables.get("PHLARE_DATA_DIR")
     from phlareweb.host.data_dir import default_data_dir
 

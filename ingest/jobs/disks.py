@@ -23,7 +23,7 @@ def measure_disks() -> None:
     statuses = {card.member.id: card.status for card in processes.get_ring_view().instances()}
     reported = {name: status.get("disk_free_bytes") for name, status in statuses.items()}
     free = {name: size_bytes for name, size_bytes in reported.items() if isinstance(size_bytes, int)}
-    if not settings.S3_BUCKET:
+    if settings.BUCKET_IS_LOCAL:
         with suppress(OSError):  # without its identity, the folder is not on the bucket's volume
             free[BUCKET_DISK] = free_bytes(Path(settings.BUCKET_DIR, IDENTITY_KEY))
     try:

@@ -139,5 +139,7 @@ def logging_config(render: str, level: str) -> dict[str, Any]:
             "kombu": {"level": "WARNING"},
             # urllib3 logs request paths, and the path of a chat webhook is a secret.
             "urllib3": {"level": "WARNING"},
+            # At INFO level, Azure's client logs the headers of every request and response.
+            "azure": {"level": "WARNING"},
         },
     }

@@ -10,7 +10,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from itertools import groupby, islice
 from typing import Final
 
 import redis
@@ -57,15 +57,22 @@ _FOLDERS_OF: Final[Mapping[type[BlockRecord] | type[MetricBlockRecord], Callable
 
 @dataclass(frozen=True, slots=True)
 class _Page:
-    """All keys with a prefix in the range ``after < key <= until``."""
+    """All keys with a prefix that the bucket lists after the key ``after``, up to and including ``until``."""
 
     prefix: str
     after: str
     until: str | None  #: None on the last page
     keys: Sequence[str]
 
-    def covers(self, key: str) -> bool:
-        return key.startswith(self.prefix) and self.after < key and (self.until is None or key <= self.until)
+    def bounds_in(self, folder: str) -> tuple[str, str | None]:
+        """Return the page's ``after`` and ``until`` if they are in a top-level folder, and otherwise no bounds.
+
+        Keys of different top-level folders cannot be compared, because stores list these in different orders.
+        """
+        return (
+            self.after if self.after.startswith(folder) else "",
+            self.until if self.until is not None and self.until.startswith(folder) else None,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +126,7 @@ class BucketAudit:
         for key in page.keys:
             folder, _, name = key.rpartition("/")
             names[folder].add(name)
-        suspects = (folder for folder, objects in _visible_blocks(page) if len(names.get(folder, ())) < objects)
+        suspects = (folder for folder, objects in self._visible_blocks(page) if len(names.get(folder, ())) < objects)
         notes = [
             f"{folder.rpartition('/')[2]} {reason}"
             for folder in islice(suspects, _MAX_SUSPECTS)
@@ -129,12 +136,30 @@ class BucketAudit:
         if notes:
             note_unreadable(self.client, notes)
 
+    def _visible_blocks(self, page: _Page) -> Iterator[tuple[str, int]]:
+        """Yield the folder and the number of objects of each visible block that belongs on a page."""
+        listed = {_top_folder(key) for key in (page.after, *page.keys)}
+        for records, folder_of in _FOLDERS_OF.items():
+            for tenant in tenants_of(records):
+                folder = f"{folder_of(tenant)}/"
+                top = _top_folder(folder)
+                if (folder + _ULID_START).startswith(page.prefix) and (top in listed or self._lacks_folder(page, top)):
+                    yield from _blocks_between(records, tenant, folder, *page.bounds_in(top))
+
+    def _lacks_folder(self, page: _Page, folder: str) -> bool:
+        """Return whether a top-level folder sorts into a page's range, and is not listed on another page instead."""
+        is_in_range = page.after < folder and (page.until is None or folder < page.until)
+        return is_in_range and next(self.bucket.list(folder), None) is None
+
     def _add_unlisted(self, keys: Collection[str]) -> list[str]:
         """Add the blocks that have no row. Return a note for each whose ``meta.json`` is unusable."""
         try:
             result = add_unlisted(self.bucket, OrmCatalogue(), keys)
             unreadable_rollups = update_rollups(self.bucket, map(rollup_folder_of, result.added))
-        except AccessDeniedError as error:  # a policy for one tenant's folder must not stop the audit
+        except AccessDeniedError as error:  # one tenant's unreadable folder must not hide the others' blocks
+            by_tenant = [list(group) for _, group in groupby(keys, _top_folder)]
+            if len(by_tenant) > 1:
+                return [note for group in by_tenant for note in self._add_unlisted(group)]
             log.warning("block_not_listed", block=str(error))
             return []
         if result.added:
@@ -163,6 +188,10 @@ def _folder_of(key: str) -> str:
     return key.rpartition("/")[0]
 
 
+def _top_folder(key: str) -> str:
+    return key.partition("/")[0] + "/"
+
+
 def _active_folders(since_ns: int) -> list[str]:
     """Return the folders, each with a final slash, of the tenants that have data since a time."""
     folders = set()
@@ -172,20 +201,19 @@ def _active_folders(since_ns: int) -> list[str]:
     return sorted(folders)
 
 
-def _visible_blocks(page: _Page) -> Iterator[tuple[str, int]]:
-    """Yield the folder and the number of objects of each visible block that belongs on a page."""
-    for records, folder_of in _FOLDERS_OF.items():
-        for tenant in tenants_of(records):
-            folder = f"{folder_of(tenant)}/"
-            first, last = folder + _ULID_START, folder + _ULID_END
-            is_outside = last <= page.after or (page.until is not None and page.until < first)
-            if is_outside or not first.startswith(page.prefix):
-                continue
-            rows = records.objects.filter(tenant=tenant, state=BlockState.KEPT).order_by("ulid")
-            if first < page.after:
-                rows = rows.filter(ulid__gte=page.after.removeprefix(folder).partition("/")[0])
-            if page.until is not None and page.until < last:
-                rows = rows.filter(ulid__lte=page.until.removeprefix(folder).partition("/")[0])
-            for row in rows:
-                if page.covers(f"{folder}{row.ulid}/"):
-                    yield folder + row.ulid, row.objects_count if isinstance(row, BlockRecord) else _METRIC_OBJECTS
+def _blocks_between(
+    records: type[BlockRecord] | type[MetricBlockRecord], tenant: str, folder: str, after: str, until: str | None
+) -> Iterator[tuple[str, int]]:
+    """Yield the folder and the number of objects of a tenant's visible blocks in the range ``after < key <= until``."""
+    first, last = folder + _ULID_START, folder + _ULID_END
+    if last <= after or (until is not None and until < first):
+        return
+    rows = records.objects.filter(tenant=tenant, state=BlockState.KEPT).order_by("ulid")
+    if first < after:
+        rows = rows.filter(ulid__gte=after.removeprefix(folder).partition("/")[0])
+    if until is not None and until < last:
+        rows = rows.filter(ulid__lte=until.removeprefix(folder).partition("/")[0])
+    for row in rows:
+        key = f"{folder}{row.ulid}/"
+        if after < key and (until is None or key <= until):
+            yield folder + row.ulid, row.objects_count if isinstance(row, BlockRecord) else _METRIC_OBJECTS

@@ -50,10 +50,11 @@ def read_pairing(bucket: Bucket) -> Pairing:
         return Pairing(database_identity(), None, lacks_blocks=True)
     except (ObjectNotFoundError, AccessDeniedError) as error:
         own = database_identity()
-        if not own.bucket_id:  # S3 reports a missing object as forbidden if the client may not list the bucket
-            return Pairing(own, None, _lacks_blocks(bucket))
-        if isinstance(error, AccessDeniedError):
+        # S3 reports a missing object as forbidden if the client may not list the bucket. A folder does not.
+        if isinstance(error, AccessDeniedError) and (own.bucket_id or isinstance(bucket, LocalBucket)):
             raise
+        if not own.bucket_id:
+            return Pairing(own, None, _lacks_blocks(bucket))
         # Another process may have paired the database and the bucket since the first read.
         return read_pairing(bucket) if bucket.exists(IDENTITY_KEY) else Pairing(own, None)
     return Pairing(database_identity(), stored)

@@ -22,16 +22,17 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from storages.backends.s3 import S3Storage
 
-from ingest.adapters.catalogue.storages_bucket import COPY_BYTES, StorageBucket
+from ingest.adapters.catalogue.storages_bucket import (
+    ATTEMPTS,
+    CONNECT_TIMEOUT_SECONDS,
+    COPY_BYTES,
+    READ_TIMEOUT_SECONDS,
+    StorageBucket,
+)
 from ingest.storage.files.bucket import check_key
 
 T = TypeVar("T")
 
-#: With botocore's defaults (60 s, five attempts), a hung server would block uploads and queries for five minutes.
-CONNECT_TIMEOUT_SECONDS = 5
-READ_TIMEOUT_SECONDS = 20
-#: Maximum attempts per request. Some callers retry on top of this; for example, uploads are retried indefinitely.
-ATTEMPTS = 2
 #: Idle connections that a process retains for its threads.
 POOL_SIZE = 32
 
@@ -83,6 +84,10 @@ class S3Blocks(S3Storage):
     def bucket(self) -> Any:
         """Return the bucket's resource. The base class would retain it, with a client that may lack credentials."""
         return self.connection.Bucket(self.bucket_name)
+
+    @property
+    def description(self) -> str:
+        return f"S3, bucket {self.bucket_name}"
 
     def as_bucket(self) -> S3Bucket:
         return S3Bucket(self)

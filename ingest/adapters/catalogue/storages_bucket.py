@@ -24,10 +24,15 @@ T = TypeVar("T")
 #: Alias in ``STORAGES`` of the backend that holds blocks.
 BLOCKS_ALIAS = "blocks"
 COPY_BYTES = 1 << 20
+#: With the defaults of the stores' clients, a hung server would block uploads and queries for five minutes or more.
+CONNECT_TIMEOUT_SECONDS = 5
+READ_TIMEOUT_SECONDS = 20
+#: Maximum attempts per request. Some callers retry on top of this; for example, uploads are retried indefinitely.
+ATTEMPTS = 2
 
 #: The errors with which backends report a missing object. An object also counts as missing if its key names a folder,
 #: or if a parent in its path is a file.
-_MISSING = (FileNotFoundError, IsADirectoryError, NotADirectoryError)
+_MISSING = (FileNotFoundError, IsADirectoryError, NotADirectoryError, FileExistsError)
 
 
 class StorageBucket(Bucket):
@@ -116,7 +121,7 @@ class StorageBucket(Bucket):
     def _walk(self, folder: str) -> Iterator[str]:
         try:
             folders, files = self._storage.listdir(folder)
-        except _MISSING:
+        except (*_MISSING, PermissionError):
             return
         base = f"{folder}/" if folder else ""
         for name in files:
@@ -148,7 +153,7 @@ class StorageBucket(Bucket):
         except Exception as error:  # each backend has its own exception types
             if isinstance(error, _MISSING) and missing_is_not_found:
                 raise ObjectNotFoundError(key) from error
-            if _status(error) == HTTPStatus.FORBIDDEN:
+            if isinstance(error, PermissionError) or _status(error) == HTTPStatus.FORBIDDEN:
                 raise AccessDeniedError(f"{key!r}: {error}") from error
             if _status(error) in (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE):
                 raise ThrottledError(f"{key!r}: {error}") from error
@@ -156,7 +161,9 @@ class StorageBucket(Bucket):
 
 
 def _status(error: Exception) -> int:
-    """Return the HTTP status of a botocore error, or 500 for any other error."""
+    """Return the HTTP status of an error of botocore or of Azure's client, or 500 for any other error."""
+    if isinstance(status := getattr(error, "status_code", None), int):
+        return status
     response: Any = getattr(error, "response", None)
     metadata = response.get("ResponseMetadata", {}) if isinstance(response, dict) else {}
     return int(metadata.get("HTTPStatusCode", HTTPStatus.INTERNAL_SERVER_ERROR))
@@ -164,8 +171,6 @@ def _status(error: Exception) -> int:
 
 def _is_transient(error: Exception) -> bool:
     """Return whether the same call may succeed later."""
-    if isinstance(error, PermissionError):
-        return False
     status = _status(error)
     return not 400 <= status < 500 or status == HTTPStatus.REQUEST_TIMEOUT
 
@@ -179,7 +184,7 @@ def blocks_bucket() -> Bucket:
     storage = storages[BLOCKS_ALIAS]
     if isinstance(storage, FileSystemStorage):
         return LocalBucket(Path(storage.location))
-    as_bucket: Callable[[], Bucket] | None = getattr(storage, "as_bucket", None)  # S3Blocks, which imports boto3
+    as_bucket: Callable[[], Bucket] | None = getattr(storage, "as_bucket", None)  # their modules import slowly
     return as_bucket() if as_bucket else StorageBucket(storage)
 
 
@@ -192,7 +197,7 @@ def check_block_storage() -> str:
             raise PermissionError(f"{location} cannot be written")
         return "folder"
     storage.check_access()
-    return f"S3, bucket {storage.bucket_name}"
+    return str(storage.description)
 
 
 def warn_of_blocks() -> None:

@@ -123,8 +123,8 @@ def restore_database(
             is_its_bucket = not chosen.manifest.blocks or has_data
         if not is_its_bucket:
             raise BackupError(
-                "The configured bucket is not the one that was backed up. Correct PHLARE_BUCKET_DIR or PHLARE_S3_*, or "
-                "restore everything into an empty installation."
+                "The configured bucket is not the one that was backed up. Correct PHLARE_BUCKET_DIR, PHLARE_S3_* or "
+                "PHLARE_AZURE_*, or restore everything into an empty installation."
             )
         target.database.quarantine(aside)
         mark.touch()

@@ -17,13 +17,11 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Final, Protocol
 
-from ingest.storage.files.errors import BucketError, InvalidKeyError, ObjectNotFoundError
+from ingest.storage.files.errors import AccessDeniedError, BucketError, InvalidKeyError, ObjectNotFoundError
 from ingest.storage.files.fs import TMP_SUFFIX, fsync_dir
 
 #: Errors that a retry will not fix.
-_PERMANENT: Final = frozenset(
-    {errno.EACCES, errno.EPERM, errno.EROFS, errno.ENAMETOOLONG, errno.ENOTDIR, errno.EISDIR, errno.EEXIST}
-)
+_PERMANENT: Final = frozenset({errno.EROFS, errno.ENAMETOOLONG, errno.ENOTDIR, errno.EISDIR, errno.EEXIST})
 
 #: A path that leads through a file, or that names a directory, also counts as a missing object.
 _MISSING: Final = (FileNotFoundError, NotADirectoryError, IsADirectoryError)
@@ -35,7 +33,10 @@ _COPY_BYTES: Final = 1 << 20
 
 
 class Bucket(Protocol):
-    """An object store. Keys are ``/``-separated, see ``check_key``. All methods raise BucketError."""
+    """An object store. Keys are ``/``-separated, see ``check_key``.
+
+    All methods raise BucketError. For an object that the process may not read, that is an AccessDeniedError.
+    """
 
     def put(self, key: str, source: bytes | Path) -> int:
         """Store bytes or the content of a local file, and return its size in bytes. The object is durable on return."""
@@ -58,7 +59,10 @@ class Bucket(Protocol):
         """Return the object's size in bytes. Raises ObjectNotFoundError."""
 
     def list(self, prefix: str, after: str = "") -> Iterator[str]:
-        """Yield the keys that start with ``prefix`` and are greater than ``after``, in ascending order.
+        """Yield the keys that start with ``prefix`` and come after the key ``after``.
+
+        The keys of a top-level folder are consecutive and ascending. The order of the folders depends on the store:
+        S3 lists ``a-b/`` before ``a/``, and SeaweedFS after it. A folder that the process may not read may be omitted.
 
         The prefix need not end at a ``/``. Keys are fetched as they are consumed, so a caller may stop early.
         """
@@ -117,7 +121,8 @@ class LocalBucket:
             shutil.copyfileobj(source, sink, _COPY_BYTES)
 
     def exists(self, key: str) -> bool:
-        return self._path(key).is_file()
+        with _reporting(key):
+            return self._path(key).is_file()
 
     def size(self, key: str) -> int:
         with _reporting(key):
@@ -155,7 +160,7 @@ class LocalBucket:
         with _reporting(""):
             for key in takewhile(lambda key: until is None or key <= until, _walk(self._root, "", "", after)):
                 if key.endswith(TMP_SUFFIX) and (path := self._root / key).name.startswith("."):
-                    with suppress(FileNotFoundError):
+                    with suppress(FileNotFoundError, PermissionError):
                         if now_ns - path.stat().st_mtime_ns >= min_age_ns:
                             path.unlink()
                             removed += 1
@@ -252,5 +257,7 @@ def _reporting(key: str, missing_is_not_found: bool = True) -> Iterator[None]:
     except OSError as error:
         if isinstance(error, _MISSING) and missing_is_not_found:
             raise ObjectNotFoundError(key) from error
-        transient = error.errno not in _PERMANENT
-        raise BucketError(f"{key!r}: {error.strerror or error}", transient=transient) from error
+        message = f"{key!r}: {error.strerror or error}"
+        if isinstance(error, PermissionError):
+            raise AccessDeniedError(message) from error
+        raise BucketError(message, transient=error.errno not in _PERMANENT) from error

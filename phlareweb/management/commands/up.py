@@ -298,8 +298,8 @@ def _must_migrate() -> bool:
     """Return whether ``migrate`` must run.
 
     Migration is needed if the database's schema is older than the code, or if the database's content is older than the
-    bucket. The result is also True if the database is unavailable, so that ``migrate`` reports the error. An S3 bucket
-    is not checked here but later by a worker, so that startup neither waits for S3 nor imports the S3 client.
+    bucket. The result is also True if the database is unavailable, so that ``migrate`` reports the error. An object
+    store is not checked here but later by a worker, so that startup neither waits for it nor imports its client.
     """
     try:
         executor = MigrationExecutor(connection)
@@ -307,7 +307,7 @@ def _must_migrate() -> bool:
             return True
         if settings.REDIS_IS_EMBEDDED and not is_upgrade_finished():
             return True
-        return not settings.S3_BUCKET and read_pairing(blocks_bucket()).is_behind
+        return settings.BUCKET_IS_LOCAL and read_pairing(blocks_bucket()).is_behind
     except (DatabaseError, StorageError):
         return True
     finally:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -19,10 +21,11 @@ from ingest.adapters.catalogue.bucket_metadata import write_deletions
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.models import BlockRecord, ProfileDeletion
 from ingest.storage.block.meta import META_FILE, BlockMeta
-from ingest.storage.files.errors import AccessDeniedError
+from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.time_units import NS_PER_DAY
 from tests.django.catalogue.test_rebuild import meta
-from tests.support.storage.memory_bucket import MemoryBucket
+from tests.support.storage.memory_bucket import DepthFirstBucket, MemoryBucket
+from tests.support.storage.permissions import unreadable
 
 pytestmark = pytest.mark.django_db
 
@@ -51,7 +54,7 @@ def store(bucket: MemoryBucket, block: BlockMeta, has_row: bool = True) -> list[
     return list(objects)
 
 
-def audit_of(bucket: MemoryBucket) -> BucketAudit:
+def audit_of(bucket: Bucket) -> BucketAudit:
     no_redis: Any = None
     return BucketAudit(bucket, no_redis, lambda _: None)
 
@@ -60,7 +63,7 @@ def sweep(step: Callable[[str], str | None]) -> int:
     """Take steps until the sweep ends, and return their number."""
     positions = [""]
     while (position := step(positions[-1])) is not None:
-        assert position > positions[-1]
+        assert position not in positions
         positions.append(position)
     return len(positions)
 
@@ -69,7 +72,7 @@ def sweep(step: Callable[[str], str | None]) -> int:
 def test_a_sweep_reports_each_damaged_block_once_and_adds_what_the_database_lacks(
     seed: int, damaged: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    rng, bucket = random.Random(seed), MemoryBucket()
+    rng, bucket = random.Random(seed), DepthFirstBucket() if seed % 2 else MemoryBucket()
     monkeypatch.setattr(bucket_audit, "PAGE_KEYS", rng.randint(8, 40))
     monkeypatch.setattr(bucket_audit, "_MAX_DELETIONS", 2)
     broken, listed = [], set()
@@ -125,14 +128,29 @@ def test_recent_uploads_are_compared_without_the_older_ones(damaged: list[str], 
     assert (set(BlockRecord.objects.values_list("ulid", flat=True)), damaged) == (expected, [])
 
 
-def test_a_tenant_that_the_bucket_denies_does_not_stop_the_sweep(damaged: list[str], monkeypatch) -> None:
-    def deny(operation: str, key: str) -> None:
-        if operation != "list" and key.startswith("a/"):
-            raise AccessDeniedError(key)
+@pytest.mark.parametrize("is_real", [True, False])
+def test_an_unreadable_tenant_folder_does_not_stop_the_sweep(is_real: bool, damaged: list[str], tmp_path: Path) -> None:
+    fake, hidden = MemoryBucket(), meta(1, "m")
+    store(fake, hidden)
+    for number, tenant in enumerate("amz", 2):
+        store(fake, meta(number, tenant), has_row=False)
+    bucket: Bucket = fake
+    if is_real:
+        bucket = LocalBucket(tmp_path)
+        for key, content in fake.objects.items():
+            bucket.put(key, content)
+    fake.denied_prefixes = ("m/",)
+    with unreadable(tmp_path / "m") if is_real else nullcontext():
+        sweep(audit_of(bucket).compare_history)
+    assert sorted(BlockRecord.objects.values_list("tenant", flat=True)) == ["a", "m", "z"]
+    assert damaged == [hidden.ulid] * is_real  # an object store still lists the files
 
-    monkeypatch.setattr(bucket_audit, "PAGE_KEYS", 10)
-    bucket = MemoryBucket(before=deny)
-    store(bucket, meta(1, "a"), has_row=False)
-    store(bucket, meta(2, "z"), has_row=False)
+
+def test_blocks_on_other_pages_cost_no_reads_in_a_store_that_lists_depth_first(damaged: list[str], monkeypatch) -> None:
+    monkeypatch.setattr(bucket_audit, "PAGE_KEYS", 15)
+    requests = Counter[str]()
+    bucket = DepthFirstBucket(before=lambda operation, _: requests.update([operation]))
+    for number in range(18):
+        store(bucket, meta(number, TENANTS[number % len(TENANTS)]))
     sweep(audit_of(bucket).compare_history)
-    assert list(BlockRecord.objects.values_list("tenant", flat=True)) == ["z"]
+    assert set(requests) == {"list"}

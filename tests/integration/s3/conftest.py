@@ -1,4 +1,4 @@
-"""One S3 server for each test that uses this fixture."""
+"""Object stores, each shared by the tests of one file."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.cluster.azurite import Azurite
 from tests.support.cluster.s3_server import S3Server
+from tests.support.cluster.seaweedfs import SeaweedFs
 
 
 @pytest.fixture(scope="module")
@@ -16,3 +18,23 @@ def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
     server.start()
     yield server
     server.stop()
+
+
+@pytest.fixture(scope="module")
+def seaweedfs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SeaweedFs]:
+    server = SeaweedFs(tmp_path_factory.mktemp("seaweedfs"))
+    try:
+        server.start()
+        yield server
+    finally:
+        server.stop()
+
+
+@pytest.fixture(scope="module")
+def azurite(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Azurite]:
+    server = Azurite(tmp_path_factory.mktemp("azurite"))
+    try:
+        server.start()
+        yield server
+    finally:
+        server.stop()

@@ -1,9 +1,15 @@
-"""The bucket contract, over Django storages: a folder, memory, and a real S3 server."""
+"""The contract of all buckets: the folder, each object store that runs here, and the fakes that other tests use."""
 
 from __future__ import annotations
 
+import gzip
 import itertools
-from collections.abc import Callable
+import random
+import string
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
@@ -11,14 +17,29 @@ from urllib.parse import unquote
 import pytest
 from django.core.files.storage import FileSystemStorage, InMemoryStorage
 
-from ingest.adapters.catalogue import s3_blocks
+from ingest.adapters.catalogue import azure_blocks, s3_blocks
+from ingest.adapters.catalogue.azure_blocks import AzureBlocks
 from ingest.adapters.catalogue.s3_blocks import S3Blocks
 from ingest.adapters.catalogue.storages_bucket import StorageBucket
-from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import BucketError, InvalidKeyError, ObjectNotFoundError
+from ingest.profiles.tenant import MAX_TENANT_BYTES, validate_tenant
+from ingest.storage.files.bucket import Bucket, LocalBucket
+from ingest.storage.files.errors import AccessDeniedError, BucketError, InvalidKeyError, ObjectNotFoundError
+from ingest.storage.files.fs import escape_component
+from tests.support.cluster.azurite import Azurite
 from tests.support.cluster.s3_server import BUCKET, PAGE_KEYS, S3Server
+from tests.support.cluster.seaweedfs import LISTING_KEY_ID
+from tests.support.storage.memory_bucket import DepthFirstBucket, MemoryBucket
+from tests.support.storage.permissions import unreadable
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]  # the first test of a store may install it
+
+#: Each is installed and started once, by one worker.
+SEAWEEDFS = pytest.param("seaweedfs", marks=[pytest.mark.external, pytest.mark.xdist_group("seaweedfs")])
+AZURITE = pytest.param("azurite", marks=[pytest.mark.external, pytest.mark.xdist_group("azurite")])
+WITH_PERMISSIONS = ("folder", "django folder", "fake", "depth-first fake", SEAWEEDFS, AZURITE)
+#: These list ``a/`` before ``a-b/``.
+DEPTH_FIRST = ("depth-first fake", "seaweedfs")
+INVALID_KEYS = ("", "/", ".", "..", "../a", "a/.", "/a", "a/", "a//b", "a/../b", ".hidden", "a/.tmp", "a\\b", "a\0b")
 
 _numbers = itertools.count()
 
@@ -32,19 +53,67 @@ class OverwritingMemory(InMemoryStorage):
         return name
 
 
-@pytest.fixture(params=["folder", "memory", "s3", "s3 below a prefix"])
-def bucket(request: pytest.FixtureRequest, tmp_path: Path) -> Bucket:
-    if request.param == "folder":
-        return StorageBucket(FileSystemStorage(location=tmp_path / "bucket", allow_overwrite=True))
-    if request.param == "memory":
-        return StorageBucket(OverwritingMemory(location=str(tmp_path / "memory")))
-    server: S3Server = request.getfixturevalue("s3")
-    if request.param == "s3 below a prefix":
-        return S3Blocks(**server.options(f"some/where/{next(_numbers)}")).as_bucket()
-    client = server.client
-    for key in server.stored():
-        client.delete_object(Bucket=server.options()["bucket_name"], Key=key)
-    return S3Blocks(**server.options()).as_bucket()
+@dataclass(frozen=True)
+class Store:
+    """An empty bucket whose listings have pages of PAGE_KEYS."""
+
+    name: str
+    bucket: Bucket
+    #: Yields the bucket of a process that may not read the folder ``t``. None if the store has no permissions.
+    denied: Callable[[], AbstractContextManager[Bucket]] | None = None
+
+
+@pytest.fixture(params=[*WITH_PERMISSIONS, "django memory", "moto", "moto below a prefix"])
+def store(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Store:
+    name, folder, prefix = request.param, tmp_path / "bucket", f"some/where/{next(_numbers)}"
+    match name:
+        case "folder":
+            return Store(name, LocalBucket(folder), partial(denied_folder, LocalBucket(folder), folder))
+        case "django folder":
+            adapted = StorageBucket(FileSystemStorage(location=folder, allow_overwrite=True))
+            return Store(name, adapted, partial(denied_folder, adapted, folder))
+        case "django memory":
+            return Store(name, StorageBucket(OverwritingMemory(location=str(folder))))
+        case "fake" | "depth-first fake":
+            fake = MemoryBucket() if name == "fake" else DepthFirstBucket()
+            return Store(name, fake, partial(denied_fake, fake))
+        case "seaweedfs":
+            options = request.getfixturevalue(name).options(prefix)
+            storage, lister = S3Blocks(**options), S3Blocks(**options | {"access_key": LISTING_KEY_ID})
+            storage.connection.meta.client.meta.events.register(
+                "before-parameter-build.s3.ListObjects", lambda params, **_: params.update(MaxKeys=PAGE_KEYS)
+            )
+            return Store(name, storage.as_bucket(), partial(nullcontext, lister.as_bucket()))
+        case "azurite":
+            monkeypatch.setattr(azure_blocks, "PAGE_KEYS", PAGE_KEYS)
+            azurite: Azurite = request.getfixturevalue(name)
+            options = azurite.options(prefix)
+            storage = AzureBlocks(**options)
+            lister = AzureBlocks(**options | {"connection_string": azurite.connection_string("l")})
+            return Store(name, storage.as_bucket(), partial(nullcontext, lister.as_bucket()))
+    moto: S3Server = request.getfixturevalue("s3")
+    if name == "moto below a prefix":
+        return Store(name, S3Blocks(**moto.options(prefix)).as_bucket())
+    for key in moto.stored():
+        moto.client.delete_object(Bucket=BUCKET, Key=key)
+    return Store(name, S3Blocks(**moto.options()).as_bucket())
+
+
+@pytest.fixture
+def bucket(store: Store) -> Bucket:
+    return store.bucket
+
+
+@contextmanager
+def denied_folder(bucket: Bucket, folder: Path) -> Iterator[Bucket]:
+    with unreadable(folder / "t"):
+        yield bucket
+
+
+@contextmanager
+def denied_fake(bucket: MemoryBucket) -> Iterator[Bucket]:
+    bucket.denied_prefixes = ("t/",)
+    yield bucket
 
 
 @pytest.mark.quick
@@ -74,6 +143,13 @@ def test_a_byte_range_is_read(bucket: Bucket) -> None:
 
 
 @pytest.mark.quick
+def test_an_object_is_not_decompressed_because_of_its_name(bucket: Bucket) -> None:
+    content = gzip.compress(b"profile")
+    bucket.put("t/k.pb.gz", content)
+    assert bucket.get("t/k.pb.gz") == content
+
+
+@pytest.mark.quick
 def test_put_is_idempotent(bucket: Bucket) -> None:
     for _ in range(2):
         bucket.put("t/k", b"same")
@@ -81,23 +157,47 @@ def test_put_is_idempotent(bucket: Bucket) -> None:
     assert list(bucket.list("")) == ["t/k"]
 
 
-@pytest.mark.parametrize(
-    "key", [pytest.param("absent", id="nothing"), pytest.param("t", id="a folder"), pytest.param("t/1", id="a deeper")]
-)
 @pytest.mark.quick
-def test_a_missing_object_is_not_found(bucket: Bucket, key: str, tmp_path: Path) -> None:
+def test_a_missing_object_is_not_found(store: Store, tmp_path: Path) -> None:
+    bucket = store.bucket
     bucket.put("t/1/a", b"x")
-    assert not bucket.exists(key)
-    for read in (
+    reads: tuple[Callable[[str], object], ...] = (
         bucket.get,
         bucket.size,
         lambda key: bucket.read(key, 0, 1),
         lambda key: bucket.download(key, tmp_path / "out"),
-    ):
-        with pytest.raises(ObjectNotFoundError) as caught:
-            read(key)
-        assert not caught.value.transient
+    )
+    # SeaweedFS returns a folder as an empty object. The server never reads a folder's key.
+    folders = () if store.name == "seaweedfs" else ("t", "t/1")
+    for key in ("absent", "t/1/b", "t/1/a/below", *folders):
+        assert not bucket.exists(key)
+        for read in reads:
+            with pytest.raises(ObjectNotFoundError) as caught:
+                read(key)
+            assert not caught.value.transient
     assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.parametrize("store", WITH_PERMISSIONS, indirect=True)
+@pytest.mark.quick
+def test_an_unreadable_object_is_denied_and_never_taken_for_missing(store: Store, tmp_path: Path) -> None:
+    for key in ("s/1/a", "t/1/a", "u/1/a"):
+        store.bucket.put(key, b"x")
+    assert store.denied is not None
+    with store.denied() as bucket:
+        calls: tuple[Callable[[str], object], ...] = (
+            bucket.get,
+            bucket.size,
+            bucket.exists,
+            lambda key: bucket.read(key, 0, 1),
+            lambda key: bucket.download(key, tmp_path / "out"),
+            lambda key: bucket.put(key, b"x"),
+            bucket.delete,
+        )
+        for call in calls:
+            with pytest.raises(AccessDeniedError):
+                call("t/1/a")
+        assert [key for key in bucket.list("") if key != "t/1/a"] == ["s/1/a", "u/1/a"]
 
 
 @pytest.mark.quick
@@ -113,25 +213,33 @@ def test_delete_is_idempotent_and_leaves_other_objects(bucket: Bucket) -> None:
 
 
 @pytest.mark.quick
-def test_keys_are_listed_in_order_below_any_prefix(bucket: Bucket) -> None:
-    keys = ["a-b/1/x", "a/1/x", "a/1/y", "a/10/x", "a/2/x", "b/1/x", "top"]
+def test_keys_are_listed_in_order_below_any_prefix(store: Store) -> None:
+    bucket, keys = store.bucket, ["a-b/1/x", "a/1/x", "a/1/y", "a/10/x", "a/2/x", "b/1/x", "top"]
     for key in reversed(keys):
         bucket.put(key, key.encode())
-    assert list(bucket.list("")) == sorted(keys)
-    for prefix in ("a", "a/", "a/1", "a/1/", "a/1/x", "b/", "absent/", "absent/deeper/", "top"):
-        assert list(bucket.list(prefix)) == sorted(key for key in keys if key.startswith(prefix)), prefix
-    for after in (*keys, "a", "a/1/", "a/3", "z"):
-        assert list(bucket.list("", after)) == sorted(key for key in keys if key > after), after
+    rank: Callable[[str], Any] = partial(str.split, sep="/") if store.name in DEPTH_FIRST else str
+    keys.sort(key=rank)
+    for prefix in ("", "a", "a/", "a/1", "a/1/", "a/1/x", "b/", "absent/", "absent/deeper/", "top"):
+        assert list(bucket.list(prefix)) == [key for key in keys if key.startswith(prefix)], prefix
+    for after in (*keys, "a/1/", "a/3", "z"):
+        assert list(bucket.list("", after)) == [key for key in keys if rank(key) > rank(after)], after
+    assert list(bucket.list("b/", after="a/1/x")) == ["b/1/x"]
 
 
-@pytest.mark.quick
-def test_listing_follows_pagination(s3: S3Server) -> None:
-    bucket = S3Blocks(**s3.options("pages")).as_bucket()
-    client = s3.client
-    for number in range(PAGE_KEYS + 1):
-        client.put_object(Bucket=s3.options()["bucket_name"], Key=f"pages/t/{number:05d}", Body=b"")
-    assert client.list_objects_v2(Bucket=s3.options()["bucket_name"], Prefix="pages/")["IsTruncated"]
-    assert len(list(bucket.list("t/"))) == PAGE_KEYS + 1
+def test_a_listing_of_several_pages_has_the_keys_of_every_legal_tenant_id(bucket: Bucket) -> None:
+    characters = [char for char in string.printable if validate_tenant(f"a{char}") == f"a{char}"]
+    tenants = ["a", "A" * MAX_TENANT_BYTES, *(f"a{char}" for char in characters), *(f"{char}b" for char in characters)]
+    keys = {f"{escape_component(tenant)}/01/meta.json" for tenant in tenants}
+    for key in sorted(keys):
+        bucket.put(key, key.encode())
+    listed = list(bucket.list(""))
+    assert len(keys) > 4 * PAGE_KEYS
+    assert sorted(listed) == sorted(keys)
+    for position in random.Random(0).sample(range(len(listed)), 8):
+        key = listed[position]
+        assert list(bucket.list("", after=key)) == listed[position + 1 :], key
+        assert list(bucket.list(key.partition("/")[0] + "/")) == [key]
+        assert bucket.get(key) == key.encode()
 
 
 @pytest.mark.parametrize("empty_page", [None, 0, 1])
@@ -181,10 +289,11 @@ def test_a_key_that_could_escape_the_bucket_is_rejected(bucket: Bucket, tmp_path
         bucket.delete,
         lambda key: bucket.download(key, tmp_path / "out"),
     )
-    for key in ("", "/a", "a/", "a//b", "..", "a/../b", ".hidden", "a/.tmp", "a\\b", "/etc/passwd"):
+    for key in INVALID_KEYS:
         for call in calls:
             with pytest.raises(InvalidKeyError):
                 call(key)
+    assert list(bucket.list("")) == []
 
 
 @pytest.mark.quick
@@ -214,10 +323,15 @@ def test_a_storage_that_renames_instead_of_overwriting_is_rejected_and_leaves_no
     assert bucket.get("t/a") == b"first"
 
 
-def test_an_unavailable_server_is_a_transient_error_and_a_denial_is_permanent(s3: S3Server) -> None:
-    bucket = S3Blocks(**s3.options("away")).as_bucket()
+@pytest.mark.parametrize("name", ["s3", AZURITE])
+def test_an_unavailable_server_is_a_transient_error_and_a_missing_bucket_is_permanent(
+    name: str, request: pytest.FixtureRequest
+) -> None:
+    server: S3Server | Azurite = request.getfixturevalue(name)
+    backend, option = (S3Blocks, "bucket_name") if name == "s3" else (AzureBlocks, "azure_container")
+    bucket = backend(**server.options("away")).as_bucket()
     bucket.put("t/a", b"x")
-    s3.gate.shut()
+    server.gate.shut()
     calls: tuple[Callable[[], object], ...] = (
         lambda: bucket.put("t/a", b"x"),
         lambda: bucket.get("t/a"),
@@ -230,9 +344,9 @@ def test_an_unavailable_server_is_a_transient_error_and_a_denial_is_permanent(s3
             call()
         assert caught.value.transient
         assert not isinstance(caught.value, ObjectNotFoundError), "a server that is away says nothing of the object"
-    s3.gate.open()
+    server.gate.open()
     assert bucket.get("t/a") == b"x"
-    elsewhere = S3Blocks(**{**s3.options(), "bucket_name": "no-such-bucket"}).as_bucket()
+    elsewhere = backend(**server.options() | {option: "no-such-bucket"}).as_bucket()
     with pytest.raises(BucketError) as caught:
         elsewhere.put("t/a", b"x")
     assert not caught.value.transient

@@ -123,3 +123,16 @@ def node_project(source: Path) -> Path:
         run([npm, "ci", "--no-audit", "--no-fund"], folder)
 
     return cached_build("node", content, install)
+
+
+def conda_program(name: str, package: str) -> Path:
+    """Return a program from the ``PATH``, or else from a pinned package of conda-forge."""
+    if (installed := shutil.which(name)) is not None:
+        return Path(installed)
+    conda = require(os.environ.get("CONDA", "micromamba"))
+
+    def install(folder: Path) -> None:
+        options = ["--quiet", "--yes", "--override-channels", "--channel=conda-forge", f"--prefix={folder / 'env'}"]
+        run([conda, "create", *options, package], folder)
+
+    return cached_build("conda", package.encode(), install) / "env" / "bin" / name

@@ -1,9 +1,9 @@
-"""SeaweedFS as the S3 server, for more objects than moto can list. Needs ``weed`` on the path."""
+"""SeaweedFS as the S3 server: the store of the compose file, which also lists more objects than moto can."""
 
 from __future__ import annotations
 
 import hashlib
-import os
+import json
 import subprocess
 import time
 from collections.abc import Iterable
@@ -14,11 +14,14 @@ from urllib.parse import urlsplit
 import psycopg
 from botocore.exceptions import BotoCoreError, ClientError
 
+from tests.support.clients.toolchains import conda_program
 from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.cluster.s3_server import BUCKET, KEY_ID, SECRET, S3Server
 from tests.support.profiles.pprof_model import number
 from tests.support.writing.remote_write import field
 
+#: A key with the secret SECRET that may only list.
+LISTING_KEY_ID = "listing-key"
 _TABLE = """
     CREATE UNLOGGED TABLE IF NOT EXISTS filemeta (
         dirhash bigint, name text COLLATE "C", directory text, meta bytea, PRIMARY KEY (dirhash, name)
@@ -28,15 +31,47 @@ _FILE_MODE, _FOLDER_MODE = 0o660, 1 << 31 | 0o770
 
 
 class SeaweedFs(S3Server):
-    """A server whose objects stay in ``folder`` and in a PostgreSQL database. It listens on the loopback interface."""
+    """A server whose objects stay in ``folder``, and in a PostgreSQL database if one is given.
 
-    def __init__(self, folder: Path, database_url: str) -> None:
+    It listens on the loopback interface.
+    """
+
+    def __init__(self, folder: Path, database_url: str = "") -> None:
         super().__init__(folder / "log")
         self._folder = folder
         self._database_url = database_url
 
     def start(self) -> None:
         self._folder.mkdir(parents=True, exist_ok=True)
+        if self._database_url:
+            self._configure_database()
+        identities = [
+            {"name": key_id, "credentials": [{"accessKey": key_id, "secretKey": SECRET}], "actions": actions}
+            for key_id, actions in ((KEY_ID, ["Admin"]), (LISTING_KEY_ID, ["List"]))
+        ]
+        (self._folder / "s3.json").write_text(json.dumps({"identities": identities}))
+        ports = {"master": free_port(), "volume": free_port(), "filer": free_port(), "s3": self._port}
+        command = [str(conda_program("weed", "seaweedfs=4.18")), "server", f"-dir={self._folder}"]
+        command += ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3", "-s3.config=s3.json"]
+        command += ["-master.telemetry=false", "-s3.port.iceberg=0", "-volume.preStopSeconds=0"]
+        command += ["-master.volumeSizeLimitMB=1024", "-volume.max=100"]
+        for name, port in ports.items():
+            command += [f"-{name}.port={port}", f"-{name}.port.grpc={free_port()}"]
+        with self._log.open("wb") as log:
+            self._process = subprocess.Popen(command, cwd=self._folder, stdout=log, stderr=log)
+        wait_for(self._responds, 120, "SeaweedFS responds")
+        self.gate.open()
+        wait_for(self._has_bucket, 120, "SeaweedFS has the bucket")
+
+    def stop(self) -> None:
+        """Stop the server. With a database, it stops in order, so that a later start finds its objects."""
+        if self._process is not None and self._database_url:
+            self._process.terminate()
+            with suppress(subprocess.TimeoutExpired):
+                self._process.wait(60)
+        super().stop()
+
+    def _configure_database(self) -> None:
         with psycopg.connect(self._database_url) as connection:
             connection.execute(_TABLE)
         database = urlsplit(self._database_url)
@@ -44,26 +79,6 @@ class SeaweedFs(S3Server):
             f'[postgres]\nenabled = true\nhostname = "{database.hostname}"\nport = {database.port}\n'
             f'username = "{database.username}"\ndatabase = "postgres"\nsslmode = "disable"\nconnection_max_idle = 10\n'
         )
-        ports = {"master": free_port(), "volume": free_port(), "filer": free_port(), "s3": self._port}
-        command = ["weed", "server", f"-dir={self._folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3"]
-        command += ["-master.telemetry=false", "-s3.port.iceberg=0", "-volume.preStopSeconds=0"]
-        command += ["-master.volumeSizeLimitMB=1024", "-volume.max=100"]
-        for name, port in ports.items():
-            command += [f"-{name}.port={port}", f"-{name}.port.grpc={free_port()}"]
-        with self._log.open("wb") as log:
-            environment = os.environ | {"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET}
-            self._process = subprocess.Popen(command, cwd=self._folder, env=environment, stdout=log, stderr=log)
-        wait_for(self._responds, 120, "SeaweedFS responds")
-        self.gate.open()
-        wait_for(self._has_bucket, 120, "SeaweedFS has the bucket")
-
-    def stop(self) -> None:
-        """Stop the server in order, so that it retains its objects."""
-        if self._process is not None:
-            self._process.terminate()
-            with suppress(subprocess.TimeoutExpired):
-                self._process.wait(60)
-        super().stop()
 
     def _has_bucket(self) -> bool:
         with suppress(BotoCoreError, ClientError):

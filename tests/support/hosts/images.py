@@ -60,7 +60,7 @@ def build(dockerfile: str, context: Path, root: Path) -> Image:
     for line in dockerfile.replace("\\\n", "").splitlines():
         instruction, _, rest = line.strip().partition(" ")
         match instruction:
-            case "" | "#" | "EXPOSE" | "STOPSIGNAL":
+            case "" | "#" | "ARG" | "EXPOSE" | "STOPSIGNAL":
                 pass
             case "FROM":
                 _bootstrap(rest, root)

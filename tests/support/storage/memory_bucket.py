@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from ingest.storage.files.bucket import ObjectNotFoundError, check_key
+from ingest.storage.files.bucket import check_key
+from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNotFoundError
 
 
 class MemoryBucket:
@@ -21,12 +22,16 @@ class MemoryBucket:
         after: Callable[[str, str], None] | None = None,
     ) -> None:
         self.objects: dict[str, bytes] = {}
+        self.denied_prefixes: tuple[str, ...] = ()  #: objects with these prefixes can only be listed
         self._before = before or _nothing
         self._after = after or _nothing
 
     def put(self, key: str, source: bytes | Path) -> int:
         with self._call("put", key):
-            content = source if isinstance(source, bytes) else source.read_bytes()
+            try:
+                content = source if isinstance(source, bytes) else source.read_bytes()
+            except FileNotFoundError as error:
+                raise BucketError(f"cannot read {source!s}", transient=False) from error
             self.objects[key] = content
         return len(content)
 
@@ -63,20 +68,33 @@ class MemoryBucket:
         if folder:
             check_key(folder)
         with self._call("list", prefix):
-            keys = sorted(key for key in self.objects if key.startswith(prefix) and key > after)
-        yield from keys
+            keys = [key for key in self.objects if key.startswith(prefix) and self._rank(key) > self._rank(after)]
+        yield from sorted(keys, key=self._rank)
 
     def delete(self, key: str) -> None:
         with self._call("delete", key):
             self.objects.pop(key, None)
 
+    def _rank(self, key: str) -> Sequence[str]:
+        """Return what determines a key's position in listings."""
+        return key
+
     @contextmanager
     def _call(self, operation: str, key: str) -> Iterator[None]:
         if operation != "list":
             check_key(key)
+            if key.startswith(self.denied_prefixes):
+                raise AccessDeniedError(f"{key!r}: Permission denied")
         self._before(operation, key)
         yield
         self._after(operation, key)
+
+
+class DepthFirstBucket(MemoryBucket):
+    """Lists folder by folder as SeaweedFS does: ``a/`` before ``a-b/``."""
+
+    def _rank(self, key: str) -> Sequence[str]:
+        return key.split("/")
 
 
 def _nothing(operation: str, key: str) -> None:

@@ -109,3 +109,11 @@ def test_default_retention_shorter_than_the_upload_delay_fails_the_system_check(
 )
 def test_queries_contact_all_ingesters_at_once_by_either_variable(run, variables, seconds):
     assert shown(run, "settings.INGEST.query_hedge_seconds", **variables) == seconds
+
+
+def test_an_azure_container_needs_a_connection_string_and_excludes_an_s3_bucket(run):
+    variables = {"PHLARE_AZURE_CONTAINER": "a", "PHLARE_S3_BUCKET": "b", "PHLARE_AZURE_CONNECTION_STRING": "s3cret"}
+    ended = run("manage.py", "check", "--tag", "phlare", **variables)
+    assert "are both set" in ended.stderr
+    assert "missing or malformed" in ended.stderr
+    assert "s3cret" not in ended.stderr

@@ -1,4 +1,4 @@
-"""The contract of all buckets, and the extra behaviour of the folder bucket."""
+"""What the folder bucket does beyond the contract in tests/integration/s3/test_bucket_contract.py."""
 
 from __future__ import annotations
 
@@ -11,95 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.storage.files.bucket import Bucket, LocalBucket, check_key
+from ingest.storage.files.bucket import LocalBucket, check_key
 from ingest.storage.files.errors import BucketError, InvalidKeyError, ObjectNotFoundError
 from tests.support.storage.memory_bucket import MemoryBucket
-
-
-@pytest.fixture(params=["local", "memory"])
-def bucket(request: pytest.FixtureRequest, tmp_path: Path) -> Bucket:
-    return LocalBucket(tmp_path / "bucket") if request.param == "local" else MemoryBucket()
-
-
-def test_bytes_and_files_are_stored_and_read_back(bucket: Bucket, tmp_path: Path) -> None:
-    local = tmp_path / "local"
-    local.write_bytes(b"from a file")
-    assert bucket.put("t/1/a", b"bytes") == 5
-    assert bucket.put("t/1/b", local) == 11
-    assert (bucket.get("t/1/a"), bucket.get("t/1/b")) == (b"bytes", b"from a file")
-    assert (bucket.size("t/1/a"), bucket.exists("t/1/a")) == (5, True)
-    bucket.download("t/1/b", tmp_path / "copy")
-    assert (tmp_path / "copy").read_bytes() == b"from a file"
-    assert local.exists(), "a put copies, it does not move"
-
-
-def test_putting_the_same_again_is_harmless(bucket: Bucket) -> None:
-    for _ in range(2):
-        bucket.put("k", b"same")
-    assert bucket.get("k") == b"same"
-    assert list(bucket.list("")) == ["k"]
-
-
-@pytest.mark.parametrize("key", ["absent", "t/1", "t/1/a/below"])
-def test_missing_object_raises_not_found(bucket: Bucket, key: str, tmp_path: Path) -> None:
-    bucket.put("t/1/a", b"x")
-    assert not bucket.exists(key)
-    for read in (bucket.get, bucket.size, lambda key: bucket.download(key, tmp_path / "out")):
-        with pytest.raises(ObjectNotFoundError) as caught:
-            read(key)
-        assert not caught.value.transient
-    assert not (tmp_path / "out").exists()
-
-
-def test_deleting_is_repeatable_and_leaves_the_others(bucket: Bucket) -> None:
-    bucket.put("t/1/a", b"x")
-    bucket.put("t/2/a", b"x")
-    for _ in range(2):
-        bucket.delete("t/1/a")
-    assert list(bucket.list("")) == ["t/2/a"]
-    bucket.put("t/1/a", b"again")
-    assert bucket.get("t/1/a") == b"again"
-
-
-@pytest.mark.parametrize(
-    "key",
-    [
-        "",
-        "/",
-        "/a",
-        "a/",
-        "a//b",
-        ".",
-        "..",
-        "a/../b",
-        "../a",
-        "a/.",
-        ".hidden",
-        "a/.tmp",
-        "a\\b",
-        "a\0b",
-        "/etc/passwd",
-    ],
-)
-def test_key_that_escapes_the_bucket_is_rejected(bucket: Bucket, key: str, tmp_path: Path) -> None:
-    for call in (
-        lambda: bucket.put(key, b"x"),
-        lambda: bucket.get(key),
-        lambda: bucket.exists(key),
-        lambda: bucket.size(key),
-        lambda: bucket.delete(key),
-        lambda: bucket.download(key, tmp_path / "out"),
-    ):
-        with pytest.raises(InvalidKeyError):
-            call()
-    assert list(tmp_path.iterdir()) == []
-
-
-def test_a_prefix_cannot_lead_outside(bucket: Bucket) -> None:
-    for prefix in ("../", "a/../../", "/etc/"):
-        with pytest.raises(InvalidKeyError):
-            list(bucket.list(prefix))
-
 
 NAMES = st.text("ab-", min_size=1, max_size=3)
 KEYS = st.lists(NAMES, min_size=2, max_size=2).map(lambda parts: f"{parts[0]}/d/{parts[1]}")
@@ -130,13 +44,6 @@ def test_the_folder_behaves_like_the_dictionary(
 
 def test_keys_are_checked_the_same_way_for_every_bucket() -> None:
     assert check_key("tenant%2e/01H/meta.json") == "tenant%2e/01H/meta.json"
-
-
-def test_a_local_file_that_is_missing_is_not_taken_for_a_missing_object(bucket: Bucket, tmp_path: Path) -> None:
-    with pytest.raises((BucketError, FileNotFoundError)) as caught:
-        bucket.put("t/a", tmp_path / "absent")
-    assert not isinstance(caught.value, ObjectNotFoundError)
-    assert list(bucket.list("")) == []
 
 
 def test_deleting_the_last_object_of_a_folder_removes_the_folder_but_never_the_root(tmp_path: Path) -> None:
