@@ -15,6 +15,7 @@ from ingest.config import IngestConfig
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
 from phlareweb.agent.config import agent_config
 from phlareweb.config import admin_theme, service_urls
+from phlareweb.config.azure_settings import azure_problems
 from phlareweb.config.credentials import credentials
 from phlareweb.config.env import Environment, Problem, ProblemId
 from phlareweb.config.logs import FORMATS, LEVELS, configure_structlog, logging_config
@@ -252,7 +253,7 @@ else:
         "OPTIONS": {"location": BUCKET_DIR, "allow_overwrite": True},
     }
 if AZURE_CONTAINER:
-    env.problems.extend(service_urls.azure_problems(_azure_options["connection_string"], S3_BUCKET))
+    env.problems.extend(azure_problems(_azure_options["connection_string"], S3_BUCKET))
 STORAGES: dict[str, dict[str, Any]] = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage", "OPTIONS": {"location": DATA_DIR / "files"}},
     "staticfiles": {"BACKEND": "phlareweb.web.static_files.StaticFilesStorage"},
