@@ -25,7 +25,7 @@ from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.bench.bench_storage import TENANT, server, show, write_month
 from tests.bench.bench_ui import ARGUMENTS, RUNS
 from tests.bench.size import sized
-from tests.browser.conftest import CHROMIUM
+from tests.support.browser.screens import CHROMIUM
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.profiles.python_stacks import python_stack
 from tests.support.profiles.stack_model import build_profile

@@ -20,9 +20,9 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from phlareweb.web.bundling import BUNDLES, bundled
 from tests.bench.size import sized
-from tests.browser.conftest import CHROMIUM
 from tests.support.browser.flame.stage import graph, serving
 from tests.support.browser.ring_documents import ring_document
+from tests.support.browser.screens import CHROMIUM
 from tests.support.cluster.cluster import Cluster
 from tests.support.ring.rings import random_ring, snapshot
 

@@ -8,25 +8,21 @@ or a request to another host fails the test. With ``PICTURES=1``, as in ``make p
 from __future__ import annotations
 
 import os
-import shutil
-from collections.abc import Callable, Iterator
-from itertools import product
-from pathlib import Path
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, FloatRect, Page, Route, expect, sync_playwright
+from playwright.sync_api import Browser, Page, sync_playwright
 
-from tests.support.browser.pages import PATIENCE_MS, PagePool, in_pixels
+from tests.support.browser.pages import PagePool
+from tests.support.browser.screens import (
+    CHROMIUM,
+    WIDE,
+    OpenPage,
+)
 from tests.support.browser.shared_cluster import SharedCluster
 from tests.support.cluster.cluster import Cluster
 
-#: Prefer Debian's headless shell, which needs a quarter of the CPU time per page.
-_BUILDS = ("chromium-headless-shell", "chromium", "chromium-browser")
-CHROMIUM = os.environ.get("PHLARE_CHROMIUM") or next(filter(None, map(shutil.which, _BUILDS)), None)
-PICTURES = Path(__file__).resolve().parents[2] / "build" / "pictures"
-WIDE, PHONE, HUGE = (1400, 900), (360, 740), (3840, 2160)
-expect.set_options(timeout=PATIENCE_MS)
 _QUIET = (
     "--no-sandbox",
     "--disable-gpu",
@@ -105,10 +101,6 @@ def kept_pages(browser: Browser) -> PagePool:
     return PagePool(browser)
 
 
-#: Makes a page: ``open_page(theme="light", size=PHONE, expected=("503",))``.
-OpenPage = Callable[..., Page]
-
-
 @pytest.fixture
 def open_page(kept_pages: PagePool, cluster: Cluster) -> Iterator[OpenPage]:
     """Open pages with a theme and size. Each page is checked when the test ends."""
@@ -126,34 +118,3 @@ def open_page(kept_pages: PagePool, cluster: Cluster) -> Iterator[OpenPage]:
 def page(open_page: OpenPage) -> Page:
     """A dark page of the usual size."""
     return open_page()
-
-
-def picture(page: Page, name: str, *, whole: bool = True, clip: FloatRect | None = None) -> None:
-    """Save a screenshot as ``build/pictures/<name>.png`` if ``PICTURES`` is set."""
-    if "PICTURES" not in os.environ:
-        return
-    PICTURES.mkdir(parents=True, exist_ok=True)
-    page.screenshot(path=PICTURES / f"{name}.png", full_page=whole, clip=clip)
-
-
-def screens(page: Page) -> Iterator[str]:
-    """Show a page at phone and desktop size in both themes, and yield a name for each combination."""
-    for size, theme in product((PHONE, WIDE), ("light", "dark")):
-        page.set_viewport_size(in_pixels(size))
-        page.emulate_media(color_scheme=theme)
-        yield f"{theme}-{size[0]}"
-
-
-def fits_its_width(page: Page) -> bool:
-    """Return whether the page has no horizontal scrolling."""
-    return bool(page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth"))
-
-
-def answer_with(page: Page, path: str, status: int, body: str) -> None:
-    """Intercept a page's requests that match a path glob, and respond in place of the server."""
-
-    def fulfil(route: Route) -> None:
-        headers = {"X-Request-ID": "feedc0de", "Content-Type": "application/json"}
-        route.fulfill(status=status, body=body, headers=headers)
-
-    page.route(path, fulfil)

@@ -12,10 +12,10 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import OpenPage, answer_with
-from tests.browser.test_diff_page import EMPTY_RANGES
 from tests.support.browser import controls
 from tests.support.browser.axe import COLOURS, in_light_colours, violations
+from tests.support.browser.diff_ranges import EMPTY_RANGES
+from tests.support.browser.screens import OpenPage, answer_with
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 

@@ -11,9 +11,11 @@ import re
 import pytest
 from playwright.sync_api import Locator, Page, Response, expect
 
-from tests.browser.conftest import PHONE, WIDE, fits_its_width, in_pixels, picture
 from tests.support.browser import controls
+from tests.support.browser.admin_session import signed_in
 from tests.support.browser.axe import COLOURS, violations
+from tests.support.browser.pages import in_pixels
+from tests.support.browser.screens import PHONE, WIDE, fits_its_width, picture
 from tests.support.cluster.cluster import Cluster, wait_for
 
 pytestmark = pytest.mark.slow
@@ -83,15 +85,6 @@ def pages(cluster: Cluster) -> dict[str, str]:
     wait_for(is_uploaded, 120, "an ingester has uploaded a block")
     rows = json.loads(cluster.manage("shell", "-c", CREATE).splitlines()[-1])
     return {name: path.format(**rows) for name, path in PAGES.items()}
-
-
-def signed_in(page: Page) -> Page:
-    page.goto("/admin/")
-    page.get_by_label("Username").fill("operator")
-    page.get_by_label("Password").fill("right")
-    page.get_by_role("button", name="Log in").click()
-    expect(page.get_by_role("heading", name="Overview")).to_be_visible()
-    return page
 
 
 def ok(response: Response | None) -> bool:

@@ -6,8 +6,8 @@ import re
 
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser import controls
+from tests.support.browser.screens import PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 

@@ -7,8 +7,8 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import OpenPage
 from tests.support.browser.explore_page import explore
+from tests.support.browser.screens import OpenPage
 
 HOUR_MS = 3_600_000
 

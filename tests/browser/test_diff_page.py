@@ -11,8 +11,9 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.conftest import PHONE, OpenPage, answer_with, fits_its_width, picture, screens
 from tests.support.browser import controls
+from tests.support.browser.diff_ranges import EMPTY_RANGES
+from tests.support.browser.screens import PHONE, OpenPage, answer_with, fits_its_width, picture, screens
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 
@@ -20,8 +21,6 @@ CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 CHECKOUT = '{service_name="checkout"}'
 CATALOG = '{service_name="catalog"}'
 LOADED = re.compile("^loaded")
-#: Two empty ranges that are still within the query limits.
-EMPTY_RANGES = {"left_from": "now-3d", "left_until": "now-68h", "right_from": "now-68h", "right_until": "now-66h"}
 #: The timeline's text once it has data to split.
 CUT = re.compile(r"\d:\d")
 #: Allows for a busy machine.

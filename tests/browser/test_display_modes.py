@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect
 
-from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
+from tests.support.browser.screens import PHONE, OpenPage, fits_its_width, picture
 from tests.support.cluster.cluster import Cluster
 
 PAGES = ["explore", "diff", "upload", "ring", "inbox", "start", "status", "limits"]

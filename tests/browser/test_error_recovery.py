@@ -9,7 +9,7 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import OpenPage, picture
+from tests.support.browser.screens import OpenPage, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 

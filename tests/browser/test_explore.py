@@ -9,9 +9,10 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.sync_api import Locator, Page, Request, expect
 
-from tests.browser.conftest import HUGE, PHONE, WIDE, OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser import controls
 from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore, has_state, loaded
+from tests.support.browser.pages import in_pixels
+from tests.support.browser.screens import HUGE, PHONE, WIDE, OpenPage, fits_its_width, picture
 
 
 def record_requests(page: Page) -> list[str]:

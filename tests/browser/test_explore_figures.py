@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.django.ui.test_page_scripts import NODE
 from tests.support.browser.explore_page import CHECKOUT, CPU, api, expect_functions, explore, formatted, loaded
 from tests.support.cluster.cluster import Cluster
+from tests.support.site.page_modules import NODE
 
 pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later")
 

@@ -8,8 +8,9 @@ import json
 
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import PHONE, WIDE, answer_with, in_pixels, picture
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore, has_state, loaded
+from tests.support.browser.pages import in_pixels
+from tests.support.browser.screens import PHONE, WIDE, answer_with, picture
 
 SERVICES = 2000
 LABELS = 500

@@ -7,9 +7,10 @@ from urllib.parse import urlencode
 
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.conftest import OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore
+from tests.support.browser.pages import in_pixels
+from tests.support.browser.screens import OpenPage, fits_its_width, picture
 from tests.support.browser.status import has_status
 
 DESKTOP, PHONE = (1440, 900), (390, 844)

@@ -7,9 +7,9 @@ import re
 import pytest
 from playwright.sync_api import CDPSession, Page, Route, expect
 
-from tests.browser.conftest import OpenPage, picture
 from tests.support.browser import controls
 from tests.support.browser.explore_page import CHECKOUT, CPU, api, explore, loaded
+from tests.support.browser.screens import OpenPage, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 

@@ -7,9 +7,9 @@ import re
 
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.conftest import OpenPage, answer_with, picture
 from tests.support.browser import controls
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
+from tests.support.browser.screens import OpenPage, answer_with, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 

@@ -14,7 +14,7 @@ from playwright.sync_api import Browser, Page, expect
 from ingest.profiles.exports.flame_page import flame_page
 from ingest.profiles.exports.flame_svg import flame_svg
 from ingest.profiles.flamegraph.flamegraph import build_flamegraph
-from tests.browser.conftest import picture
+from tests.support.browser.screens import picture
 from tests.support.profiles.export_cases import CAPTION, HOSTILE, STACKS
 from tests.support.profiles.stack_model import build_profile, plain
 

@@ -18,15 +18,15 @@ from zoneinfo import ZoneInfo
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.browser.conftest import WIDE, in_pixels, picture
-from tests.browser.test_admin import signed_in
-from tests.browser.test_home_page import PATIENCE_SECONDS
-from tests.django.api.test_push_connect import PUSH, push_request
+from tests.support.browser.admin_session import signed_in
 from tests.support.browser.explore_page import CPU, explore
-from tests.support.browser.pages import TrackedPage
+from tests.support.browser.home_page import PATIENCE_SECONDS
+from tests.support.browser.pages import TrackedPage, in_pixels
+from tests.support.browser.screens import WIDE, picture
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import push
 from tests.support.profiles.pprof import pprof
+from tests.support.site.push_requests import PUSH, push_request
 
 MEMORY = "memory:inuse_space:bytes:space:bytes"
 MIB = 1 << 20

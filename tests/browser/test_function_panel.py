@@ -12,10 +12,10 @@ from playwright.sync_api import Page, expect
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
-from tests.browser.conftest import PHONE, OpenPage, answer_with, fits_its_width, picture
 from tests.support.browser import controls
 from tests.support.browser.axe import COLOURS, in_light_colours, violations
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
+from tests.support.browser.screens import PHONE, OpenPage, answer_with, fits_its_width, picture
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import push
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
 from datetime import datetime
@@ -12,16 +11,15 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import OpenPage, fits_its_width, picture, screens
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
+from tests.support.browser.home_page import PATIENCE_SECONDS, is_listed
+from tests.support.browser.screens import OpenPage, fits_its_width, picture, screens
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import push
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.profiles.pprof import pprof
 
-#: A service that was checked while its profiles were being pushed is checked again only after a pause.
-PATIENCE_SECONDS = 400
 #: Services are checked one by one, so another service's finding of the same kind may be listed earlier.
 FINDINGS = (
     "ingester-1 stores no pushes",
@@ -71,10 +69,6 @@ def leak(cluster: Cluster) -> None:
             profile = pprof(stacks, now_ns - minutes * MINUTES_NS, (("inuse_space", "bytes"),), ("space", "bytes"))
             labels = {"__name__": "memory", "service_name": "sessions", "pod": pod}
             assert push(cluster, profile, labels) == 200
-
-
-def is_listed(cluster: Cluster, text: str) -> bool:
-    return any(text in one["text"] for one in json.loads(cluster.request("GET", "/api/v1/attention")[1])["findings"])
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from ingest.api.proto import profile_pb2, push_pb2
-from tests.browser.test_real_service import check_layout, open_row
+from tests.support.browser.service_pages import check_layout, open_row
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.drill.recording import load
 from tests.support.drill.scenarios import REPAIR_SECONDS, SCENARIOS

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from tests.browser.conftest import picture
-from tests.browser.test_home_page import is_listed
-from tests.browser.test_real_service import follow, open_row, seconds
+from tests.support.browser.home_page import is_listed
+from tests.support.browser.screens import picture
+from tests.support.browser.service_pages import follow, open_row, seconds
 from tests.support.browser.shop_incident import SLOW_SECONDS, USUAL_SECONDS, cause_incident, position
 from tests.support.clients.coding_agent import run_against_server, text_of
 from tests.support.cluster.cluster import Cluster, wait_for

@@ -12,9 +12,9 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 from playwright.sync_api import expect
 
-from tests.browser.conftest import picture
-from tests.browser.test_home_page import is_listed
-from tests.browser.test_real_service import check_layout, open_row
+from tests.support.browser.home_page import is_listed
+from tests.support.browser.screens import picture
+from tests.support.browser.service_pages import check_layout, open_row
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import push
 from tests.support.comparing.requests import View, Work, serve

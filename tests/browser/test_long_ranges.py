@@ -6,7 +6,7 @@ import re
 
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.browser.conftest import picture
+from tests.support.browser.screens import picture
 
 WEEK = "/service?service=checkout&from=now-7d"
 

@@ -15,9 +15,9 @@ import pytest
 import yaml
 from playwright.sync_api import APIResponse, Page, expect
 
-from tests.browser.conftest import CHROMIUM, OpenPage, fits_its_width, picture, screens
-from tests.browser.test_page_permissions import sign_in
-from tests.support.browser.axe import violations
+from tests.support.browser.metrics_pages import check_layout
+from tests.support.browser.screens import CHROMIUM, OpenPage, picture
+from tests.support.browser.sign_in import sign_in
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
 from tests.support.profiles.pprof import pprof
@@ -110,13 +110,6 @@ class Admin:
         group = {"name": "g", "interval": "10s", "query_offset": "0s", "rules": rules}
         self.post("/prometheus/config/v1/rules/n", yaml.safe_dump({"groups": [group]}))
         wait_for(lambda: len(self.get("/api/v1/alerts/groups")["groups"]) == len(rules), 120, "the rules fire")
-
-
-def check_layout(page: Page, name: str) -> None:
-    for screen in screens(page):
-        picture(page, f"{name}-{screen}")
-        assert fits_its_width(page)
-    assert violations(page) == []
 
 
 def run_query(page: Page, query: str) -> None:

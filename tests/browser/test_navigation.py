@@ -9,9 +9,9 @@ from urllib.parse import urlencode
 
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.conftest import PHONE, OpenPage, answer_with
 from tests.support.browser import controls
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore, has_state, loaded
+from tests.support.browser.screens import PHONE, OpenPage, answer_with
 
 WALL = "wall:wall:nanoseconds:wall:nanoseconds"
 SIDES = {"left": "checkout", "right": "catalog"}

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import CHROMIUM, OpenPage, answer_with, picture
 from tests.support.browser import controls
+from tests.support.browser.screens import CHROMIUM, OpenPage, answer_with, picture
 from tests.support.cluster.cluster import Cluster
 
 STACKS = b"main;work 90\nmain;rest 10\n"

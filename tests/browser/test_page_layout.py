@@ -8,8 +8,9 @@ import pytest
 from playwright.sync_api import Page, ViewportSize, expect
 
 from ingest.profiles.suspects import DEMO_CLIENT
-from tests.browser.conftest import HUGE, PHONE, OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser.axe import COLOURS, in_light_colours, violations
+from tests.support.browser.pages import in_pixels
+from tests.support.browser.screens import HUGE, PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 

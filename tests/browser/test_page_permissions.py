@@ -8,9 +8,10 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import CHROMIUM, OpenPage, picture
 from tests.support.browser import controls
 from tests.support.browser.axe import violations
+from tests.support.browser.screens import CHROMIUM, OpenPage, picture
+from tests.support.browser.sign_in import sign_in
 from tests.support.cluster.cluster import Cluster, free_port
 
 STACKS = b"main;work 90\nmain;rest 10\n"
@@ -42,15 +43,6 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.manage("shell", "-c", CREATE_USERS)
     yield made
     made.kill_everything()
-
-
-def sign_in(page: Page, name: str, path: str) -> None:
-    page.goto(path)
-    expect(page.get_by_role("heading", name=controls.SIGN_IN)).to_be_visible()
-    page.get_by_label("Name").fill(name)
-    page.get_by_label("Password").fill("right")
-    page.keyboard.press("Enter")
-    expect(page.get_by_role("button", name=controls.SIGN_OUT)).to_be_visible()
 
 
 def test_an_administrator_creates_a_token_that_pushes_the_first_profile(open_page: OpenPage, guarded: Cluster) -> None:

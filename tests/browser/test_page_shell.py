@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.conftest import OpenPage, answer_with, picture
 from tests.support.browser import controls
+from tests.support.browser.screens import OpenPage, answer_with, picture
 from tests.support.browser.status import has_status
 
 UNAVAILABLE = '{"code": "unavailable", "reason": "ingester_unavailable", "message": "Redis cannot be reached."}'

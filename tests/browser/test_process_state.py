@@ -11,8 +11,8 @@ from playwright.sync_api import Page, expect
 
 from ingest.api.proto import push_pb2
 from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS
-from tests.browser.conftest import OpenPage, fits_its_width, picture, screens
 from tests.support.browser.axe import violations
+from tests.support.browser.screens import OpenPage, fits_its_width, picture, screens
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.findings.simulated_process import MIB, Call, SimulatedProcess, added, at_line, steady
 

@@ -8,11 +8,11 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from playwright.sync_api import Locator, Page, expect
 
-from tests.browser.conftest import OpenPage, fits_its_width, picture
-from tests.browser.test_releases import RELEASES
 from tests.support.browser import controls
 from tests.support.browser.axe import violations
+from tests.support.browser.diff_ranges import RELEASES
 from tests.support.browser.explore_page import CHECKOUT, CPU, api, explore, has_state, loaded
+from tests.support.browser.screens import OpenPage, fits_its_width, picture
 from tests.support.cluster.cluster import Cluster
 
 PHONE = (390, 800)

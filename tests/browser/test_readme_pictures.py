@@ -7,8 +7,8 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import expect
 
-from tests.browser.conftest import OpenPage, picture
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore
+from tests.support.browser.screens import OpenPage, picture
 from tests.support.browser.status import has_status
 
 #: Two releases of a service.

@@ -11,13 +11,12 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Page, expect
 
-from ingest.text.units import parse_stored_duration
-from tests.browser.conftest import OpenPage, fits_its_width, picture, screens
-from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state, loaded
 from tests.support.browser.library_service import position, serve
+from tests.support.browser.screens import OpenPage, picture
+from tests.support.browser.service_pages import check_layout, follow, open_row, seconds
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.site.page_text import figures
 
@@ -58,29 +57,6 @@ def service(open_page: OpenPage, library: Library) -> Page:
     page.goto("/")
     follow(page, "library")
     return page
-
-
-def follow(page: Page, link: str) -> None:
-    with page.expect_navigation():
-        page.get_by_role("link", name=link, exact=True).click()
-
-
-def open_row(page: Page) -> Locator:
-    return page.locator(".line-table details[open]").first
-
-
-def seconds(text: str) -> float:
-    size = parse_stored_duration(text.lstrip("~\N{MINUS SIGN}").replace("\N{EN DASH}", "0"))
-    assert size is not None, text
-    return -size if text.startswith("\N{MINUS SIGN}") else size
-
-
-def check_layout(page: Page, name: str) -> None:
-    for screen in screens(page):
-        assert fits_its_width(page)
-        if screen in ("light-360", "dark-1400"):
-            assert violations(page) == []
-        picture(page, f"{name}-{screen}")
 
 
 def test_the_slow_endpoint_opens_at_its_line_and_its_rows_add_up(service: Page) -> None:

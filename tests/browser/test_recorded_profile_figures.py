@@ -14,10 +14,10 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import CHROMIUM
-from tests.django.ui.test_page_scripts import NODE
 from tests.support.browser.explore_page import CPU, api, expect_functions, explore
+from tests.support.browser.screens import CHROMIUM
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.site.page_modules import NODE
 
 pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later")
 

@@ -9,9 +9,10 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import PHONE, OpenPage, answer_with, fits_its_width, picture
 from tests.support.browser.axe import violations
+from tests.support.browser.diff_ranges import RELEASES
 from tests.support.browser.explore_page import CHECKOUT, loaded
+from tests.support.browser.screens import PHONE, OpenPage, answer_with, fits_its_width, picture
 
 CHANGE = {"change": "new", "left_share": 0.0, "right_share": 0.4, "points": 40.0, "callers": ["price_items"]}
 FOUND = {
@@ -23,10 +24,6 @@ FOUND = {
         {"function": "price_items", "is_certain": False, "is_cause": False, **CHANGE},
     ],
     "smallest_change_points": 0.0,
-}
-#: Both releases over the last hour.
-RELEASES = {
-    f"{side}_{edge}": text for side in ("left", "right") for edge, text in (("from", "now-1h"), ("until", "now"))
 }
 RELEASES |= {"left_query": '{version="1.4.0"}', "right_query": '{version="1.5.0"}'}
 

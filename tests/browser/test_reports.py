@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.browser.conftest import fits_its_width, picture
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore
+from tests.support.browser.screens import fits_its_width, picture
 
 
 @pytest.fixture

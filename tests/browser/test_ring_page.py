@@ -10,10 +10,11 @@ from playwright.sync_api import Page, Route, expect
 
 from ring.core.hashring import Snapshot
 from ring.core.states import InstanceState
-from tests.browser.conftest import HUGE, PHONE, OpenPage, fits_its_width, in_pixels, picture
 from tests.support.browser import controls
 from tests.support.browser.axe import in_light_colours
+from tests.support.browser.pages import in_pixels
 from tests.support.browser.ring_documents import ring_document, show_ring
+from tests.support.browser.screens import HUGE, PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser.status import has_status
 from tests.support.ring.rings import instance, random_ring, snapshot
 

@@ -13,9 +13,9 @@ from playwright.sync_api import Locator, Page, expect
 
 from ring.core.replication import Replication
 from ring.core.roster import Roster, RosterMember
-from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser import controls
 from tests.support.browser.ring_documents import ring_document, show_ring
+from tests.support.browser.screens import PHONE, OpenPage, fits_its_width, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 from tests.support.ring.rings import instance, snapshot

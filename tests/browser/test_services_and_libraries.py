@@ -6,9 +6,9 @@ import re
 
 from playwright.sync_api import Page, expect
 
-from tests.browser.conftest import fits_its_width, picture, screens
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
+from tests.support.browser.screens import fits_its_width, picture, screens
 
 
 def test_a_library_leads_to_its_caller_in_the_source(page: Page) -> None:

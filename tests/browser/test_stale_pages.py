@@ -8,8 +8,8 @@ import re
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.conftest import PHONE, OpenPage, answer_with, picture
 from tests.support.browser import controls
+from tests.support.browser.screens import PHONE, OpenPage, answer_with, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster, wait_for
 

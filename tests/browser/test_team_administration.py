@@ -11,10 +11,10 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.browser.conftest import WIDE, picture
-from tests.browser.test_metrics_and_alerts import check_layout
-from tests.browser.test_page_permissions import sign_in
+from tests.support.browser.metrics_pages import check_layout
 from tests.support.browser.pages import PagePool
+from tests.support.browser.screens import WIDE, picture
+from tests.support.browser.sign_in import sign_in
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.profiles.pprof import pprof

@@ -10,8 +10,8 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.conftest import PHONE, OpenPage, fits_its_width, picture, screens
 from tests.support.browser import controls
+from tests.support.browser.screens import PHONE, OpenPage, fits_its_width, picture, screens
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof_model import Profile, Sample

@@ -2,41 +2,23 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Sequence
 from pathlib import Path
 from statistics import fmean
-from typing import Any
 
 import pytest
 
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.calls import CostPerCall, cost_per_call
-from ingest.api.proto import push_pb2
 from ingest.profiles.call_types import CALLS
-from ingest.profiles.stacks.columns import Labels
 from ingest.profiles.tenant import DEFAULT_TENANT
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS
-from tests.support.model.in_process import InProcessDeployment, in_process
+from tests.support.model.in_process import in_process
 from tests.support.model.workload import DAY_MS, HOUR_MS
 from tests.support.profiles.pprof_model import Profile, Sample
+from tests.support.site.call_requests import START_MS, get, push
 
 pytestmark = pytest.mark.django_db
-
-START_MS = 20_000 * DAY_MS
-
-
-def push(deployment: InProcessDeployment, profiles: Sequence[tuple[Labels, bytes]]) -> None:
-    request = push_pb2.PushRequest()
-    for labels, data in profiles:
-        pairs = [{"name": name, "value": value} for name, value in labels]
-        request.series.add(labels=pairs).samples.add(raw_profile=data)
-    deployment.push(request.SerializeToString())
-
-
-def get(deployment: InProcessDeployment, path: str, **parameters: object) -> Any:
-    return json.loads(deployment.get(f"/api/v1/{path}", {"from": START_MS, "until": START_MS + HOUR_MS, **parameters}))
 
 
 def test_counts_are_selected_deduplicated_rolled_up_and_expired(tmp_path: Path) -> None:

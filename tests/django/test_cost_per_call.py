@@ -17,12 +17,12 @@ from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.detection import Releases
 from ingest.profiles.call_types import QUERIES
 from ingest.querier.types import Selection
-from tests.django.test_call_storage import START_MS, get, push
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import HOUR_MS
 from tests.support.querying.memory_sources import TENANT
+from tests.support.site.call_requests import START_MS, get, push
 from tests.support.site.page_text import html_of
 
 pytestmark = pytest.mark.django_db

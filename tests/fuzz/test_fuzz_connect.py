@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from ingest.api.connect import pusher, querier
 from ingest.api.proto import push_pb2
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode
-from tests.django.api.conftest import Site, site
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site, site
 
 __all__ = ["site"]
 

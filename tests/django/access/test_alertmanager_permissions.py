@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ingest.models import AlertmanagerRecord
-from tests.django.access.conftest import Site
 from tests.support.clients.scripted_server import ScriptedResponse, serving
+from tests.support.site.access_site import Site
 from tests.support.site.routes import RULES, Persona
 
 STATUS = "/alertmanager/api/v2/status"

@@ -12,10 +12,10 @@ from msgspec.structs import fields
 
 from ingest.api.connect.querier import RPCS
 from ingest.api.mcp.toolbox import TOOLS
-from tests.django.access.conftest import Site
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.querying.tenant_sources import TenantSources
 from tests.support.singletons import override
+from tests.support.site.access_site import Site
 from tests.support.site.fakes import UnusedLimits
 from tests.support.site.routes import ROWS, Kind, Persona, Row
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples

@@ -14,19 +14,13 @@ from django.test import Client
 
 from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.models import AuditEntry, ProfileDeletion
-from tests.django.access.conftest import Site
 from tests.support.singletons import override
+from tests.support.site.access_site import Site
+from tests.support.site.ready_ring import ReadyRing
 from tests.support.site.routes import Persona
 
 LEAKY = '{service_name="leaky"}'
 DAY_MS = 86_400_000
-
-
-class ReadyRing:
-    """A ring that has already been loaded."""
-
-    def wait_until_ready(self, timeout_seconds: float) -> None:
-        assert timeout_seconds > 0
 
 
 def run(*arguments: str) -> str:

@@ -27,7 +27,7 @@ from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
 from ingest.models import AuditEntry, Tenant
 from ingest.operations.types import Actor, RingAction
 from phlareweb.config.logs import formatter
-from tests.django.access.conftest import ADMIN_TOKEN, BY, Site, make_token
+from tests.support.site.access_site import ADMIN_TOKEN, BY, Site, make_token
 from tests.support.site.counters import counted
 from tests.support.site.routes import Persona
 

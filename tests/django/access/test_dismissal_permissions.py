@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
-from tests.django.access.conftest import Site
 from tests.support.findings.stored_incidents import store_findings
+from tests.support.site.access_site import Site
 from tests.support.site.page_text import html_of
 from tests.support.site.routes import Persona
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.django.access.conftest import Site
 from tests.support.findings.stored_incidents import store_cascade
+from tests.support.site.access_site import Site
 from tests.support.site.routes import Persona
 
 

@@ -18,13 +18,13 @@ from ingest.adapters.tenants.token_table import TokenTable
 from ingest.api.push_application import PushApplication
 from ingest.application.access import access_problems
 from ingest.profiles.reasons import Reason
-from tests.django.access.conftest import ADMIN_TOKEN, Site
-from tests.django.access.test_token_cache import Database
-from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.formats.datadog import recorded
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override
+from tests.support.site.access_site import ADMIN_TOKEN, Site
+from tests.support.site.push_requests import PUSH, push_request
 from tests.support.site.routes import Persona
+from tests.support.site.token_store import Database
 
 BODY = push_request(pprof()).SerializeToString()
 

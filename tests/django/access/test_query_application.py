@@ -12,7 +12,7 @@ from django.db import connection
 from django.test import RequestFactory
 
 from phlareweb.web.query_application import CONNECT_PATHS, PROMQL_PATHS, QueryApplication
-from tests.django.access.conftest import Site
+from tests.support.site.access_site import Site
 from tests.support.site.routes import Persona
 
 #: Headers that differ per response, or that only pages need.

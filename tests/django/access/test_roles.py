@@ -11,8 +11,8 @@ from django.test import Client
 
 from ingest.access.types import Role
 from ingest.models import AuditEntry, Membership
-from tests.django.access.conftest import ADMIN_TOKEN, Site
 from tests.support.profiles.pprof import pprof
+from tests.support.site.access_site import ADMIN_TOKEN, Site
 from tests.support.site.routes import Persona
 
 LABELS = "/api/v1/labels"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.http import HttpResponse
 
-from tests.django.access.conftest import Site
+from tests.support.site.access_site import Site
 from tests.support.site.routes import FORBIDDEN, IN, ROWS, SIGN_IN, UNKNOWN, Kind, Persona, admin_paths, expected
 
 

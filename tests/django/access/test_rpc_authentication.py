@@ -14,7 +14,7 @@ from ingest.api.rpc.errors import ConnectError
 from ingest.api.rpc.method import IncomingCall, as_connect_error, perform
 from ingest.api.services import RPCS
 from ingest.profiles.reasons import ConnectCode
-from tests.django.access.conftest import Site
+from tests.support.site.access_site import Site
 from tests.support.site.routes import FORBIDDEN, IN, ROWS, UNKNOWN, Persona, expected
 
 KINDS = {row.route: row.kind for row in ROWS}

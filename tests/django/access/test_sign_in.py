@@ -11,7 +11,7 @@ from django.test import Client
 
 from ingest.adapters.login_backend import ALLOWED_FAILURES, MAX_PASSWORD_CHARS
 from ingest.models import AuditEntry
-from tests.django.access.conftest import ADMIN_TOKEN, METRICS_TOKEN, Site
+from tests.support.site.access_site import ADMIN_TOKEN, METRICS_TOKEN, Site
 from tests.support.site.page_text import html_of
 from tests.support.site.routes import Persona
 

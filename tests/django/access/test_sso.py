@@ -11,7 +11,7 @@ from django.test import Client
 from ingest.models import AuditEntry, Membership
 from phlareweb.config.env import Environment
 from phlareweb.config.sso_settings import sso_config
-from tests.django.access.conftest import Site
+from tests.support.site.access_site import Site
 
 WHOAMI, TOKENS = "/api/v1/whoami", "/api/v1/tokens"
 VARIABLES = {

@@ -21,16 +21,16 @@ from ingest.adapters.tenants.token_table import Tokens, TokenTable
 from ingest.application import access
 from ingest.operations.types import Actor
 from ingest.profiles.limits import DEFAULT_LIMITS
-from tests.django.access import test_token_cache as followed
-from tests.django.access.test_token_cache import ONE, TWO
-from tests.django.tenants.test_settings_cache import Database as SettingsDatabase
-from tests.integration.ring.conftest import Server, server
+from tests.support.ring.real_redis import Server, server
 from tests.support.singletons import override
+from tests.support.site import token_store
+from tests.support.site.settings_store import Database as SettingsDatabase
+from tests.support.site.token_store import ONE, TWO
 
 __all__ = ["server"]
 
 
-class Database(followed.Database):
+class Database(token_store.Database):
     """Tokens, and a clock that advances on each read."""
 
     def token_revision(self) -> TokenRevision:

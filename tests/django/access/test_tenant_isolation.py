@@ -38,10 +38,10 @@ from ingest.inbox.types import Cause
 from ingest.models import AlertmanagerRecord, Membership, TenantReceiver
 from ingest.profiles.elf import MAGIC
 from ingest.saved_items import Setting
-from tests.django.access.conftest import BY, Site
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override
+from tests.support.site.access_site import BY, Site
 from tests.support.site.routes import ROWS, RULES, Kind, Persona, Row
 
 JSON = "application/json"

@@ -16,7 +16,7 @@ from django.test import Client
 from ingest import models
 from ingest.access.types import Scope
 from ingest.models import ApiToken, AuditEntry, Membership
-from tests.django.access.conftest import ADMIN_TOKEN, BY, Site, make_token
+from tests.support.site.access_site import ADMIN_TOKEN, BY, Site, make_token
 from tests.support.site.page_text import html_of
 from tests.support.site.routes import Persona
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from html import unescape
 
 from ingest.models import ApiToken, AuditEntry, Tenant, TenantChange
-from tests.django.admin.conftest import Admin, make_token, staff_with
+from tests.support.site.admin_site import Admin, make_token, staff_with
 from tests.support.site.page_text import html_of
 
 TOKENS, TENANTS = "/admin/ingest/apitoken/", "/admin/ingest/tenant/"

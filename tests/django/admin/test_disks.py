@@ -6,8 +6,8 @@ from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.cluster.disk_records import save_free_space
 from ingest.models import DiskRecord
 from ingest.time_units import MS_PER_HOUR, NS_PER_MS
-from tests.django.admin.conftest import Admin
-from tests.django.admin.test_overview import words
+from tests.support.site.admin_overview import words
+from tests.support.site.admin_site import Admin
 
 GIB = 1 << 30
 

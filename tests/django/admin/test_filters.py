@@ -10,7 +10,7 @@ from ingest.adapters.tenants.tenant_records import save_tenant
 from ingest.adapters.tenants.token_records import revoke_token
 from ingest.models import ApiToken, Tenant
 from ingest.operations.types import Actor
-from tests.django.admin.conftest import BY, Admin, make_block, make_token
+from tests.support.site.admin_site import BY, Admin, make_block, make_token
 
 
 def shown(site: Admin, path: str, words: list[str]) -> set[str]:

@@ -9,9 +9,10 @@ from ingest.inbox.types import HourCount, PushStatus
 from ingest.profiles.reasons import Reason
 from ring.core.replication import UNREPLICATED
 from ring.core.roster import Roster, RosterMember
-from tests.django.admin.conftest import Admin, make_block, staff_with
-from tests.django.ui.test_pages import FixedRingView, ring_of
 from tests.support.singletons import override
+from tests.support.site.admin_overview import words
+from tests.support.site.admin_site import Admin, make_block, staff_with
+from tests.support.site.fixed_ring import FixedRingView, ring_of
 from tests.support.site.health import FixedHealth
 
 
@@ -24,11 +25,6 @@ def numbers(page: str, tile: str) -> list[str]:
 def header(page: str) -> str:
     """Return the text that precedes a page's main content."""
     return " ".join(re.sub(r"<[^>]+>", " ", page.partition('id="content"')[0]).split()) + " "
-
-
-def words(page: str) -> str:
-    """Return the text of a page, without its tags and with single spaces."""
-    return " ".join(re.sub(r"<[^>]+>", " ", page.partition('class="admin-overview"')[2]).split())
 
 
 def test_the_overview_sums_the_catalogue_and_the_tokens(site: Admin) -> None:

@@ -9,7 +9,7 @@ from django.contrib.staticfiles import finders
 from django.test import Client
 
 from ingest.models import AuditEntry, Membership, ProfileDeletion, RuleGroup, TenantChange
-from tests.django.admin.conftest import Admin
+from tests.support.site.admin_site import Admin
 from tests.support.site.page_text import html_of
 
 LISTS = (

@@ -15,7 +15,7 @@ from django.core.management.base import CommandError
 from django.test import override_settings
 
 from ingest.models import AuditEntry, BlockRecord, MetricBlockRecord, Tenant, TenantChange
-from tests.django.admin.conftest import Admin, make_block, staff_with
+from tests.support.site.admin_site import Admin, make_block, staff_with
 from tests.support.site.page_text import html_of
 
 DAY_MS = 86_400_000

@@ -8,7 +8,7 @@ from html import unescape
 import pytest
 
 from ingest.models import AuditEntry, Tenant, TenantChange
-from tests.django.admin.conftest import Admin, staff_with
+from tests.support.site.admin_site import Admin, staff_with
 from tests.support.site.page_text import html_of
 
 OWN = "- {action: labeldrop, regex: pod}"

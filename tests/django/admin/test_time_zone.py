@@ -8,7 +8,7 @@ import pytest
 
 from ingest.models import ApiToken
 from ingest.ui.time_zone import COOKIE
-from tests.django.admin.conftest import Admin
+from tests.support.site.admin_site import Admin
 
 
 @pytest.mark.parametrize("path", ["/admin/", "/admin/ingest/blockrecord/"])

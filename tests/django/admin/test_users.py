@@ -10,7 +10,7 @@ from django.test import Client
 
 from ingest.models import AuditEntry, Membership
 from ingest.ui.admin.users import USEFUL_PERMISSIONS
-from tests.django.admin.conftest import Admin, staff_with
+from tests.support.site.admin_site import Admin, staff_with
 from tests.support.site.page_text import html_of
 
 USERS = "/admin/auth/user/"

@@ -12,10 +12,10 @@ from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import MissingSource, SourceReport
-from tests.django.api.conftest import Site
 from tests.support.clients.coding_agent import run_against_site, text_of
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 from tests.support.site.fakes import FixedInbox, UnusedLimits
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from ingest.api.rpc.errors import ConnectError, error_response
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from tests.django.api.conftest import Site
+from tests.support.site.api_site import Site
 
 PUSH = "push.v1.PusherService/Push"
 TYPES = "querier.v1.QuerierService/ProfileTypes"

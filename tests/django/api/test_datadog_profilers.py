@@ -6,8 +6,8 @@ import pytest
 from django.http import HttpResponse
 
 from ingest.profiles.reasons import Reason
-from tests.django.api.conftest import Site
 from tests.support.formats.datadog import RECORDED, event, form, recorded
+from tests.support.site.api_site import Site
 
 INPUT = "profiling/v1/input"
 CLIENT = {"DD-EVP-ORIGIN": "dd-trace-py", "DD-EVP-ORIGIN-VERSION": "4.16.1", "User-Agent": "DDProf/1.0.0"}

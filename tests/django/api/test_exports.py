@@ -13,9 +13,9 @@ from django.http import HttpResponse
 
 from ingest.api.proto import otlp_pb2, profile_pb2
 from ingest.profiles.exports.formats import EXPORTERS, ExportFormat
-from tests.django.api.conftest import Site
 from tests.support.profiles.listings import stacks_of_tree
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 STACKS = {("main", "a;b"): 5, ("main", "=cmd()", "<script>"): 7, ("main",): 1}

@@ -14,9 +14,9 @@ from ingest.profiles.limits import DEFAULT_LIMITS
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
-from tests.django.api.conftest import Site
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 from tests.support.site.fakes import NoTenants
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"

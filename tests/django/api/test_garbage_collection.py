@@ -13,10 +13,10 @@ from django.core.handlers.wsgi import WSGIHandler
 
 from ingest.api.push_application import PushApplication
 from ingest.wiring import processes
-from tests.django.api.conftest import Site
-from tests.django.api.test_push_application import short_way
-from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
+from tests.support.site.push_application import short_way
+from tests.support.site.push_requests import PUSH, push_request
 
 #: Simulates the loaded application: many times more objects than recent requests can leave.
 LOADED_OBJECTS = 200_000

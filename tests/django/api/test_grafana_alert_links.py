@@ -20,10 +20,10 @@ from django.test import Client, override_settings
 from ingest.adapters.alerting import rule_records
 from ingest.jobs.rules import evaluate_due
 from ingest.profiles.record.acks import AckCode
-from tests.django.access.test_deletion_permissions import ReadyRing
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import MemoryQuerier, default_settings
+from tests.support.site.ready_ring import ReadyRing
 from tests.support.storage.pushes import Group, samples
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 

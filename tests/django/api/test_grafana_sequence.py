@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.django.api.conftest import Site
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: When the profiles were taken, in milliseconds.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import gzip
 import json
-import struct
 from urllib.parse import unquote
 
 import pytest
@@ -18,31 +17,13 @@ from ingest.api.proto import push_pb2, rpc_status_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason, Rejection
-from tests.django.api.conftest import Site
-from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
+from tests.support.site.grpc_web import opened
+from tests.support.site.push_requests import PUSH, push_request
 
 TYPES = "querier.v1.QuerierService/ProfileTypes"
 WEB = "application/grpc-web+proto"
-
-
-def opened(response: HttpResponse) -> tuple[list[bytes], dict[str, str]]:
-    """Return the messages and the trailers of a response."""
-    body = response.content
-    if "-text" in response["Content-Type"]:
-        body = base64.b64decode(body, validate=True)
-    messages: list[bytes] = []
-    trailers: dict[str, str] = {}
-    while body:
-        flags, length = struct.unpack_from(">BI", body)
-        content, body = body[5 : 5 + length], body[5 + length :]
-        assert len(content) == length
-        if flags & 0x80:
-            assert not body, "nothing follows the trailers"
-            trailers = dict(line.split(": ", 1) for line in content.decode("ascii").splitlines())
-        else:
-            messages.append(content)
-    return messages, trailers
 
 
 def rejected(response: HttpResponse) -> tuple[int, str]:

@@ -9,9 +9,9 @@ from django.test import Client
 
 from ingest.operations.facts import IngesterReport, Service
 from ingest.operations.health import HealthChecks
-from tests.django.ui.test_pages import FixedRingView
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
 from tests.support.singletons import override
+from tests.support.site.fixed_ring import FixedRingView
 from tests.support.site.health import FixedHealth
 
 FULL = IngesterReport(rejection="/srv has 400 MiB free, less than the 512 MiB that must stay free.")

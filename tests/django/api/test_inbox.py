@@ -12,9 +12,9 @@ from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
-from tests.django.api.conftest import Site
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 from tests.support.site.fakes import FixedInbox
 
 LABELS = (("__name__", "process_cpu"), ("service_name", "checkout"))

@@ -6,18 +6,17 @@ import dataclasses
 import gzip
 import json
 from io import BytesIO
-from urllib.parse import urlencode
 
 import pytest
 from django.conf import settings as current
-from django.http import HttpResponse
 
 from ingest.api.http.form import MAX_HEADER_BYTES, MAX_PARTS, read_form
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.reasons import Reason, Rejection
-from tests.django.api.conftest import Site
-from tests.django.api.test_push_application import seen, short_way
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
+from tests.support.site.ingest_requests import BOUNDARY, FORM, form, ingest
+from tests.support.site.push_application import seen, short_way
 
 SPEEDSCOPE = json.dumps(
     {
@@ -26,24 +25,6 @@ SPEEDSCOPE = json.dumps(
         "profiles": [{"type": "sampled", "unit": "seconds", "samples": [[0]], "weights": [1]}],
     }
 ).encode()
-BOUNDARY = "----x"
-FORM = f"multipart/form-data; boundary={BOUNDARY}"
-
-
-def form(*parts: tuple[str, bytes], boundary: str = BOUNDARY, headers: str = "") -> bytes:
-    body = b""
-    for name, content in parts:
-        head = f'--{boundary}\r\nContent-Disposition: form-data; name="{name}"; filename="{name}"\r\n{headers}\r\n'
-        body += head.encode() + content + b"\r\n"
-    return body + f"--{boundary}--\r\n".encode()
-
-
-def ingest(
-    site: Site, body: bytes, content_type: str = "", path: str = "ingest", headers: dict[str, str] | None = None,
-    **query: str,
-) -> HttpResponse:  # fmt: skip
-    address = f"{path}?{urlencode({'name': 'app.cpu{region=eu}', **query})}"
-    return site.post(address, body, content_type, **(headers or {}))
 
 
 @pytest.mark.parametrize("path", ["ingest", "pyroscope/ingest"])

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.django.api.conftest import Site
-from tests.django.api.test_ingest import FORM, form, ingest
 from tests.support.formats.jfr.recording_writer import write_chunk
+from tests.support.site.api_site import Site
+from tests.support.site.ingest_requests import FORM, form, ingest
 
 FOLDER = Path(__file__).parents[2] / "unit" / "profiles" / "formats" / "jfr" / "recordings"
 PACKED = (FOLDER / "agent.jfr.gz").read_bytes()

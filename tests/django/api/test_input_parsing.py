@@ -32,9 +32,9 @@ from ingest.text.units import parse_period
 from ingest.ui.admin.limit_fields import LimitField
 from ingest.ui.admin.time_fields import SplitTimestampField, TimestampField
 from phlareweb.config.env import Environment
-from tests.django.api.conftest import Site
-from tests.django.api.test_ingest import ingest
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
+from tests.support.site.ingest_requests import ingest
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 MINUTE_MS = 60_000

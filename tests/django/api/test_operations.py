@@ -13,8 +13,8 @@ from ingest.api.documentation import _document, document
 from ingest.api.proto import push_pb2
 from ingest.api.urls import urlpatterns
 from ingest.operations.facts import Service
-from tests.django.api.conftest import Site
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 from tests.support.site.health import FixedHealth
 from tests.support.site.openapi_check import strict
 

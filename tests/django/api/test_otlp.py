@@ -22,11 +22,11 @@ from ingest.api.proto import otlp_pb2, rpc_status_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason
-from tests.django.api.conftest import Site
-from tests.django.api.test_grpc_web import opened
 from tests.support.formats.otlp.requests import Request
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 from tests.support.site.fakes import NoTenants
+from tests.support.site.grpc_web import opened
 
 PATH = "v1development/profiles"
 RPC = "opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export"

@@ -11,9 +11,9 @@ import pytest
 from ingest.api.proto.otlp_metrics_pb2 import ExportMetricsServiceResponse
 from ingest.profiles.record.acks import AckCode
 from ingest.storage.metrics.record import decode_samples
-from tests.django.api.conftest import Site
 from tests.support.formats.otlp.metrics import request
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 from tests.support.writing.native_histograms import decoded_samples_by_kind
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 

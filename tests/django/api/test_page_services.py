@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ingest.api.connect.page_services import UNIMPLEMENTED
-from tests.django.api.conftest import Site
+from tests.support.site.api_site import Site
 
 
 def test_the_version_service_reports_the_read_api_version(site: Site) -> None:

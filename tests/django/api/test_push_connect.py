@@ -11,21 +11,12 @@ import pytest
 from ingest.api.proto import push_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.reasons import Reason
-from tests.django.api.conftest import Site
 from tests.support.profiles.pprof import pprof
-
-PUSH = "push.v1.PusherService/Push"
-LABELS = {"__name__": "process_cpu", "service_name": "web"}
-
-
-def push_request(*profiles: bytes, labels: dict[str, str] = LABELS) -> push_pb2.PushRequest:
-    request = push_pb2.PushRequest()
-    series = request.series.add()
-    for name, value in labels.items():
-        series.labels.add(name=name, value=value)
-    for raw in profiles:
-        series.samples.add(raw_profile=raw)
-    return request
+from tests.support.site.api_site import Site
+from tests.support.site.push_requests import (
+    PUSH,
+    push_request,
+)
 
 
 def test_a_valid_push_returns_an_empty_200_in_the_codec_of_the_request(site: Site) -> None:

@@ -10,10 +10,10 @@ from google.protobuf import json_format
 from ingest.api.proto import profile_pb2, querier_pb2, types_pb2
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.querier.types import MissingSource, Selection, SourceReport
-from tests.django.api.conftest import Site
-from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.profiles.listings import stacks_of_tree
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
+from tests.support.site.push_requests import PUSH, push_request
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 

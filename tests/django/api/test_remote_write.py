@@ -9,8 +9,8 @@ import pytest
 from django.http import HttpResponse
 
 from ingest.profiles.record.acks import AckCode
-from tests.django.api.conftest import Site
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 from tests.support.writing.native_histograms import message
 from tests.support.writing.remote_write import RECORDED, Request2, field, series, snappy
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always

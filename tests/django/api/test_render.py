@@ -9,8 +9,8 @@ from django.http import HttpResponse
 
 from ingest.profiles.exports.timeline import snapped, step_seconds, timeline
 from ingest.querier.types import MissingSource, SourceReport
-from tests.django.api.conftest import Site
 from tests.support.profiles.pprof import STACKS, pprof
+from tests.support.site.api_site import Site
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 HEAP = "memory:inuse_objects:count:space:bytes"

@@ -14,8 +14,8 @@ from django.conf import settings as current
 from ingest.cli import server
 from ingest.cli.main import cli
 from ingest.querier.types import UnavailableError
-from tests.django.api.conftest import Site
 from tests.support.comparing.fortnight import BOTH, END_MS, USUAL, Fortnight
+from tests.support.site.api_site import Site
 
 pytestmark = pytest.mark.django_db
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"

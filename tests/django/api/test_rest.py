@@ -15,9 +15,9 @@ from ingest.profiles.reasons import Reason
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind
 from ingest.querier.types import MissingSource, Selection, SourceReport, UnavailableError
-from tests.django.api.conftest import Site
-from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
+from tests.support.site.push_requests import PUSH, push_request
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 

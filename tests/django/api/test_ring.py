@@ -17,8 +17,8 @@ from ring.core.desc import Instance, RingDesc
 from ring.core.hashring import Snapshot
 from ring.core.replication import RingRules
 from ring.core.states import InstanceState
-from tests.django.ui.test_pages import FixedRingView
 from tests.support.singletons import override
+from tests.support.site.fixed_ring import FixedRingView
 from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 
 NOW_MS = 1_000_000

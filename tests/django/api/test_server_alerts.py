@@ -13,7 +13,7 @@ from django.core.management import call_command
 
 from ingest.alerting.rules.groups import Rule, parse_file
 from ingest.application.rule_groups import groups_of
-from tests.django.api.conftest import Site
+from tests.support.site.api_site import Site
 
 ROOT = Path(__file__).resolve().parents[3]
 FILE = ROOT / "deploy" / "prometheus" / "phlareweb.yaml"

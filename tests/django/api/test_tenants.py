@@ -7,9 +7,9 @@ import dataclasses
 import pytest
 from django.conf import settings as current
 
-from tests.django.api.conftest import Site
-from tests.django.api.test_push_connect import LABELS, PUSH, push_request
 from tests.support.profiles.pprof import pprof
+from tests.support.site.api_site import Site
+from tests.support.site.push_requests import LABELS, PUSH, push_request
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from google.protobuf import json_format
 
 from ingest.api.proto import querier_pb2
 from ingest.profiles.frame_filter import MAX_CONDITIONS, FrameFilter
-from tests.django.api.conftest import Site
+from tests.support.site.api_site import Site
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 

@@ -18,13 +18,13 @@ from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
-from tests.django.api.conftest import Site
-from tests.django.api.test_ingest import BOUNDARY, FORM, form
 from tests.support.formats.importing import recording
 from tests.support.formats.jfr.recording_writer import Event, write_chunk
 from tests.support.profiles.pprof import STACKS, pprof
 from tests.support.profiles.pprof_model import Profile, Sample
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
+from tests.support.site.ingest_requests import BOUNDARY, FORM, form
 
 
 @pytest.mark.parametrize(

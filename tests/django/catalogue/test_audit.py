@@ -23,7 +23,7 @@ from ingest.models import BlockRecord, ProfileDeletion
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.time_units import NS_PER_DAY
-from tests.django.catalogue.test_rebuild import meta
+from tests.support.catalogue.block_metas import meta
 from tests.support.storage.memory_bucket import DepthFirstBucket, MemoryBucket
 from tests.support.storage.permissions import unreadable
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ingest.wiring import compaction
-from tests.django.verification.test_verification import run
+from tests.support.catalogue.verification import run
 from tests.support.model.in_process import merger_by_service
 from tests.support.model.ledger import END_MS, Ledger
 from tests.support.model.workload import DAY_MS, SERVICES

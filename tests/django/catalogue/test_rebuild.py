@@ -18,24 +18,14 @@ from ingest.adapters.catalogue.identity_records import advance_sequence
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord
-from ingest.storage.block.meta import FORMATS, BlockFile, BlockMeta, BlockStats
+from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import BucketError
 from ingest.storage.files.fs import escape_component
+from tests.support.catalogue.block_metas import key_of, meta
 from tests.support.storage.memory_bucket import MemoryBucket
 
 pytestmark = pytest.mark.django_db
-
-
-def meta(number: int, tenant: str = "Team A") -> BlockMeta:
-    ulid = f"01{number:024d}"
-    files = tuple(BlockFile(path, 100 + number, 1, "0" * 16) for path in FORMATS)
-    stats = BlockStats(series=1, rows=2, profiles=1, samples=3)
-    return BlockMeta(1, ulid, tenant, "ingester-0", 10**18, number, number + 5, 1, (ulid,), stats, files, FORMATS)
-
-
-def key_of(block: BlockMeta) -> str:
-    return f"{escape_component(block.tenant)}/{block.ulid}/meta.json"
 
 
 @dataclass

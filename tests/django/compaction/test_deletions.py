@@ -20,7 +20,7 @@ from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.storage.block.meta import FORMATS
 from ingest.storage.block.reader import Block
 from ingest.time_units import NS_PER_HOUR
-from tests.django.compaction.conftest import DELAY_NS, MINUTE_NS, START_NS, Scene
+from tests.support.catalogue.compaction import DELAY_NS, MINUTE_NS, START_NS, Scene
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, samples
 

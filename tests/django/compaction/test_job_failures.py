@@ -22,7 +22,7 @@ from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.errors import BucketError
 from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
-from tests.django.compaction.conftest import Clocked, Scene, SetMerger
+from tests.support.catalogue.compaction import Clocked, Scene, SetMerger
 from tests.support.storage.memory_bucket import MemoryBucket
 
 PROFILES = list(range(40, 100))

@@ -32,7 +32,7 @@ from ingest.storage.metrics.block import SampleBlock, write_samples
 from ingest.storage.metrics.samples import merged
 from ingest.storage.metrics.series_list import listed_metrics
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
-from tests.django.compaction.conftest import DELAY_NS, GRACE_NS, HELD_NS, START_NS, Clocked, Scene
+from tests.support.catalogue.compaction import DELAY_NS, GRACE_NS, HELD_NS, START_NS, Clocked, Scene
 from tests.support.promql.histograms import Histogram
 from tests.support.storage.merging import ulids
 from tests.support.writing.native_histograms import decoded_samples_by_kind, named_histograms

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ingest.maintenance.retention.service import Retention
-from tests.django.retention.conftest import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, Clocked, Scene, meta
+from tests.support.catalogue.retention import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, Clocked, Scene, meta
 
 
 def test_a_clock_that_jumps_ahead_deletes_nothing(scene: Scene) -> None:

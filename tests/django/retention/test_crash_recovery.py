@@ -10,7 +10,7 @@ from ingest.maintenance.retention.plan import BlockState, CatalogueBlock
 from ingest.maintenance.retention.service import Retention, RetentionDatabaseError
 from ingest.models import BlockRecord
 from ingest.storage.files.errors import BucketError
-from tests.django.retention.conftest import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, Clocked, Scene, folder_of, meta
+from tests.support.catalogue.retention import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, Clocked, Scene, folder_of, meta
 from tests.support.storage.memory_bucket import MemoryBucket
 
 THIRTY_DAYS = 30 * DAY_NS

@@ -16,7 +16,7 @@ from ingest.maintenance.retention.service import ClockSkewError, RetentionResult
 from ingest.models import AuditEntry, BlockRecord
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.retention_rules import periods_of
-from tests.django.retention.conftest import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, START_NS, Scene, folder_of, meta
+from tests.support.catalogue.retention import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, START_NS, Scene, folder_of, meta
 
 THIRTY_DAYS = 30 * DAY_NS
 PERIODS = [

@@ -14,7 +14,7 @@ from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.retention_rules import Periods, periods_of
-from tests.django.retention.conftest import DAY_NS, START_NS, Scene, meta
+from tests.support.catalogue.retention import DAY_NS, START_NS, Scene, meta
 
 
 def queries_of_a_round(scene: Scene) -> int:

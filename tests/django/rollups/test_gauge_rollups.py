@@ -16,7 +16,7 @@ from ingest.profiles.stacks.columns import SampleType
 from ingest.query_executor.messages import ReadOp
 from ingest.storage.rollups import schema
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
-from tests.django.rollups.conftest import START_NS, TENANT, Scene
+from tests.support.catalogue.rollups import START_NS, TENANT, Scene
 from tests.support.storage.pushes import Group, samples
 
 HEAP = (SampleType("inuse_space", "bytes"),)

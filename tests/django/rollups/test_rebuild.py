@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.models import RollupRecord
-from tests.django.rollups.conftest import Scene, profile
+from tests.support.catalogue.rollups import Scene, profile
 
 
 def test_a_rebuild_restores_the_history_also_of_expired_profiles(scene: Scene) -> None:

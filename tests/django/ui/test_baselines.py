@@ -15,11 +15,11 @@ from ingest.api.mcp.endpoints import EndpointLines, read_endpoint_lines
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.text.service_lines import endpoint_lines, line_table_lines
 from ingest.text.units import parse_stored_duration
-from tests.django.test_call_storage import START_MS, push
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.model.in_process import in_process
 from tests.support.singletons import override
+from tests.support.site.call_requests import START_MS, push
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import figures, html_of, open_row, text_of
 

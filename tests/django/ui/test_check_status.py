@@ -16,10 +16,10 @@ from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
 from ingest.insights.findings.suppression import SuppressedChange, SuppressionRule
 from ingest.profiles.call_types import CALL_DURATION, CALLS
 from ingest.text.check_lines import check_lines
-from tests.django.ui.test_incidents import TENANT, Outage, outage  # noqa: F401
-from tests.django.ui.test_process_state_pages import MARKUP, process, site_with
+from tests.support.findings.outage import TENANT, Outage
 from tests.support.findings.simulated_process import steady
 from tests.support.findings.troubles import cascade
+from tests.support.site.process_state_site import MARKUP, process, site_with
 
 pytestmark = pytest.mark.django_db
 
@@ -54,7 +54,7 @@ def test_suppressed_changes_and_failing_checks_are_shown(tmp_path: Path, client:
 
 @pytest.mark.parametrize(("minutes", "rules"), [(3, ["not_persistent"]), (9, [])])
 def test_an_incident_is_listed_unless_it_has_notified(
-    outage: Outage,  # noqa: F811
+    outage: Outage,
     client: Client,
     minutes: int,
     rules: list[str],

@@ -9,14 +9,14 @@ from django.test import Client
 
 from ingest.insights.findings.shortfalls.jobs import WatchedJob
 from ingest.insights.findings.shortfalls.wording import job_finding
-from tests.django.ui.test_incidents import Outage, outage, post  # noqa: F401
+from tests.support.findings.outage import Outage, post
 from tests.support.findings.troubles import MINUTE_MS
 from tests.support.site.page_text import html_of
 
 pytestmark = pytest.mark.django_db
 
 
-def test_retired_jobs_stay_silent_until_they_resume_and_stop_again(outage: Outage, client: Client) -> None:  # noqa: F811
+def test_retired_jobs_stay_silent_until_they_resume_and_stop_again(outage: Outage, client: Client) -> None:
     def tick(minute: int, missed: int) -> list[str]:
         missed_ms = outage.start_ms + missed * MINUTE_MS
         times = {"interval_ms": MINUTE_MS, "started_ms": missed_ms - MINUTE_MS, "missed_ms": missed_ms}

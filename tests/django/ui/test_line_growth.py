@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from ingest.profiles.stacks.columns import Labels
-from tests.django.test_call_storage import START_MS, push
-from tests.django.ui.test_service_pages import END_MS, MS, SERVER, GetPage, Stacks, bucket, uploads
 from tests.support.model.in_process import in_process
 from tests.support.profiles.pprof_model import Frame, Profile, Sample
 from tests.support.singletons import override
+from tests.support.site.call_requests import START_MS, push
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import html_of, line_rows, open_row, text_of
+from tests.support.site.service_uploads import END_MS, MS, SERVER, GetPage, Stacks, bucket, uploads
 
 pytestmark = pytest.mark.django_db
 

@@ -11,8 +11,8 @@ import pytest
 
 from ingest.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT
 from ingest.text.outcome_lines import outcome_lines
-from tests.django.ui.test_process_state_pages import END_MS, MARKUP, process, section, site_with
 from tests.support.findings.simulated_process import PAY, added, steady
+from tests.support.site.process_state_site import END_MS, MARKUP, process, section, site_with
 
 pytestmark = pytest.mark.django_db
 

@@ -11,11 +11,11 @@ from random import Random
 import pytest
 
 from ingest.text.service_lines import OUTSIDE_CALLS, endpoint_lines, line_table_lines
-from tests.django.test_call_storage import START_MS, push
 from tests.support.comparing.consumers import consume, generated_releases, probe
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.model.in_process import in_process
+from tests.support.site.call_requests import START_MS, push
 from tests.support.site.page_text import html_of, line_rows, text_of
 
 pytestmark = pytest.mark.django_db

@@ -11,9 +11,8 @@ import pytest
 
 from phlareweb.web.bundling import bundled
 from tests.support.cluster.cluster import START_SECONDS
+from tests.support.site.page_modules import NODE, ROOT
 
-ROOT = Path(__file__).resolve().parents[3]
-NODE = shutil.which("node")
 TESTS = sorted((ROOT / "tests" / "page").glob("*.test.js"))
 
 pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later")

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-import math
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from html import unescape
 from itertools import product
@@ -14,51 +13,37 @@ from pathlib import Path
 import pytest
 from django.test import Client
 
-from ingest.profiles.stacks.columns import Labels
 from ingest.text.service_lines import endpoint_lines, line_table_lines
-from tests.django.test_call_storage import START_MS, push
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import _LIMITS, in_process
-from tests.support.model.workload import DAY_MS, HOUR_MS
-from tests.support.profiles.pprof_model import Frame, Profile, Sample
+from tests.support.model.workload import DAY_MS
+from tests.support.profiles.pprof_model import Frame
 from tests.support.singletons import override
+from tests.support.site.call_requests import START_MS, push
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import figures, html_of, line_rows, open_row, text_of
+from tests.support.site.service_uploads import (
+    END_MS,
+    MIB,
+    MS,
+    SERVER,
+    GetPage,
+    Stacks,
+    bucket,
+    uploads,
+)
 
 pytestmark = pytest.mark.django_db
 
-MS, MIB, END_MS = 10**6, 1 << 20, START_MS + HOUR_MS
 ROUTE, STATEMENT, ERROR = "/<i>books", "SELECT <i>name FROM author", "<i>Error"
 BOOKS = {"service": "shop", "route": ROUTE, "method": "GET"}
-SERVER = ("handle", "/env/site-packages/server.py", 1)
 EXECUTE = ("CursorWrapper._execute", "/env/site-packages/django/db/backends/utils.py", 100)
 RECEIVE = ("readinto", "/usr/lib/python3.11/socket.py", 700)
 TIMES = {"from": START_MS, "until": END_MS}
-NS, COUNT = "nanoseconds", "count"
-TYPES = {
-    "calls": (("calls", COUNT), ("duration", NS)),
-    "call_durations": (("calls", COUNT), ("duration", NS)),
-    "call_failures": (("failures", COUNT), ("duration", NS)),
-    "call_samples": (("wall", NS), ("cpu", NS), ("calls", COUNT)),
-    "sql": (("queries", COUNT), ("duration", NS)),
-    "outgoing": (("requests", COUNT), ("duration", NS), ("errors", COUNT)),
-    "stalls": (("stall", NS), ("stalls", COUNT)),
-    "call_queue": (("queued", COUNT), ("wait", NS)),
-    "process_cpu": (("cpu", NS),),
-    "wall": (("wall", NS),),
-    "memory": (("inuse_resident_space", "bytes"), ("inuse_space", "bytes")),
-}
-PERIODS = {"process_cpu": ("cpu", NS), "wall": ("wall", NS), "memory": ("space", "bytes")}
-Stacks = dict[str, Sequence[tuple[tuple[Frame, ...], tuple[int, ...]]]]
-GetPage = Callable[..., str]
 
 
 def own(line: int, *callees: Frame) -> tuple[Frame, ...]:
     return SERVER, ("books", "/app/views.py", line), *callees
-
-
-def bucket(duration_ms: int) -> Frame:
-    return f"<= {math.ceil(2 ** (math.ceil(8 * math.log2(duration_ms * MS)) / 8))} ns", "", 0
 
 
 #: A minute of 1.4, from the profiler of version 0.8: 60 calls of 30 ms, whose wall time is counted twice.
@@ -83,19 +68,6 @@ NEW: Stacks = {
         (own(14, RECEIVE), (2400 * MS,)),
     ],
 }
-
-
-def uploads(stacks: Stacks, minute: int, call: dict[str, str], **labels: str) -> Iterator[tuple[Labels, bytes]]:
-    for name, samples in stacks.items():
-        of_call = tuple((call | ({"outcome": "slow"} if name == "call_samples" else {})).items())
-        profile = Profile(
-            [Sample(*one, of_call) for one in samples],
-            TYPES[name],
-            PERIODS.get(name, ("", "")),
-            time_ns=(START_MS + 60_000 * minute + 1) * MS,
-            duration_ns=60_000 * MS,
-        )
-        yield tuple({"__name__": name, "service_name": "shop", **labels}.items()), profile.encode()
 
 
 @pytest.fixture

@@ -12,10 +12,10 @@ from django.test import Client
 
 from ingest.ui.time_zone import COOKIE
 from tests.support.querying.memory_sources import NOW_MS
+from tests.support.querying.service_fleet import START_MS, Fleet, rolled_back
 from tests.support.singletons import override
 from tests.support.site.fakes import FixedInbox, default_settings
 from tests.support.site.page_text import html_of
-from tests.unit.insights.service_stats.test_overview import START_MS, Fleet, rolled_back
 
 pytestmark = pytest.mark.django_db
 

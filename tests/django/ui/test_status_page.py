@@ -11,8 +11,8 @@ from django.test import Client
 
 from ingest.operations.health import ComponentCheck, HealthChecks
 from ring.core.states import InstanceState
-from tests.django.ui.test_pages import FixedRingView, ring_of
 from tests.support.singletons import override
+from tests.support.site.fixed_ring import FixedRingView, ring_of
 
 
 def reject() -> str:

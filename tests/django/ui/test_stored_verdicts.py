@@ -19,12 +19,12 @@ from ingest.time_units import NS_PER_HOUR
 from ingest.wiring import processes
 from ingest.wiring.calls import get_verdicts
 from ingest.wiring.metrics import get_comparer
-from tests.django.test_call_storage import START_MS, push
 from tests.support.comparing.traffic import Route, Traffic
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.reference import Condition, Query
 from tests.support.model.workload import HOUR_MS, MINUTE_MS
 from tests.support.singletons import override
+from tests.support.site.call_requests import START_MS, push
 from tests.support.site.fakes import FixedInbox
 from tests.support.site.page_text import html_of, text_of
 

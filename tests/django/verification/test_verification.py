@@ -5,9 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Callable, Iterator
-from io import StringIO
 from pathlib import Path
-from typing import Any
 
 import pytest
 from django.core.management import call_command
@@ -26,6 +24,7 @@ from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import BucketError
 from ingest.storage.metrics.block import write_samples
 from tests.support.archive.stored import merge, profile, upload
+from tests.support.catalogue.verification import run
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.remote_write import named
 
@@ -61,16 +60,6 @@ def use(monkeypatch: pytest.MonkeyPatch, bucket: Bucket) -> None:
     monkeypatch.setattr(
         verify, "get_verifier", lambda is_thorough: Verifier(OrmVerification(), bucket, waits, described, is_thorough)
     )
-
-
-def run(*options: str) -> tuple[int, Any]:
-    """Return the exit code and the JSON."""
-    out = StringIO()
-    try:
-        call_command("verify", "--json", *options, stdout=out)
-    except SystemExit as ended:
-        return int(str(ended.code)), json.loads(out.getvalue())
-    return 0, json.loads(out.getvalue())
 
 
 def files_of(folder: Path) -> dict[str, tuple[int, int]]:

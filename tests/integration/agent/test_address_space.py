@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, run
-from tests.integration.agent.test_interpreters import interpreter
+from tests.support.agent.interpreters import interpreter
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from pathlib import Path
 
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, run
+from tests.support.agent.interpreters import PYTHONS
 from tests.support.cluster.cluster import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
-#: This interpreter, pyenv's interpreters from 3.12 on, and the colon-separated paths in PHLARE_TEST_PYTHONS.
-PYTHONS = [
-    sys.executable,
-    *sorted(map(str, Path.home().glob(".pyenv/versions/3.1[2-5].*[0-9]/bin/python"))),
-    *filter(None, os.environ.get("PHLARE_TEST_PYTHONS", "").split(":")),
-]
 #: Each program, with its exit status and a part of its output that shows it did what it is meant to.
 PROGRAMS = {
     "terminate_in_c_call": (0, "-15"),

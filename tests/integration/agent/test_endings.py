@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
+from tests.support.agent.containers import CONTAINER
 from tests.support.cluster.cluster import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -29,7 +30,6 @@ def serve():
 """
 #: Makes the profiler use its fallback.
 WITHOUT_EXTENSION = "sys.modules['phlareweb.agent._native'] = None; agent.start()\n"
-CONTAINER = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
 def python(code: str) -> list[str]:

@@ -15,8 +15,8 @@ import pytest
 from phlareweb.agent.schemas import MAX_FRAMES
 from tests.integration.agent.programs import linked_stacks, nested_loops, planned, steady
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
-from tests.integration.agent.test_interpreters import interpreter
-from tests.integration.agent.test_stack_links import assert_linked
+from tests.support.agent.interpreters import interpreter
+from tests.support.agent.stack_links import assert_linked
 from tests.support.cluster.cluster import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("sanitizers")]

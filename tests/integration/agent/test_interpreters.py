@@ -14,25 +14,16 @@ import pytest
 
 from tests.integration.agent.programs import awaited_tasks, linked_stacks
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
-from tests.integration.agent.test_stack_links import assert_linked
-from tests.integration.hooks.test_contract import check_contract
+from tests.support.agent.hook_contract import check_contract
+from tests.support.agent.interpreters import interpreter
+from tests.support.agent.stack_links import assert_linked
 from tests.support.cluster.cluster import ROOT, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("interpreters")]
 
-#: ``make pythons`` installs conda-forge's builds here.
-CONDA = ROOT / ".venv" / "pythons"
 FALLBACKS = ("3.14t", "no-compiler")
 
 Profile = Callable[..., subprocess.CompletedProcess[str]]
-
-
-def interpreter(name: str) -> str:
-    if name in ("default", "no-compiler"):
-        return sys._base_executable  # without the editable installation, which would find the checkout's extension
-    if not (path := CONDA / name / "bin" / "python").exists():
-        pytest.skip(f"Python {name} is missing: run make pythons")
-    return str(path)
 
 
 def installed(folder: Path, python: str, **variables: str) -> Path:

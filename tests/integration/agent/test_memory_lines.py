@@ -11,7 +11,7 @@ import pytest
 
 from tests.integration.agent.leaks import GROWTHS, MIB, generate, last_snapshot, measure, sampled_lines
 from tests.integration.agent.receiver import ProfileReceiver
-from tests.integration.agent.test_interpreters import interpreter
+from tests.support.agent.interpreters import interpreter
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

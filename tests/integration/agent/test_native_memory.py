@@ -13,7 +13,7 @@ import pytest
 from phlareweb.agent.schemas import NO_PYTHON_FRAME
 from tests.integration.agent.programs.native_heap import LARGE, WAYS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver
-from tests.integration.agent.test_interpreters import interpreter
+from tests.support.agent.interpreters import interpreter
 from tests.support.cluster.cluster import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("sanitizers")]

@@ -18,11 +18,11 @@ import redis
 from ingest.profiles.outcomes import blames_server
 from tests.integration.agent.programs.unescaped_passwords import NO_DNS
 from tests.integration.agent.receiver import ProfileReceiver
-from tests.integration.ring.conftest import server_binary
 from tests.support.clients.toolchains import python_with, require
 from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.cluster.queue_redis import QueueRedis
+from tests.support.ring.real_redis import server_binary
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, run
-from tests.integration.agent.test_behaviour import PYTHONS
+from tests.support.agent.interpreters import PYTHONS
 from tests.support.cluster.cluster import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

@@ -16,12 +16,12 @@ from ingest.maintenance.importing.staging import MemoryLimits
 from ingest.maintenance.importing.tsdb_block import DELETED
 from ingest.metrics.histograms import GAUGE, KEY_BASE
 from ingest.storage.metrics.block import SampleBlock
-from tests.integration.api.test_tsdb_import import STALE, post
 from tests.support.promql.histograms import Histogram
 from tests.support.promql.prometheus_servers import PROMETHEUS, storing_prometheus
+from tests.support.promql.stale_samples import STALE, post
+from tests.support.storage.import_target import MIDNIGHT, Target
 from tests.support.writing.native_histograms import decoded_samples_by_kind, message
 from tests.support.writing.remote_write import field, series, snappy
-from tests.unit.maintenance.importing.test_service import MIDNIGHT, Target
 
 pytestmark = [pytest.mark.integration, pytest.mark.skipif(PROMETHEUS is None, reason="no prometheus on this machine")]
 

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.promql.parity import Pair, difference
 from tests.support.promql.prometheus_servers import PROMETHEUS, Api, Shop, prometheus, remote_read_prometheus
 
 pytestmark = [
@@ -93,15 +91,6 @@ sum by (__name__) ({job="prometheus", __name__=~"go_.*_total"})
 LISTS = ("series", "labels", "label/__name__/values", "label/goods/values")
 
 
-@dataclass(frozen=True)
-class Pair:
-    """Both servers, and a timestamp up to which both have all samples."""
-
-    theirs: Api
-    ours: Api
-    timestamp: float
-
-
 @pytest.fixture(scope="module")
 def pair(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """One exporter restarts between two scrapes, and the other is down for a while."""
@@ -140,37 +129,6 @@ def _timestamp(theirs: Api) -> float:
     taken = {time_ms % 1000 for line in times_ms for time_ms in line}
     free_ms = next(one for one in range(1, 1000) if one not in taken)
     return min(line[-1] for line in times_ms) // 1000 - 1 - AHEAD_SECONDS + free_ms / 1000
-
-
-def points(line: dict[str, Any]) -> list[tuple[float, float]]:
-    return [(time, float(text)) for time, text in line.get("values") or [line["value"]]]
-
-
-def rows(data: dict[str, Any], *, are_ordered: bool) -> list[tuple[list[tuple[str, str]], list[tuple[float, float]]]]:
-    """Return the result as rows of labels and points. A scalar has no labels."""
-    found = data["result"] if data["resultType"] != "scalar" else [{"metric": {}, "value": data["result"]}]
-    lines = [(sorted(line["metric"].items()), points(line)) for line in found]
-    return lines if are_ordered else sorted(lines)
-
-
-def are_equal(one: tuple[float, float], other: tuple[float, float]) -> bool:
-    """Return whether two points are equal, allowing for floating-point cancellation."""
-    (time, value), (other_time, other_value) = one, other
-    are_no_numbers = math.isnan(value) and math.isnan(other_value)
-    return time == other_time and (are_no_numbers or math.isclose(value, other_value, rel_tol=1e-9, abs_tol=1e-13))
-
-
-def difference(pair: Pair, address: str, parameters: dict[str, object], *, are_ordered: bool = False) -> str | None:
-    """Return both results if they differ, or if there is nothing to compare."""
-    responses = [one.ask(address, parameters) for one in (pair.theirs, pair.ours)]
-    if [status for status, _ in responses] != [200, 200]:
-        return str(responses)[:2000]
-    theirs, ours = (rows(body["data"], are_ordered=are_ordered) for _, body in responses)
-    is_same = [labels for labels, _ in theirs] == [labels for labels, _ in ours] and all(
-        len(one) == len(other) and all(map(are_equal, one, other))
-        for (_, one), (_, other) in zip(theirs, ours, strict=True)
-    )
-    return None if is_same and theirs else f"{theirs}\n  and not\n{ours}"[:4000]
 
 
 def test_instant_and_range_queries_match_prometheus(pair: Pair) -> None:

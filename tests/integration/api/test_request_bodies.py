@@ -17,10 +17,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.django.api.test_ingest import FORM, form
-from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.cluster.cluster import START_SECONDS
 from tests.support.profiles.pprof import pprof
+from tests.support.site.ingest_requests import FORM, form
+from tests.support.site.push_requests import PUSH, push_request
 
 pytestmark = pytest.mark.integration
 ROOT = Path(__file__).resolve().parents[3]

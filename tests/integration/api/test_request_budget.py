@@ -36,10 +36,10 @@ from ingest.metrics.remote_write import unpack_snappy
 from ingest.profiles.budget import MAX_ITEMS, MAX_SERIES, MAX_VALUES
 from ingest.profiles.formats.message_fields import walk
 from phlareweb.gateway.request_body import SMALL_BODY_BYTES
-from tests.django.api.test_ingest import FORM, form
-from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
 from tests.support.profiles.pprof import pprof
+from tests.support.site.ingest_requests import FORM, form
+from tests.support.site.push_requests import PUSH, push_request
 from tests.support.writing.remote_write import field, snappy, varint
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

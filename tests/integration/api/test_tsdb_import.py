@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import json
-import struct
 import time
 from pathlib import Path
 from urllib.parse import urlencode
-from urllib.request import Request, urlopen
 
 import pytest
 
-from tests.integration.api.test_prometheus_parity import Pair, difference
 from tests.support.cluster.cluster import Cluster
+from tests.support.promql.parity import Pair, difference
 from tests.support.promql.prometheus_servers import PROMETHEUS, Api, storing_prometheus
+from tests.support.promql.stale_samples import STALE, post
 from tests.support.promql.tsdb import PROMTOOL, blocks_of
 from tests.support.writing.native_histograms import message
 from tests.support.writing.remote_write import field, series, snappy
@@ -25,7 +24,6 @@ pytestmark = [
 ]
 
 HOURS = 5
-STALE = struct.unpack("<d", struct.pack("<Q", 0x7FF0_0000_0000_0002))[0]
 EXPRESSIONS = (
     "moved_total",
     'moved_heat{pod="ends"}',
@@ -35,13 +33,6 @@ EXPRESSIONS = (
     'count by (__name__) ({job="moved", __name__!="moved_native"})',
     "histogram_count(moved_native)",
 )
-
-
-def post(url: str, body: bytes = b"") -> bytes:
-    with urlopen(
-        Request(url, body, {"Content-Type": "application/x-protobuf"} if body else {}), timeout=60
-    ) as response:
-        return response.read()
 
 
 def history(start: int) -> str:

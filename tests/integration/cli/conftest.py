@@ -2,38 +2,20 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from collections.abc import Iterator
+from http.server import HTTPServer
 from threading import Thread
-from typing import Any
 
 import pytest
 
+from tests.support.clients.command_line import Chat, Run
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
 
 #: Each version of the checkout runs for half of this time.
 HOURS = 0.5
-
-Run = Callable[..., "subprocess.CompletedProcess[str]"]
-
-
-class Chat(BaseHTTPRequestHandler):
-    """Records the messages that it receives."""
-
-    messages: list[dict[str, Any]] = []
-
-    def do_POST(self) -> None:
-        self.messages.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-        self.send_response(200)
-        self.send_header("Content-Length", "0")
-        self.end_headers()
-
-    def log_message(self, *_: object) -> None:
-        """Suppress the request log."""
 
 
 @pytest.fixture(scope="package")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cli.conftest import Run
+from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.formats.native_programs import Program, program
 from tests.support.formats.otlp.requests import Request

@@ -14,7 +14,7 @@ import pytest
 
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.worker_groups import WorkerGroup
-from tests.integration.cli.conftest import Run
+from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import ROOT, Cluster, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

@@ -10,7 +10,7 @@ from urllib.request import HTTPCookieProcessor, build_opener
 
 import pytest
 
-from tests.integration.cli.conftest import Chat
+from tests.support.clients.command_line import Chat
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.launcher import clean_environment, manage
 

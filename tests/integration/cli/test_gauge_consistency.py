@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 import pytest
 
 from ingest.api.proto import profile_pb2
-from tests.integration.cli.conftest import Run
+from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof import pprof
 

@@ -19,7 +19,7 @@ from urllib.parse import urlencode
 import pytest
 
 from ingest.api.proto import profile_pb2
-from tests.integration.cli.conftest import Run
+from tests.support.clients.command_line import Run
 from tests.support.clients.toolchains import java_classes, python_with, require
 from tests.support.cluster.cluster import Cluster
 from tests.support.formats.jfr.recording_writer import Event, run_of, write_chunk

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from ingest.demo.library import load_recordings
-from tests.integration.cli.conftest import Run
+from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import Cluster, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cli.conftest import Run
+from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

@@ -5,25 +5,18 @@ from __future__ import annotations
 import os
 import subprocess
 import time
-from pathlib import Path
 
 import pytest
 
+from tests.support.clients.java_agent import MIN_CPU_NS, SECONDS, SOURCE, agent_jar
 from tests.support.clients.profiled_program import CPU, Program
-from tests.support.clients.toolchains import maven_jar, require, run
+from tests.support.clients.toolchains import require, run
 from tests.support.cluster.cluster import Cluster, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
-#: The agent's artifact in Maven's repository.
-AGENT = "io.pyroscope:agent:2.9.2"
-AGENT_SHA256 = "ad738199a90734f7b8392bae1ab892027d411acb953ef1f00cd6e8e7c669ff8f"
-SOURCE = Path(__file__).parent / "programs" / "java_app" / "JavaApp.java"
 
 SERVICE = "java-app"
-SECONDS = 12.0
-#: The program uses five times as much on any machine; less than this means that the profiler did not work.
-MIN_CPU_NS = SECONDS * 1e9 / 20
 ALLOCATED = "memory:alloc_in_new_tlab_bytes:bytes:space:bytes"
 MONITORS, LOCKS = "mutex:delay:nanoseconds:mutex:count", "block:delay:nanoseconds:block:count"
 TYPES = {
@@ -46,10 +39,6 @@ SETTINGS = {
     "LABELS": "region=eu-west,version=1.2.3",
     "LOG_LEVEL": "error",
 }
-
-
-def agent_jar() -> Path:
-    return maven_jar(AGENT, AGENT_SHA256)
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from tests.integration.clients.test_java_agent import MIN_CPU_NS, SECONDS, SOURCE, agent_jar
+from tests.support.clients.java_agent import MIN_CPU_NS, SECONDS, SOURCE, agent_jar
 from tests.support.clients.profiled_program import Program
 from tests.support.clients.toolchains import require, run
 from tests.support.cluster.cluster import Cluster, wait_for

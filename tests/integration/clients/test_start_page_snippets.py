@@ -23,7 +23,7 @@ import pytest
 import yaml
 
 from ingest.api.proto import otlp_pb2
-from tests.integration.clients.test_java_agent import agent_jar
+from tests.support.clients.java_agent import agent_jar
 from tests.support.clients.profiled_program import CPU, Program
 from tests.support.clients.toolchains import QUICK_GO, go_program, node_project, require, run
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for

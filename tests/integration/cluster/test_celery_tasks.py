@@ -13,13 +13,13 @@ from celery import Celery
 from django.conf import settings
 
 from ingest.adapters.redis.keys import write_queue
-from tests.integration.ring.conftest import server  # noqa: F401
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.manual_cluster import ManualCluster
 from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.cluster.tasks import broker
+from tests.support.ring.real_redis import server  # noqa: F401
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -11,10 +11,10 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.integration.cluster.test_shard_resize import SERVICE, Pusher
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.postgresql import ReplicatedDatabase, skip_reason
+from tests.support.cluster.series_pusher import SERVICE, Pusher
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -12,11 +12,11 @@ from contextlib import closing
 import pytest
 from celery import Celery
 
-from tests.integration.ring.conftest import server  # noqa: F401
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import clean_environment, wait_for
 from tests.support.cluster.manual_cluster import ManualCluster
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
+from tests.support.ring.real_redis import server  # noqa: F401
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

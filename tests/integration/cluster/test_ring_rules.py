@@ -15,11 +15,11 @@ import redis
 from ingest.adapters.read_path.direct_reads import READ_TASK
 from ingest.adapters.redis.keys import read_queue, write_queue
 from ingest.adapters.write_path.batch_writer import BARRIER_TASK
-from tests.integration.ring.conftest import Server, server
 from tests.support.cluster.cluster import suspend
 from tests.support.cluster.ingester_reads import held_by
 from tests.support.cluster.manual_cluster import ManualCluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.ring.real_redis import Server, server
 
 __all__ = ["server"]
 

@@ -24,8 +24,8 @@ from ingest.jobs import compaction, storage
 from ingest.maintenance.compaction.rollups import RollupBuilder
 from ingest.models import CompactionJob
 from ingest.wiring import compaction as compaction_wiring
-from tests.django.compaction.conftest import Scene, SetMerger
-from tests.integration.ring.conftest import Server
+from tests.support.catalogue.compaction import Scene, SetMerger
+from tests.support.ring.real_redis import Server
 from tests.support.singletons import override
 
 pytestmark = [pytest.mark.integration, pytest.mark.django_db]

@@ -21,7 +21,7 @@ import pytest
 from ingest.api.proto import push_pb2
 from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
-from tests.unit.profiles.formats.jfr.test_corpus import TICKS_PER_SECOND
+from tests.support.formats.jfr_corpus import TICKS_PER_SECOND
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -1,5 +1,6 @@
 """A client of a real server, private to one test."""
 
-from tests.integration.queues.conftest import client, server
+from tests.support.ring.real_redis import server
+from tests.support.ring.redis_client import client
 
 __all__ = ["client", "server"]

@@ -9,8 +9,8 @@ from ingest.adapters.redis.keys import inbox_hours_key
 from ingest.adapters.write_path.redis_inbox import RETAINED_HOURS
 from ingest.distributor.types import Outcome
 from ingest.querier.types import UnavailableError
-from tests.integration.inbox.test_redis_inbox import Process
-from tests.integration.ring.conftest import Server
+from tests.support.ring.real_redis import Server
+from tests.support.writing.inbox_process import Process
 
 pytestmark = pytest.mark.integration
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.otlp.conftest import Asked
-from tests.integration.otlp.test_recorded_requests import CPU, OFF_CPU, assert_all_came_back
+from tests.support.clients.otlp_recordings import CPU, OFF_CPU, assert_all_came_back
+from tests.support.clients.otlp_tenant import Asked
 from tests.support.clients.toolchains import go_program
 from tests.support.cluster.cluster import Cluster
 

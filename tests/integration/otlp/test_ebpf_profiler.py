@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from ingest.api.proto import otlp_pb2
-from tests.integration.otlp.conftest import Asked
+from tests.support.clients.otlp_tenant import Asked
 from tests.support.cluster.cluster import Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]

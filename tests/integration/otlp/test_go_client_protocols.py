@@ -12,11 +12,9 @@ from pathlib import Path
 import pytest
 
 from ingest.api.proto import push_pb2, querier_pb2
-from tests.integration.otlp.test_grpc import push_of, two_processes
+from tests.support.clients.otlp_grpc import push_of
 from tests.support.clients.toolchains import go_program
 from tests.support.cluster.cluster import Cluster, wait_for
-
-__all__ = ["two_processes"]
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 

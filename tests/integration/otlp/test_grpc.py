@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import gzip
 import os
 import signal
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import grpc
 import psutil
 import pytest
 
-from ingest.api.proto import health_pb2, push_pb2, querier_pb2
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
-from tests.support.profiles.pprof_model import Profile, Sample
+from ingest.api.proto import health_pb2, querier_pb2
+from tests.support.clients.otlp_grpc import push_of
+from tests.support.cluster.cluster import Cluster, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
@@ -23,30 +21,6 @@ PUSH = "/push.v1.PusherService/Push"
 STACKTRACES = "/querier.v1.QuerierService/SelectMergeStacktraces"
 HEALTH = "/grpc.health.v1.Health/Check"
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-
-
-@pytest.fixture(scope="module")
-def two_processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """A cluster whose two web processes share the gRPC port."""
-    made = Cluster(tmp_path_factory.mktemp("grpc") / "data", grpc_port=free_port(), arguments=("--web-workers=2",))
-    made.start()
-    try:
-        yield made
-    finally:
-        made.kill_everything()
-
-
-def push_of(service: str, value: int) -> bytes:
-    request = push_pb2.PushRequest()
-    series = request.series.add()
-    series.labels.add(name="__name__", value="process_cpu")
-    series.labels.add(name="service_name", value=service)
-    profile = Profile(
-        [Sample((("main", "a.go", 1), ("work", "a.go", 2)), (value,))],
-        time_ns=time.time_ns(),
-    )
-    series.samples.add(raw_profile=gzip.compress(profile.encode()))
-    return request.SerializeToString()
 
 
 def call(port: int, path: str, message: bytes) -> bytes:

@@ -10,28 +10,14 @@ from pathlib import Path
 import grpc
 import pytest
 
-from tests.integration.otlp.conftest import Asked
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.clients.otlp_recordings import assert_all_came_back
+from tests.support.clients.otlp_tenant import Asked
+from tests.support.cluster.cluster import Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 RECORDED = Path(__file__).with_name("recorded")
 EXPORT = "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export"
-CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-OFF_CPU = "off_cpu:off_cpu:nanoseconds::"
-EVENTS = "events:events:count::"
-
-
-def assert_all_came_back(session: Asked) -> None:
-    wait_for(lambda: bool(session.values("service_name")), 90, "the service is known")
-    assert session.values("service_name") == {"shop"}
-    assert session.values("region") == {"eu-west"}
-    assert session.values("thread.name") == {"worker", "idle"}
-    assert session.values("__profile_type__") == {CPU, OFF_CPU, EVENTS}
-    assert session.totals(CPU) == {"total": 200_000_000, "checkout": 200_000_000, "price": 200_000_000}
-    assert session.totals(OFF_CPU) == {"total": 608, "checkout": 608, "wait": 608}
-    assert session.totals(OFF_CPU, '{"thread.name"="idle"}') == {"total": 304, "checkout": 304, "wait": 304}
-    assert session.totals(EVENTS) == {"total": 7, "checkout": 7, "wait": 7}
 
 
 @pytest.mark.parametrize("release", ["0.165", "0.147"])

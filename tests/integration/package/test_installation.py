@@ -18,12 +18,12 @@ import pytest
 
 from deploy.wheels.build_wheels import add_prebuilt
 from ingest.jit import kernel_cache
-from tests.integration.ring.conftest import server_binary
 from tests.support.archive.stored import profile, upload
 from tests.support.cluster.cluster import ROOT, free_port, wait_for
 from tests.support.cluster.installation import START_SECONDS, Installation, build_backend, copy_of_the_checkout, wheel
 from tests.support.cluster.launcher import clean_environment
 from tests.support.cluster.prepared import prepare
+from tests.support.ring.real_redis import server_binary
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(1500)]
 

@@ -2,19 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from tests.support.ring.real_redis import server
+from tests.support.ring.redis_client import client
 
-import pytest
-import redis
-
-from tests.integration.ring.conftest import Server, server
-
-__all__ = ["server"]
-
-
-@pytest.fixture
-def client(server: Server) -> Iterator[redis.Redis]:
-    """A client of the server."""
-    made = server.client()
-    yield made
-    made.close()
+__all__ = ["client", "server"]

@@ -18,7 +18,7 @@ from ingest.jobs.audit import audit_step
 from ingest.jobs.runs import JobTakenError
 from ingest.models import BlockRecord
 from ingest.storage.files.errors import BucketError
-from tests.django.catalogue.test_rebuild import key_of, meta
+from tests.support.catalogue.block_metas import key_of, meta
 from tests.support.singletons import override
 
 pytestmark = [pytest.mark.integration, pytest.mark.django_db]

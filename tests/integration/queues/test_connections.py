@@ -17,8 +17,8 @@ import redis
 
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.write_path.redis_memory import RedisMemory
-from tests.integration.ring.conftest import Server, eventually
 from tests.support.cluster.cluster import ROOT, clean_environment
+from tests.support.ring.real_redis import Server, eventually
 from tests.support.ring.servers import Replicated, replicated
 
 pytestmark = pytest.mark.integration

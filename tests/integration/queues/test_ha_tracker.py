@@ -9,7 +9,7 @@ import redis
 
 from ingest.adapters.write_path.redis_limits import RedisLimits
 from ingest.distributor.ha_tracker import Replica
-from tests.integration.ring.conftest import eventually
+from tests.support.ring.real_redis import eventually
 
 pytestmark = pytest.mark.integration
 

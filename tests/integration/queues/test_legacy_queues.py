@@ -21,8 +21,8 @@ from ring.config import DEFAULT_NAME, RingConfig
 from ring.core.desc import Instance
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
-from tests.integration.ring.conftest import eventually
 from tests.support.cluster.tasks import task_message
+from tests.support.ring.real_redis import eventually
 from tests.support.singletons import override
 
 pytestmark = pytest.mark.integration

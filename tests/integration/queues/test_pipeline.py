@@ -7,7 +7,7 @@ import redis
 
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
-from tests.integration.ring.conftest import Server
+from tests.support.ring.real_redis import Server
 
 pytestmark = pytest.mark.integration
 

@@ -22,8 +22,8 @@ from ingest.distributor.ports import ReplicaSet
 from ingest.ingester.committer import Committer
 from ingest.profiles.record.acks import AckCode
 from ring.core.quorum import QuorumOutcome
-from tests.integration.ring.conftest import Server
 from tests.support.cluster.tasks import write_consumer
+from tests.support.ring.real_redis import Server
 
 pytestmark = pytest.mark.integration
 

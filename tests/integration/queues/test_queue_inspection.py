@@ -9,8 +9,8 @@ from ingest.adapters.redis.celery_internals import parse_task_message
 from ingest.adapters.redis.keys import instance_of_queue, payload_key, read_queue, write_queue
 from ingest.adapters.write_path.redis_queues import QueueInfo, RedisQueues
 from ingest.distributor.reroute import QueuesUnreachableError
-from tests.integration.ring.conftest import Server
 from tests.support.cluster.tasks import task_message
+from tests.support.ring.real_redis import Server
 
 pytestmark = pytest.mark.integration
 

@@ -22,9 +22,9 @@ from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
 from ring.client import RingClient
 from ring.config import RingConfig
-from tests.integration.ring.conftest import Server
 from tests.support.cluster.cluster import wait_for
 from tests.support.ring import rings
+from tests.support.ring.real_redis import Server
 
 pytestmark = pytest.mark.integration
 

@@ -14,7 +14,7 @@ from redis.retry import Retry
 
 from ingest.adapters.write_path.redis_limits import RedisLimits
 from ingest.distributor.rates import LEASE_SECONDS, PAUSE_SECONDS
-from tests.integration.ring.conftest import Server
+from tests.support.ring.real_redis import Server
 
 pytestmark = pytest.mark.integration
 

@@ -16,7 +16,7 @@ from ingest.adapters.write_path.redis_publisher import RedisPublisher
 from ingest.distributor.ports import Batch
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import Ack, AckCode
-from tests.integration.ring.conftest import Server, eventually
+from tests.support.ring.real_redis import Server, eventually
 
 pytestmark = pytest.mark.integration
 

@@ -11,7 +11,7 @@ import redis
 from ingest.adapters.write_path import redis_limits
 from ingest.adapters.write_path.redis_limits import RedisLimits
 from ingest.distributor.series import GroupSeries
-from tests.integration.ring.conftest import eventually
+from tests.support.ring.real_redis import eventually
 
 pytestmark = pytest.mark.integration
 

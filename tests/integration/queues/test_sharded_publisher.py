@@ -13,9 +13,9 @@ from ingest.distributor.ports import ReplicaSet
 from ingest.operations.facts import RedisFaultKind
 from ingest.profiles.record.acks import AckCode
 from ring.core.quorum import QuorumOutcome
-from tests.integration.ring.conftest import eventually
 from tests.support.cluster.queue_redis import QueueRedis
 from tests.support.cluster.sharded_write_path import ShardedWritePath, push
+from tests.support.ring.real_redis import eventually
 
 pytestmark = pytest.mark.integration
 

@@ -15,7 +15,7 @@ from ingest.adapters.redis.keys import RETENTION_KEY
 from ingest.jobs import retention
 from ingest.jobs.runs import JobTakenError
 from ingest.maintenance.retention.service import RetentionResult
-from tests.integration.ring.conftest import Server
+from tests.support.ring.real_redis import Server
 from tests.support.singletons import override
 
 pytestmark = [pytest.mark.integration, pytest.mark.django_db]

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from ring.redis_store import LoadedRing
-from tests.integration.ring.conftest import Cluster, eventually
+from tests.support.ring.real_redis import Cluster, eventually
 
 pytestmark = pytest.mark.integration
 

@@ -14,7 +14,7 @@ import pytest
 from ring.core.desc import Instance, RingDesc
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
-from tests.integration.ring.conftest import Server
+from tests.support.ring.real_redis import Server
 
 pytestmark = pytest.mark.integration
 

@@ -15,7 +15,7 @@ from ring.config import RingConfig
 from ring.core.desc import Instance
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
-from tests.integration.ring.conftest import Server, eventually
+from tests.support.ring.real_redis import Server, eventually
 from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
 

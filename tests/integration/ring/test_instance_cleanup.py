@@ -11,7 +11,7 @@ import pytest
 from ring.core.states import InstanceState
 from ring.lifecycler import Lifecycler
 from ring.redis_store import RedisRingStore
-from tests.integration.ring.conftest import Cluster, eventually, wait_until_active
+from tests.support.ring.real_redis import Cluster, eventually, wait_until_active
 
 pytestmark = pytest.mark.integration
 

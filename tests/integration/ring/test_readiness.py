@@ -10,7 +10,7 @@ import pytest
 
 from ingest.wiring import processes
 from ring.lifecycler import Lifecycler
-from tests.integration.ring.conftest import Cluster, eventually, wait_until_active
+from tests.support.ring.real_redis import Cluster, eventually, wait_until_active
 from tests.support.singletons import override
 
 pytestmark = pytest.mark.integration

@@ -14,7 +14,7 @@ from ring.core.states import InstanceState
 from ring.entry import decode_entry, encode_entry
 from ring.errors import EntryDamagedError
 from ring.redis_store import HISTORY_ENTRIES, RedisRingStore
-from tests.integration.ring.conftest import Server
+from tests.support.ring.real_redis import Server
 
 pytestmark = pytest.mark.integration
 

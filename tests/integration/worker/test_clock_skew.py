@@ -16,10 +16,10 @@ from prometheus_client.multiprocess import MultiProcessCollector
 from ingest.adapters.cluster.service_checks import check_periodic_runs
 from ingest.adapters.redis.keys import TICK_KEY
 from ingest.wiring.queues import TICK_TTL_SECONDS
-from tests.integration.ring.conftest import Server, eventually
 from tests.support.cluster.cluster import ROOT, clean_environment
 from tests.support.cluster.prepared import prepare
 from tests.support.hosts.wrong_clock import wrong_clock
+from tests.support.ring.real_redis import Server, eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(200)]
 

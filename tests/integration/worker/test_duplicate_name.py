@@ -9,8 +9,8 @@ import pytest
 
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
-from tests.integration.worker.conftest import Machine
 from tests.support.cluster.cluster import wait_for
+from tests.support.cluster.ingester_workers import Machine
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

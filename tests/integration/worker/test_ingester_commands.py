@@ -16,8 +16,8 @@ from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.operations.types import ActionOutcome, IngesterCommand
 from ingest.profiles.record.acks import AckCode
 from ring.redis_store import RedisRingStore
-from tests.integration.worker.conftest import Machine, Worker
 from tests.support.cluster.cluster import wait_for
+from tests.support.cluster.ingester_workers import Machine, Worker
 from tests.support.cluster.tasks import task_message
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

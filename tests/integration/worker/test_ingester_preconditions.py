@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from ingest.storage.wal.writer import WalWriter
-from tests.integration.worker.conftest import Machine
 from tests.support.cluster.cluster import wait_for
+from tests.support.cluster.ingester_workers import Machine
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 

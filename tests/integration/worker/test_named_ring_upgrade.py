@@ -8,8 +8,8 @@ import redis
 
 from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.profiles.record.acks import AckCode
-from tests.integration.worker.conftest import Machine
 from tests.support.cluster.cluster import wait_for
+from tests.support.cluster.ingester_workers import Machine
 from tests.support.cluster.tasks import task_message
 
 pytestmark = pytest.mark.integration

@@ -18,7 +18,7 @@ from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
-from tests.integration.worker.conftest import Machine, Worker
+from tests.support.cluster.ingester_workers import Machine, Worker
 from tests.support.cluster.tasks import task_message
 from tests.support.storage.pushes import Group, push, samples
 

@@ -11,9 +11,9 @@ from urllib.parse import urlencode, urlsplit
 
 from playwright.sync_api import Page, expect
 
-from tests.django.ui.test_page_scripts import NODE, ROOT
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
+from tests.support.site.page_modules import NODE, ROOT
 
 CHECKOUT = '{service_name="checkout"}'
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"

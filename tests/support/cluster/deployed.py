@@ -19,13 +19,13 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.integration.ring.conftest import server_binary
 from tests.support.cluster import launcher, postgresql
 from tests.support.cluster.cluster import START_SECONDS, free_port, wait_for
 from tests.support.cluster.launcher import ROOT, LaunchedProcess, clean_environment
 from tests.support.cluster.nginx import NGINX, configure_nginx
 from tests.support.cluster.s3_server import Gate, S3Server
 from tests.support.hosts.units import environment_file, read_unit
+from tests.support.ring.real_redis import server_binary
 
 WEBS = ("web-0", "web-1")
 INGESTERS = ("ingester-0", "ingester-1", "ingester-2")

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 
 import redis
 
-from tests.integration.ring.conftest import eventually, server_binary
 from tests.support.cluster.cluster import free_port
+from tests.support.ring.real_redis import eventually, server_binary
 
 PASSWORD = "nobody-may-see-this"
 

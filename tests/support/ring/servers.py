@@ -11,8 +11,8 @@ from urllib.parse import quote
 
 import redis
 
-from tests.integration.ring.conftest import eventually, server_binary
 from tests.support.cluster.cluster import free_port
+from tests.support.ring.real_redis import eventually, server_binary
 
 #: The password of all servers here. In a URL its slash has to be quoted.
 PASSWORD = "s/cret"

@@ -13,7 +13,8 @@ from typing import Any
 
 import pytest
 
-FOLDER = Path(__file__).resolve().parents[3] / "static" / "phlare"
+ROOT = Path(__file__).resolve().parents[3]
+FOLDER = ROOT / "static" / "phlare"
 NODE = shutil.which("node")
 
 

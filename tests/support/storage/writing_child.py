@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 from ingest.storage.wal.writer import WalWriter
-from tests.unit.storage.wal.test_writer_kill import SEGMENT_BYTES, payload_of
+from tests.support.storage.wal_payloads import SEGMENT_BYTES, payload_of
 
 
 def main() -> None:

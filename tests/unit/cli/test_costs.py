@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.cli.test_history import DAY_MS, run
+from tests.support.clients.history_command import DAY_MS, run
 
 WHOLE = {"from_ms": 20_000 * DAY_MS, "until_ms": 20_001 * DAY_MS, "cores": 7, "service_count": 2}
 RESPONSE = {

@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
-from click.testing import CliRunner
 
-from ingest.cli import context
-from ingest.cli.main import cli
+from tests.support.clients.history_command import DAY_MS, run
 
-DAY_MS = 86_400_000
 POINT = {"timestamp_ms": 20_000 * DAY_MS, "self_value": 10**9, "total_value": 3 * 10**9, "whole": 4 * 10**9}
 RESPONSE = {
     "unit": "nanoseconds",
@@ -20,26 +15,6 @@ RESPONSE = {
     "missing": [{"from_ms": 20_000 * DAY_MS + 79_200_000, "until_ms": 20_001 * DAY_MS}],
     "series": [{"labels": {"version": "1.5"}, "points": [{**POINT, "profiles": 7}]}],
 }
-
-
-class Served:
-    """A server with one fixed response; records its requests."""
-
-    def __init__(self, response: dict[str, Any]) -> None:
-        self.response = response
-        self.path, self.parameters = "", dict[str, str]()
-
-    def get(self, path: str, parameters: list[tuple[str, str]]) -> dict[str, Any]:
-        self.path, self.parameters = path, dict(parameters)
-        return self.response
-
-
-def run(
-    monkeypatch: pytest.MonkeyPatch, response: dict[str, Any], *arguments: str, command: str = "history"
-) -> tuple[Served, Any]:
-    served = Served(response)
-    monkeypatch.setattr(context.Context, "server", lambda self: served)
-    return served, CliRunner().invoke(cli, [command, "work", *arguments])
 
 
 def test_each_day_has_its_share_by_version(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,8 +13,8 @@ from ingest.promql.evaluate import Range
 from ingest.storage.head.head import Head
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.profile_metrics import END_MS, MINUTE_MS, evaluate_query
 from tests.support.storage.pushes import Group, push, samples
-from tests.unit.querier.test_profile_metrics import END_MS, MINUTE_MS, evaluate_query
 
 _RANDOM = np.random.default_rng(7)
 #: Durations in ns by pod and age in minutes. Older calls are slower, and the slow pod is idle every other minute.

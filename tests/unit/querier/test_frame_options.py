@@ -12,8 +12,8 @@ from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind, chosen_frames
 from tests.support.profiles.stack_model import Location, build_profile
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
+from tests.support.querying.selections import selection
 from tests.support.storage.pushes import Group, Sample, read_names
-from tests.unit.querier.test_service import selection
 
 LIBRARY, FILE = OriginKind.LIBRARY, OriginKind.FILE
 LIBRARY_OF_FILE = {

@@ -11,17 +11,13 @@ import pytest
 
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
-from ingest.querier.service import Querier
-from ingest.querier.types import Selection
 from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.storage.head.head import Head
-from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
+from tests.support.querying.gauges import HEAP, querier_for
+from tests.support.querying.memory_sources import NOW_MS, MemorySources
 from tests.support.storage.pushes import Group, read_names, samples
 
-HEAP = (SampleType("inuse_space", "bytes"),)
-TYPE = parse_profile_type("memory:inuse_space:bytes:cpu:nanoseconds")
 HOUR = 3600
 #: A pod's memory in use, and the times in seconds of the profiles that report it.
 Pod = tuple[int, Sequence[float]]
@@ -46,11 +42,6 @@ def pushed(pods: Sequence[Pod], seconds: float, holders: str = "a") -> MemorySou
             for owner in takers if "+" in holders else takers[number % len(takers)]:
                 sources.add(owner, group)
     return sources
-
-
-def querier_for(sources: MemorySources, seconds: float) -> tuple[Querier, Selection]:
-    limits = Limits(max_query_lookback_ns=0, max_query_length_ns=0)
-    return sources.querier(limits), Selection((TENANT,), (), TYPE, NOW_MS - round(1000 * seconds), NOW_MS)
 
 
 every = range

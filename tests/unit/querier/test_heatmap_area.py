@@ -17,10 +17,10 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
 from tests.support.profiles.stack_model import plain
+from tests.support.querying.gauges import HEAP, querier_for
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
+from tests.support.querying.selections import selection
 from tests.support.storage.pushes import ALWAYS, Group, Sample, push, read_names, samples
-from tests.unit.querier.test_gauges import HEAP, querier_for
-from tests.unit.querier.test_service import selection
 
 HOUR = selection(NOW_MS - HOUR_MS, NOW_MS)
 

@@ -18,15 +18,11 @@ from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
-from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain, samples
+from tests.support.querying.selections import TYPE, selection
+from tests.support.storage.pushes import Group, Sample, plain, samples
 
-TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)
 DAY_MS = 24 * HOUR_MS
 A_DAY_OF_A_WEEK = Limits(max_query_lookback_ns=7 * NS_PER_DAY, max_query_length_ns=NS_PER_DAY)
-
-
-def selection(start_ms: int, end_ms: int) -> Selection:
-    return Selection((TENANT,), (), TYPE, start_ms, end_ms)
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.service import Querier
 from tests.support.findings.simulated_process import PAY, Call, SimulatedProcess, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
-from tests.unit.querier.test_profile_metrics import Hours
+from tests.support.querying.profile_metrics import Hours
 
 #: As the form has written them since version 0.9.
 SLOW = Rule(

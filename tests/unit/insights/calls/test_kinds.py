@@ -13,8 +13,8 @@ from ingest.profiles.calls import health_check_matcher
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Rejection
 from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.shop_releases import FAILING, LIMIT, SITE, plus, released, verdict
 from tests.support.comparing.traffic import Traffic
-from tests.unit.insights.releases.test_verdicts import FAILING, LIMIT, SITE, plus, released, verdict
 
 PAGE = View("GET /page", 1, (Work("render", 10, 5, 450),))
 

@@ -15,9 +15,9 @@ from ingest.profiles.call_types import BACKLOG_CPU, CALLS, CPU_TIME, QUERIES
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.profile_type import ProfileType
 from tests.support.comparing.requests import serve
+from tests.support.comparing.shop_releases import CART, FAILING, ORDER, STOCK, plus, released
 from tests.support.comparing.traffic import Traffic
 from tests.support.profiles.pprof_model import Profile, Sample
-from tests.unit.insights.releases.test_verdicts import CART, FAILING, ORDER, STOCK, plus, released
 
 SECOND_NS = 10**9
 

@@ -5,19 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from ingest.insights.findings.releases import ReleaseAssessment, judge_releases
-from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
+from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.insights.releases.detection import Release
-from ingest.profiles.comparison_side import SideSize
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import QueryResult, SourceReport, TimeSeries
+from tests.support.findings.slower_release import CPU, SLOWER
 
 MINUTE_MS = 60_000
 NOW_MS = 1_800_000_000_000
-CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
-TAX = FunctionChange("tax", ChangeKind.NEW, 0.0, 0.44, ("price",), True, True)
-SLOWER = Comparison(
-    SideSize(9, 90), SideSize(9, 99), ComparisonVerdict.SLOWER, (replace(TAX, function="old", right_share=-0.5), TAX)
-)
 
 
 @dataclass

@@ -15,11 +15,11 @@ from ingest.insights.releases.comparer import PerCallComparer
 from ingest.profiles.stacks.thread_states import RUNNABLE
 from ingest.querier.types import Selection
 from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.shop_releases import FAILING, plus
 from tests.support.comparing.traffic import Traffic
 from tests.support.findings.checks import analyse, sources_of
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
-from tests.unit.insights.releases.test_verdicts import FAILING, plus
 
 PAY = Work("pay", 20, 1, 60, library="recv")
 ORDER, REFUND = (

@@ -8,9 +8,9 @@ from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.releases import ReleaseAssessment
 from ingest.insights.findings.rollbacks import judge_rollbacks, replacing, withdraw
+from tests.support.findings.slower_release import CPU
 from tests.support.querying.memory_sources import NOW_MS, TENANT
-from tests.unit.insights.findings.test_releases import CPU
-from tests.unit.insights.service_stats.test_overview import Fleet, rolled_back
+from tests.support.querying.service_fleet import Fleet, rolled_back
 
 
 def findings(fleet: Fleet) -> list[Finding]:

@@ -13,9 +13,9 @@ from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
 from ingest.insights.findings.watch import CheckRun
 from ingest.querier.types import QueryResult, SourceReport, UnavailableError
 from tests.support.findings.checks import analyse, sources_of
+from tests.support.findings.slower_release import SLOWER
 from tests.support.findings.tenant import CPU, HourlySums, Tenant
 from tests.support.querying.memory_sources import NOW_MS
-from tests.unit.insights.findings.test_releases import SLOWER
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 #: The time of the last analysis: half past the hour, so the current hour ends 30 minutes later.

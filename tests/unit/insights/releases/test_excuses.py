@@ -12,8 +12,8 @@ import pytest
 
 from ingest.cli.comparison_formats import as_markdown, as_text
 from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.shop_releases import LIMIT, ORDER, WIDE, plus, released, verdict
 from tests.support.comparing.traffic import Traffic
-from tests.unit.insights.releases.test_verdicts import LIMIT, ORDER, WIDE, plus, released, verdict
 
 ROUTES = (1, 2, 3, 4, 7, 20, 50)
 

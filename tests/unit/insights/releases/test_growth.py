@@ -15,8 +15,8 @@ from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.profiles.call_types import BACKLOG_CPU
 from tests.support.comparing.requests import Frame, View, Work, report_packages, serve
+from tests.support.comparing.runs import compared, runs
 from tests.support.comparing.traffic import CPU, Traffic
-from tests.unit.insights.releases.test_runs_and_killed_calls import compared, runs
 
 SECONDS, LIMIT = 200, Limit("+", 1)
 VERSIONS = {"Python": "3.12.1", "api": "1.0", "client": "1.0", "models": "1.0", "server": "1.0"}

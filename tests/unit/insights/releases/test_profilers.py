@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from tests.support.comparing.requests import View, Work, report_packages, serve
+from tests.support.comparing.shop_releases import LIMIT, verdict
 from tests.support.comparing.traffic import Traffic
-from tests.unit.insights.releases.test_verdicts import LIMIT, verdict
 
 #: The packages that each profiler lists.
 VERSION_9: dict[str, str] = {}

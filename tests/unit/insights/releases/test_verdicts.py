@@ -5,54 +5,36 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from random import Random
-from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
 import msgspec
 import numpy as np
 import pytest
 
-from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
+from ingest.cli.comparison_formats import as_junit, as_markdown, as_text
 from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.releases import judge_releases, waiting_releases
-from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
 from tests.support.comparing.requests import View, Work, serve
-from tests.support.comparing.traffic import CPU, Traffic
-from tests.support.querying.memory_sources import TENANT
-
-LIMIT, SECONDS = Limit("+", 2), 300
-LOAD, PARTNER = Work("load", 5, 1, 1, queries=1, library="execute"), Work("ask", 60, wait_ms=80, library="recv")
-CART = View("GET /cart", 1, (LOAD, Work("cart", 10, 10)))
-ORDER = View("POST /cart", 0.5, (LOAD, Work("order", 20, 40)))
-STOCK = View("GET /stock", 1, (Work("stock", 30, 20), PARTNER))
-SITE = (CART, ORDER, STOCK)
-FAILING, N_PLUS_1 = (
-    Work("loan", 91, raises="KeyError", chance=1 / 3),
-    replace(LOAD, function="row", line=13, queries=40),
+from tests.support.comparing.shop_releases import (
+    CART,
+    FAILING,
+    LIMIT,
+    LOAD,
+    N_PLUS_1,
+    ORDER,
+    PARTNER,
+    SECONDS,
+    SITE,
+    STOCK,
+    WIDE,
+    plus,
+    released,
+    verdict,
 )
-
-
-def plus(view: View, *work: Work) -> View:
-    return replace(view, work=(*view.work, *work))
-
-
-def released(
-    after: Sequence[View], before: Sequence[View] = SITE, seconds: int = SECONDS, seed: int = 1, **how: Any
-) -> Traffic:
-    traffic = Traffic(rng=Random(seed))
-    serve(traffic, (0, seconds), before, replay=how.get("replay", False), version="1")
-    serve(traffic, (seconds, 2 * seconds), after, version="2", **how)
-    return traffic
-
-
-def verdict(traffic: Traffic) -> dict[str, Any]:
-    """Compare over the last hour, like ``phlare compare`` by default."""
-    sides = (traffic.selection(f'{{version="{one}"}}', (-2400, 1200)) for one in "12")
-    return comparison_document(PerCallComparer(*traffic.stored()).compare(*sides, 0.02).value, CPU, 0.02)
-
+from tests.support.comparing.traffic import Traffic
+from tests.support.querying.memory_sources import TENANT
 
 REGRESSIONS = {
     "waiting": (
@@ -195,9 +177,6 @@ def test_statistics_agree_with_the_true_durations_of_uneven_pods() -> None:
         assert stats.mean_or_none(Measure.FAILURES) == 0
         for q in (0.5, 0.95):
             assert stats.histogram.quantile(q) == pytest.approx(np.quantile(true, q, method="inverted_cdf"), rel=0.04)
-
-
-WIDE = [View(f"GET /{name}", 1, (Work(name, 10, 20),)) for name in "abcde"]
 
 
 def on_machine(views: Sequence[View], factor: float) -> list[View]:

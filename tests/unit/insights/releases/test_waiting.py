@@ -13,8 +13,8 @@ from ingest.insights.releases.analysis.code_lines import CodePath
 from ingest.insights.releases.analysis.waiting import TimedCall, longer_waits
 from ingest.profiles.stacks.call_sites import CallSite
 from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.shop_releases import LIMIT, verdict
 from tests.support.comparing.traffic import Traffic
-from tests.unit.insights.releases.test_verdicts import LIMIT, verdict
 
 RUNNABLE, UNKNOWN = "[runnable]", "[other]"
 COMPUTE, PAUSE = Work("work", 6, 20), Work("work", 8, wait_ms=5, library="recv")

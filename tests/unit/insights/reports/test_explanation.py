@@ -9,7 +9,7 @@ import pytest
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.reports.explanation import Explainer
 from tests.support.comparing.requests import View, Work
-from tests.unit.insights.releases.test_verdicts import SECONDS, released
+from tests.support.comparing.shop_releases import SECONDS, released
 
 LOOKUP, RENDER = Work("lookup", 5, 40), Work("render", 9, 10)
 FAILURE = Work("lookup", 4, 0.1, raises="KeyError", chance=0.5)

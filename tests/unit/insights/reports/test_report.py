@@ -15,8 +15,8 @@ from ingest.querier.types import MissingSource, QueryRejectedError, SourceReport
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
 from tests.support.querying.memory_sources import NOW_MS, TENANT
+from tests.support.querying.service_fleet import rolled_back
 from tests.support.site.fakes import MemoryQuerier
-from tests.unit.insights.service_stats.test_overview import rolled_back
 
 
 def written(report: Report, price: float = 0.0) -> Document:

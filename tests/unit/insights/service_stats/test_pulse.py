@@ -16,7 +16,7 @@ from ingest.querier.types import Selection
 from tests.support.comparing.traffic import Traffic
 from tests.support.findings.tenant import CPU, HEAP, MINUTE_MS, Tenant
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
-from tests.unit.insights.service_stats.test_services import CALLS_PER_SECOND, CORES, uploading
+from tests.support.querying.steady_process import CALLS_PER_SECOND, CORES, uploading
 
 NOW_S = 600
 

@@ -6,7 +6,7 @@ import pytest
 
 from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
-from tests.unit.storage.rollups.test_functions import day_block
+from tests.support.storage.day_blocks import day_block
 
 
 @pytest.fixture(scope="package")

@@ -19,8 +19,8 @@ from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H
 from ingest.storage.rollups.writer import write_rollup
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from tests.support.storage.day_blocks import CPU_TYPE, RETAINED, day_block
 from tests.support.storage.pushes import read_names
-from tests.unit.storage.rollups.test_functions import CPU_TYPE, RETAINED, day_block
 
 SERVICE = "service-1"
 Sums = dict[tuple[str, ...], int]

@@ -18,20 +18,16 @@ from ingest.profiles.stacks.columns import Labels
 from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
 from ingest.storage.files.object_file import ObjectFile
-from ingest.storage.merge.compact import compact
 from ingest.storage.rollups import functions
 from ingest.storage.rollups.occurrences import FunctionSearch, read_occurrences
 from ingest.storage.rollups.reader import RollupQuery, read_function
 from ingest.storage.rollups.schema import FUNCTIONS_1H, GAUGES, SCHEMA
 from ingest.storage.rollups.writer import write_rollup
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
-from tests.support.profiles.stack_model import Location, plain
+from ingest.time_units import NS_PER_HOUR
+from tests.support.storage.day_blocks import CPU_TYPE, RETAINED, day_block, group
 from tests.support.storage.memory_bucket import MemoryBucket
-from tests.support.storage.merging import block_of, ulids
-from tests.support.storage.pushes import CPU, Group, Sample
+from tests.support.storage.pushes import CPU, Group
 
-RETAINED = ("region", "version")
-CPU_TYPE = "cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: service, type, retained labels, hour, function (None for all) -> self, total, profiles
 Sums = dict[tuple[str, str, Labels, int, str | None], tuple[int, int, int]]
 
@@ -42,21 +38,6 @@ def small_pieces() -> Iterator[None]:
         patch.setattr(writer, "ROW_GROUP_SAMPLES", 7)
         patch.setattr(functions, "ROW_GROUP_ROWS", 5)
         yield
-
-
-def group(number: int) -> Group:
-    """Return a profile with recursion, inlined calls and stacks that other profiles have as well."""
-    inlined = Location((("leaf", "a.go", 1), ("f1", "a.go", 2)))
-    found = [
-        Sample(plain("main", f"f{number % 3}", "f1", f"f{number % 3}"), (number + 1, 10)),
-        Sample((*plain("main", "f1"), inlined), (2, 0)),
-        Sample(plain("main"), (0, 7)),
-    ]
-    labels: Labels = (
-        ("__name__", "cpu"), ("pod", str(number % 4)), ("service_name", f"service-{number % 2}"),
-        ("version", str(number % 5 // 2)),
-    )  # fmt: skip
-    return Group(tuple(found), number, number * NS_PER_HOUR // 8 + 3, labels)
 
 
 def counted(groups: Iterable[Group]) -> Sums:
@@ -90,12 +71,6 @@ def read(path: Path) -> tuple[Sums, int]:
         for at, name in enumerate(("self_value", "total_value", "profiles")):
             found[key][at] += row[name]
     return {key: (own, total, profiles) for key, (own, total, profiles) in found.items()}, len(rows)
-
-
-def day_block(numbers: Iterable[int], folder: Path) -> Block:
-    new_ulid = ulids()
-    [meta] = compact([block_of(map(group, numbers), folder, new_ulid())], NS_PER_DAY, folder, new_ulid)
-    return Block.open(folder / meta.ulid)
 
 
 @pytest.fixture(scope="module")

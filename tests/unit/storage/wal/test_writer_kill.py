@@ -9,14 +9,9 @@ import sys
 from pathlib import Path
 
 from ingest.storage.wal.reader import Damage, replay
+from tests.support.storage.wal_payloads import payload_of
 
-SEGMENT_BYTES = 200_000
 ROUNDS = 6
-
-
-def payload_of(number: int) -> bytes:
-    """Return a payload of varying length that is determined by ``number``."""
-    return number.to_bytes(8, "little") + random.Random(number).randbytes(number * 7919 % 30_000)
 
 
 def run_until_killed(directory: Path, first: int, lines: int) -> int:

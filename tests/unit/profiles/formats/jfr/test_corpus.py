@@ -15,9 +15,9 @@ from tests.support.formats.jfr.folding import (
     message_of,
     sums_of,
 )
+from tests.support.formats.jfr_corpus import TICKS_PER_SECOND
 
 RECORDINGS = {"kafka_cpu": 1, "kafka_cpu_lock_alloc": 9}  #: name -> number of sample types
-TICKS_PER_SECOND = 2799998547
 
 
 def converted(path: Path) -> Sums:
