@@ -1,5 +1,6 @@
 """The project's own Django app, which provides the system checks for settings and the ``up`` command."""
 
+import os
 import sys
 
 import structlog
@@ -9,12 +10,17 @@ log = structlog.get_logger(__name__)
 
 
 class PhlarewebConfig(AppConfig):
-    """Registers the system checks, and logs the environment variables that were ignored."""
+    """Registers the system checks, protects the metric files, and logs the environment variables that were ignored."""
 
     name = "phlareweb"
 
     def ready(self) -> None:
         import phlareweb.config.checks  # noqa: F401  registers on import, which needs the apps to be loaded
+
+        if os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
+            from phlareweb.probes import metric_files
+
+            metric_files.install()
 
         # Importing the module would change the environment of a program that is none of our entry points.
         server_process = sys.modules.get("phlareweb.host.server_process")

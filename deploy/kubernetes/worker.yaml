@@ -29,5 +29,6 @@ spec:
           volumeMounts: [{name: block-cache, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2Gi}}
-      # Cached blocks, at most 2 GiB, and downloads in progress.
-      volumes: [{name: block-cache, emptyDir: {sizeLimit: 4Gi}}]
+      # 2 GiB of cached blocks, three times PHLARE_COMPACTION_JOB_BYTES for each of two jobs, and downloads in progress.
+      # A worker sees only the node's free space, and is evicted if it exceeds this limit.
+      volumes: [{name: block-cache, emptyDir: {sizeLimit: 10Gi}}]

@@ -67,7 +67,8 @@ groups:
   - name: phlareweb-ticket
     rules:
       - alert: PhlareDiskFillsUp
-        expr: min by (disk) (phlare_disk_free_bytes / (phlare_disk_growth_bytes_per_day > 0)) < 7
+        # A full disk no longer grows, and has no days left.
+        expr: min by (disk) (0 * (phlare_disk_free_bytes < 64 * 2^20) or phlare_disk_free_bytes / (phlare_disk_growth_bytes_per_day > 0)) < 7
         for: 1h
         labels: {severity: ticket}
         annotations:

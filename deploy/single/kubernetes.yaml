@@ -6,6 +6,8 @@ metadata:
   name: phlareweb
 spec:
   selector: {app.kubernetes.io/name: phlareweb}
+  # There is no other pod to turn to. While pushes are rejected, this one still serves queries and says why.
+  publishNotReadyAddresses: true
   ports:
     - {port: 4040, targetPort: http, name: http}
     - {port: 4317, targetPort: grpc, name: grpc, appProtocol: kubernetes.io/h2c}

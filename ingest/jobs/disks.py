@@ -6,12 +6,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from django.conf import settings
+from django.db import DatabaseError
 
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.cluster.disk_records import disk_forecasts, save_free_space
 from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.write_path.metrics import show_disks
-from ingest.operations.disk_forecast import BUCKET_DISK
+from ingest.operations.disk_forecast import BUCKET_DISK, DiskForecast
 from ingest.operations.identity import IDENTITY_KEY
 from ingest.storage.files.fs import free_bytes
 from ingest.time_units import NS_PER_MS
@@ -31,5 +32,8 @@ def measure_disks() -> None:
         now_ms = database_now_ns() // NS_PER_MS
         save_free_space(free, now_ms)
         show_disks(disk_forecasts(now_ms))
+    except DatabaseError:  # SQLite may be on the disk that is full
+        show_disks([DiskForecast(name, size_bytes, None) for name, size_bytes in free.items()])
+        raise
     finally:
         release_connection()

@@ -36,5 +36,5 @@ def web_server(env: Environment) -> WebServer:
 
 
 def connections_within(open_files: int) -> int:
-    """Return the connection limit for a process that may open ``open_files`` files."""
-    return max(1, min(MAX_CONNECTIONS, open_files - OTHER_FILES))
+    """Return the connection limit for a process that may open ``open_files`` files. Connections get at least half."""
+    return min(MAX_CONNECTIONS, max(open_files - OTHER_FILES, open_files // 2))

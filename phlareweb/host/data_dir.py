@@ -13,7 +13,7 @@
 | ``ring/`` | tokens of the ingesters of this machine |
 | ``metrics/`` | Prometheus files of the running processes, wiped by each ``up`` |
 | ``static/`` | content-hashed, compressed copies of the static files |
-| ``run/`` | the lock file of ``up``, and files that it writes for its processes and for commands |
+| ``run/`` | the lock file of ``up``, files that it writes for its processes and for commands, and the disk's reserve |
 
 Each ingester also has its own folder here for its WAL, heads and blocks.
 """

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
-from phlareweb.host import local_servers, server_process, server_settings  # noqa: F401
+from phlareweb.host import disk_reserve, local_servers, server_process, server_settings  # noqa: F401
 from phlareweb.host.data_dir import default_data_dir
 from phlareweb.host.home import HOME, IS_INSTALLED
 from phlareweb.host.local_servers import LocalServer
@@ -50,6 +50,7 @@ def run(argv: Sequence[str]) -> None:
             _share_settings(chosen)
     if argv[1:2] and argv[1] in ON_DATA | _ON_NAMED_DATA and _INFO_OPTIONS.isdisjoint(argv):
         _load_recorded_settings()
+        disk_reserve.release_if_full(_data_dir())
         if argv[1] not in _ON_ANY_VERSION:
             from ingest.adapters.db.database_version import reject_newer_database
 
@@ -88,12 +89,16 @@ def _share_settings(server: LocalServer) -> None:
         os.environ.setdefault(name, value)
 
 
+def _data_dir() -> Path:
+    return Path(os.environ.get("PHLARE_DATA_DIR", "").strip() or default_data_dir()).expanduser()
+
+
 def _load_recorded_settings() -> None:
     """Load the environment variables with which ``up`` last ran on the data directory.
 
     Variables that are already set take precedence.
     """
-    data_dir = Path(os.environ.get("PHLARE_DATA_DIR", "").strip() or default_data_dir()).expanduser()
+    data_dir = _data_dir()
     try:
         os.environ.update(server_settings.unset_in(os.environ, data_dir))
     except (OSError, ValueError) as error:

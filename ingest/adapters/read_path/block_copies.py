@@ -15,6 +15,7 @@ from ingest.query_executor.messages import BlockRef
 from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError
+from ingest.storage.files.fs import is_full
 
 #: Enough for the other blocks of two slices of sums.
 _PREFETCH_THREADS = 14
@@ -88,8 +89,7 @@ class BlockCopies:
     def _download(self, ref: BlockRef, name: str, copy: BlockCopy) -> None:
         path = self.folder / ref.part_id / name
         try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            self._bucket.download(block_key(ref.prefix, ref.part_id, name), path)
+            self._download_making_room(block_key(ref.prefix, ref.part_id, name), path)
         except (StorageError, OSError) as error:
             copy.failed_downloads += not isinstance(error, ObjectNotFoundError)
             path.unlink(missing_ok=True)
@@ -101,6 +101,20 @@ class BlockCopies:
                 if self._size_bytes <= self._max_bytes:
                     break
                 self._remove_if_unused(part_id)
+
+    def _download_making_room(self, key: str, path: Path) -> None:
+        """Download a file. If the disk is full, evict all unused blocks and try once more."""
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            self._bucket.download(key, path)
+        except (StorageError, OSError) as error:
+            if not any(isinstance(cause, OSError) and is_full(cause) for cause in (error, error.__cause__)):
+                raise
+            with self._lock:
+                for part_id in list(self._copies):
+                    self._remove_if_unused(part_id)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            self._bucket.download(key, path)
 
     def _remove_if_unused(self, part_id: str) -> None:
         if part_id in self._copies and not self._copies[part_id].readers:

@@ -36,7 +36,7 @@ from ingest.operations.identity import RESTORE_MARK
 from ingest.storage.files.errors import NewerFormatError, StorageError
 from phlareweb.config.checks import TAG, open_to_others
 from phlareweb.config.logs import logging_config
-from phlareweb.host import server_settings
+from phlareweb.host import disk_reserve, server_settings
 from phlareweb.host.data_dir import admin_token_path, redis_socket
 from phlareweb.host.local_servers import LocalServer, recorded
 from phlareweb.up import probes, redis_server
@@ -113,6 +113,7 @@ class Command(BaseCommand):
             _restart_on(arguments["data_dir"].expanduser().absolute())
         _restart_for_small_shards(_replication_factor(arguments))
         self.check(tags=[TAG])
+        disk_reserve.release_if_full(settings.DATA_DIR)
         if (settings.DATA_DIR / RESTORE_MARK).exists():
             raise CommandError(f"A restore into {settings.DATA_DIR} has not finished. Run `phlareweb restore` again.")
         if (why := _why_database_is_damaged()) is not None:
@@ -147,6 +148,7 @@ class Command(BaseCommand):
                 )
             _prepare_folders(options)
             server_settings.record(options.data_dir, {**os.environ, **ring_environment(options)})
+            disk_reserve.create(options.data_dir)
             if is_first_start and settings.ADMIN_TOKEN_IS_KEPT:
                 self.stdout.write(f"The admin token is in {admin_token_path(options.data_dir)}")
             if kernel_cache.missing(compilation.first_kernel_modules()):

@@ -21,6 +21,6 @@ def test_the_overview_shows_the_days_left_of_the_disks_that_are_still_measured(s
             save_free_space({"ingester-0": age % 5 * GIB}, hour_ms - age * MS_PER_HOUR + 60_000)
     text = words(site.text("/admin/"))
     assert "ingester-0 30 GiB free; grows by 6 GiB per day; 5 days left" in text
-    assert "retention-period" in text
+    assert "A shorter retention would free nothing there" in text
     assert "removed" not in text
     assert DiskRecord.objects.filter(name="ingester-0").count() == 49

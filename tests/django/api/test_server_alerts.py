@@ -28,10 +28,10 @@ WELL = {
     'phlare_ingester_records_total{ingester="a",answer="stored"}': "0+60x400",
     "phlare_uploaded_blocks_total": "0x70 1x60 2x60 3x60 4x150",
     "phlare_redis_memory_share": "0.1x400",
-    'phlare_disk_free_bytes{disk="a"}': "710x400",
-    'phlare_disk_growth_bytes_per_day{disk="a"}': "100x400",
-    'phlare_disk_free_bytes{disk="b"}': "10x400",
-    'phlare_disk_growth_bytes_per_day{disk="b"}': "-100x400",
+    'phlare_disk_free_bytes{disk="a"}': "710e9x400",
+    'phlare_disk_growth_bytes_per_day{disk="a"}': "100e9x400",
+    'phlare_disk_free_bytes{disk="b"}': "10e9x400",
+    'phlare_disk_growth_bytes_per_day{disk="b"}': "-100e9x400",
     'phlare_duty_overdue{duty="rules"}': "0x400",
     "phlare_tenant_settings_failures_total": "0x400",
     "phlare_retention_last_success_timestamp_seconds": "0+60x400",
@@ -55,7 +55,7 @@ FAULTS = {
     "PhlareIngesterReadOnly": {'phlare_ingester_read_only{ingester="a"}': "1x400"},
     "PhlareRedisFillsUp": {"phlare_redis_memory_share": "0.6x400"},
     "PhlareDatabaseAway": {"phlare_tenant_settings_failures_total": "0+6x400"},
-    "PhlareDiskFillsUp": {'phlare_disk_free_bytes{disk="a"}': "690x400"},
+    "PhlareDiskFillsUp": {'phlare_disk_free_bytes{disk="a"}': "690e9x400"},
     "PhlareIngesterAway": {'phlare_hints_sent_total{ingester="a"}': "0+60x400"},
     "PhlareIngesterNotReady": {'phlare_ingester_ready{ingester="a"}': "0x400"},
     "PhlareUploadsStopped": {"phlare_uploaded_blocks_total": "4x400"},
@@ -68,6 +68,8 @@ FAULTS = {
     "PhlareMessagesFail": {'phlare_receiver_messages_total{receiver="webhook",outcome="failed"}': "0+1x400"},
 }
 _OWN = re.compile(r"\b(?:phlare|pyroscope)_\w+")
+#: A disk that has been full for a day, and therefore no longer grows.
+FULL_DISK = {'phlare_disk_free_bytes{disk="b"}': "0x400"}
 
 
 def rules() -> list[Rule]:
@@ -104,7 +106,7 @@ def test_each_alert_fires_only_on_its_fault_and_none_on_a_healthy_server(tmp_pat
                 }
             ],
         }
-        for name, fault in {"": {}, **FAULTS}.items()
+        for name, fault in [("", {}), *FAULTS.items(), ("PhlareDiskFillsUp", FULL_DISK)]
     ]
     file = tmp_path / "tests.json"  # JSON is YAML
     file.write_text(json.dumps({"rule_files": [str(FILE)], "evaluation_interval": "5m", "tests": tests}))

@@ -4,8 +4,6 @@ nor slower.
 
 from __future__ import annotations
 
-import os
-import subprocess
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -15,6 +13,7 @@ import pytest
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 from tests.support.cluster.slow_ingesters import SlowIngesters
+from tests.support.storage import small_disks
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
@@ -30,13 +29,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def small_disk(folder: Path) -> Iterator[Path]:
     """A 48 MiB file system for the victim's WAL and blocks."""
-    if os.geteuid() != 0:
-        pytest.skip("mounting a small file system needs root")
-    mounted = folder / "data" / "ingesters" / VICTIM
-    mounted.mkdir(parents=True)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=48m", "tmpfs", str(mounted)], check=True)
-    yield mounted
-    subprocess.run(["umount", "--lazy", str(mounted)], check=True)
+    with small_disks.small_disk(folder / "data" / "ingesters" / VICTIM, 48) as mounted:
+        yield mounted
 
 
 @pytest.fixture(scope="module")
@@ -54,18 +48,8 @@ def cluster(folder: Path, small_disk: Path, slow: SlowIngesters) -> Iterator[Clu
 
 
 def test_pushes_survive_one_full_disk(cluster: Cluster, small_disk: Path) -> None:
-    ballast = small_disk / "ballast"
-
-    def fill() -> None:
-        with ballast.open("wb") as file:
-            try:
-                while True:
-                    file.write(bytes(1 << 20))
-                    file.flush()
-            except OSError:
-                return
-
-    outcome = run_fault(cluster, "a disk is full", fill, ballast.unlink, fault_seconds(8, 60), ingesters=3)
+    fill, free = partial(small_disks.fill, small_disk), (small_disk / "other.log").unlink
+    outcome = run_fault(cluster, "a disk is full", fill, free, fault_seconds(8, 60), ingesters=3)
     assert outcome.rejected == 0, outcome
 
 

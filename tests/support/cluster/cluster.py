@@ -108,6 +108,7 @@ class Cluster:
     environment: Mapping[str, str] = field(default_factory=dict)
     #: Whether to skip the preloader, as a user's cluster does. For tests of start-up and memory use.
     loads_itself: bool = False
+    ready_path: str = "/ready"  #: the probe for which a start waits
     _supervisor: subprocess.Popen[bytes] | LaunchedProcess | None = None
 
     def start(self, timeout_seconds: float = START_SECONDS) -> float:
@@ -260,7 +261,7 @@ class Cluster:
         if self._supervisor.poll() is not None:
             return True
         try:
-            return all(self.request("GET", "/ready", timeout_seconds=5)[0] == 200 for _ in range(self._looks))
+            return all(self.request("GET", self.ready_path, timeout_seconds=5)[0] == 200 for _ in range(self._looks))
         except (OSError, http.client.HTTPException):
             return False
 

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from ingest.operations.disk_forecast import MIN_HOURS, DiskForecast, DiskHour, forecast_disk
+from ingest.operations.disk_forecast import BUCKET_DISK, MIN_HOURS, DiskForecast, DiskHour, advice_for, forecast_disk
 
 GIB = 1 << 30
 
@@ -68,3 +68,21 @@ def test_added_space_does_not_hide_the_growth(hours_since: int) -> None:
 @pytest.mark.parametrize("now", range(26, 50))
 def test_what_a_daily_clean_up_frees_is_no_growth(now: int) -> None:
     assert forecast_disk("disk", hours_with([40 - hour % 24 for hour in range(now)])).growth_bytes_per_day == 0
+
+
+@pytest.mark.parametrize(("free_gib", "is_urgent"), [(80, False), (10, True)])
+@pytest.mark.parametrize("hours_since", range(24))
+def test_a_disk_does_not_count_as_not_growing_after_a_burst(hours_since: int, free_gib: int, is_urgent: bool) -> None:
+    burst = DiskHour(30, 100 * GIB, free_gib * GIB)
+    hours = [*hours_with([100] * 30), burst, *hours_with([free_gib] * (31 + hours_since))[31:]]
+    forecast = forecast_disk("disk", hours)
+    assert ("lost" if hours_since < 2 else "grows by") in forecast.summary
+    assert forecast.is_urgent or not is_urgent
+
+
+@pytest.mark.parametrize("bucket_gib", [None, 0, 50])
+def test_a_shorter_retention_is_advised_only_with_a_local_bucket(bucket_gib: int | None) -> None:
+    bucket = [] if bucket_gib is None else [DiskForecast(BUCKET_DISK, bucket_gib * GIB, 0)]
+    advice = advice_for([*bucket, DiskForecast("ingester-0", 0, 0)])
+    assert ("retention-period" in advice) is bool(bucket)
+    assert ("ingester-0" in advice) is (bucket_gib != 0)

@@ -23,7 +23,13 @@ def test_idle_timeout_is_configurable() -> None:
 
 @pytest.mark.parametrize(
     ("open_files", "connections"),
-    [(MAX_CONNECTIONS + OTHER_FILES, MAX_CONNECTIONS), (1 << 20, MAX_CONNECTIONS), (4096, 3072), (256, 1)],
+    [
+        (MAX_CONNECTIONS + OTHER_FILES, MAX_CONNECTIONS),
+        (1 << 20, MAX_CONNECTIONS),
+        (4096, 3072),
+        (1024, 512),
+        (256, 128),
+    ],
 )
 def test_connection_limit_stays_below_the_open_file_limit(open_files: int, connections: int) -> None:
     assert connections_within(open_files) == connections

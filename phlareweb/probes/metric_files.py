@@ -1,0 +1,100 @@
+"""Lets processes survive a full disk under ``PROMETHEUS_MULTIPROC_DIR``.
+
+The Prometheus client writes each process's metrics to sparse, memory-mapped files. If the disk has no block for a page
+that is touched for the first time, the kernel kills the process with SIGBUS. Here, blocks are allocated before they are
+touched. This replaces a class of the pinned client that is not part of its documented API.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from typing import Any, Final
+
+from prometheus_client import mmap_dict, values
+
+from ingest.storage.files.fs import is_full
+
+#: The client's initial file size, and a multiple of every page size.
+_CHUNK_BYTES: Final = 64 << 10
+#: An upper bound for the file's header, and for what an entry needs beside its key.
+_OVERHEAD_BYTES: Final = 32
+
+
+def install() -> None:
+    """Use :class:`MetricFile` for all files that this process and its forks open from now on."""
+    vars(values)["MmapedDict"] = MetricFile
+
+
+class MetricFile:
+    """One file of metric values. Not thread-safe; the client holds a lock.
+
+    A series that finds no space is missing from ``/metrics`` until it changes after space has been freed. Nothing is
+    lost then, because the client writes the whole value each time.
+    """
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._file: Any = None  # an MmapedDict, which has no types
+        self._keys: set[str] = set()  #: those whose entries have their blocks
+        self._used_bytes = _OVERHEAD_BYTES
+
+    def read_value(self, key: str) -> tuple[float, float]:
+        """Return the value and its timestamp."""
+        file = self._file if key in self._keys else self._file_with_room(key)
+        return (0.0, 0.0) if file is None else file.read_value(key)
+
+    def write_value(self, key: str, value: float, timestamp: float) -> None:
+        file = self._file if key in self._keys else self._file_with_room(key)
+        if file is not None:
+            file.write_value(key, value, timestamp)
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+
+    def _file_with_room(self, key: str) -> Any:
+        """Return the file once it has the blocks for another entry, or None if the disk is full."""
+        try:
+            if self._file is None:
+                self._file = self._open()
+            used_bytes = self._used_bytes + _entry_bytes(key)
+            _allocate(self._path, used_bytes)
+        except OSError as error:
+            if is_full(error):
+                return None
+            raise
+        self._used_bytes = used_bytes
+        self._keys.add(key)
+        return self._file
+
+    def _open(self) -> Any:
+        if not os.path.exists(self._path):
+            draft = f"{self._path}.new"  # an empty file under the final name would fail every scrape
+            try:
+                _allocate(draft, _CHUNK_BYTES)
+                os.rename(draft, self._path)
+            finally:
+                with suppress(FileNotFoundError):
+                    os.unlink(draft)
+        file: Any = mmap_dict.MmapedDict(self._path)  # type: ignore[no-untyped-call]
+        # An earlier process with the same id may have left entries.
+        self._used_bytes += sum(_entry_bytes(key) for key, _, _ in file.read_all_values())
+        return file
+
+
+def _entry_bytes(key: str) -> int:
+    return len(key.encode()) + _OVERHEAD_BYTES
+
+
+def _allocate(path: str, size_bytes: int) -> None:
+    """Give a file the blocks for its first bytes. Raises OSError if the disk is full."""
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
+    try:
+        if hasattr(os, "posix_fallocate"):  # not on macOS
+            os.posix_fallocate(descriptor, 0, -(-size_bytes // _CHUNK_BYTES) * _CHUNK_BYTES)
+    except OSError as error:
+        if is_full(error):  # any other error means that the file system cannot allocate in advance
+            raise
+    finally:
+        os.close(descriptor)
