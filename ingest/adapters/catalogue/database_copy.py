@@ -13,7 +13,7 @@ from django.db import connection
 from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import Sum
 
-from ingest.adapters.catalogue import postgresql_programs
+from ingest.adapters.catalogue import database_conversion, postgresql_programs
 from ingest.adapters.catalogue.identity_records import has_data
 from ingest.adapters.db.database import database
 from ingest.maintenance.backup.errors import BackupError
@@ -42,18 +42,13 @@ class DatabaseCopy:
             postgresql_programs.dump(target)
 
     def check_copy(self, source: Path) -> None:
-        """Raise BackupError if the database snapshot cannot be read on this machine."""
-        if self.kind != "sqlite":
+        """Raise BackupError unless a snapshot of either kind can be read on this machine, and restored here."""
+        if source.name == DATABASE_FILES["sqlite"]:
+            _check_sqlite(source)
+        else:
             postgresql_programs.check_dump(source)
-            return
-        try:
-            with closing(sqlite3.connect(f"{source.absolute().as_uri()}?immutable=1", uri=True)) as copy:
-                [found] = copy.execute("PRAGMA integrity_check(1)").fetchone()
-                copy.execute(f"SELECT count(*) FROM {BlockRecord._meta.db_table}")
-        except sqlite3.DatabaseError as error:
-            found = str(error)
-        if found != "ok":
-            raise BackupError(f"The copy of the database in {source} is damaged: {found}.")
+        if source.name != DATABASE_FILES[self.kind]:
+            database_conversion.check_convertible(source)
 
     def quarantine(self, folder: Path) -> None:
         """Save the current content of the database in a new folder.
@@ -70,13 +65,17 @@ class DatabaseCopy:
             postgresql_programs.dump(folder / DATABASE_FILES[self.kind])
 
     def restore(self, source: Path) -> None:
-        """Replace the whole database with a snapshot. No other process may use the database meanwhile."""
+        """Replace the whole database with a snapshot of either kind. No other process may use it meanwhile."""
         if self.kind == "sqlite":
             connection.close()
             file, *logs = _sqlite_files()
             for path in logs:
                 path.unlink(missing_ok=True)
-            shutil.copyfile(source, file)
+            file.write_bytes(b"")
+        if source.name != DATABASE_FILES[self.kind]:
+            database_conversion.convert(source)
+        elif self.kind == "sqlite":
+            shutil.copyfile(source, _sqlite_files()[0])
         else:
             # Also drop the tables from later migrations, which the dump would not replace.
             tables = [*connection.introspection.django_table_names(), MigrationRecorder.Migration._meta.db_table]
@@ -100,6 +99,17 @@ class DatabaseCopy:
         """Return whether the database has no data, so that it can be replaced without loss."""
         with database(BackupError):
             return not has_data()
+
+
+def _check_sqlite(source: Path) -> None:
+    try:
+        with closing(sqlite3.connect(f"{source.absolute().as_uri()}?immutable=1", uri=True)) as copy:
+            [found] = copy.execute("PRAGMA integrity_check(1)").fetchone()
+            copy.execute(f"SELECT count(*) FROM {BlockRecord._meta.db_table}")
+    except sqlite3.DatabaseError as error:
+        found = str(error)
+    if found != "ok":
+        raise BackupError(f"The copy of the database in {source} is damaged: {found}.")
 
 
 def _sqlite_files() -> list[Path]:

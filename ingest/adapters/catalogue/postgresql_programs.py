@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Collection, Iterable, Iterator
+from glob import glob
 from itertools import chain
 from pathlib import Path
 from typing import Final
@@ -37,7 +38,7 @@ def dump(target: Path) -> None:
 
 def check_dump(source: Path) -> None:
     """Raise BackupError unless an installed PostgreSQL client can read the whole dump."""
-    _write_script(source, Path(os.devnull))
+    write_script(source, Path(os.devnull))
 
 
 def restore(source: Path, tables: Collection[str]) -> None:
@@ -53,7 +54,7 @@ def restore(source: Path, tables: Collection[str]) -> None:
     drops = [f"DROP TABLE IF EXISTS {connection.ops.quote_name(table)} CASCADE;\n".encode() for table in tables]
     with tempfile.TemporaryDirectory(prefix="phlare-restore-") as scratch:
         original, script = Path(scratch, "original.sql"), Path(scratch, "script.sql")
-        folder = _write_script(source, original)
+        folder = write_script(source, original)
         with original.open("rb") as lines, script.open("wb") as output:
             output.writelines(chain(drops, without_unknown_settings(lines, known)))
         options = ("--no-psqlrc", "--quiet", "--single-transaction", "--set=ON_ERROR_STOP=1")
@@ -74,7 +75,7 @@ def without_unknown_settings(lines: Iterable[bytes], known: Collection[bytes]) -
     yield from remaining
 
 
-def _write_script(source: Path, script: Path) -> Path:
+def write_script(source: Path, script: Path) -> Path:
     """Convert a dump to SQL with the first client that can read it, and return that client's folder."""
     problems = []
     for folder in _client_folders("pg_restore"):
@@ -93,16 +94,20 @@ def _write_script(source: Path, script: Path) -> Path:
 def _client_folders(program: str) -> list[Path]:
     """Return the folders that contain ``program``.
 
-    Folders for the server's major version come first, followed by the folder found through ``PATH``.
+    Folders for the server's major version come first, followed by the folder found through ``PATH``. With SQLite, there
+    is no server, and any version will do.
     """
-    with database(BackupError):
-        major = int(rows_of("SHOW server_version_num")[0][0]) // 10_000
-    folders = [Path(pattern.format(major=major)) for pattern in _VERSIONED_FOLDERS]
+    major = "*"
+    if connection.vendor == "postgresql":
+        with database(BackupError):
+            major = str(int(rows_of("SHOW server_version_num")[0][0]) // 10_000)
+    folders = [Path(folder) for pattern in _VERSIONED_FOLDERS for folder in glob(pattern.format(major=major))]
     if (in_path := shutil.which(program)) is not None:
         folders.append(Path(in_path).parent)
     found = [folder for folder in folders if (folder / program).exists()]
     if not found:
-        raise BackupError(f"{program} is missing. Install PostgreSQL's client (Debian: postgresql-client-{major}).")
+        package = f"postgresql-client-{major}".removesuffix("-*")
+        raise BackupError(f"{program} is missing. Install PostgreSQL's client (Debian: {package}).")
     return found
 
 

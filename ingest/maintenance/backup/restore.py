@@ -25,9 +25,7 @@ _MAX_NAMED: Final = 10
 
 
 class TargetDatabase(Protocol):
-    """The database that a restore replaces. All methods raise BackupError."""
-
-    kind: str
+    """The database that a restore replaces, with a copy of any kind. All methods raise BackupError."""
 
     def is_empty(self) -> bool:
         """Return whether the database can be replaced without losing any data."""
@@ -63,6 +61,10 @@ class RestoreResult:
     files: Path  #: the folder with the database, the keys and the settings
     skipped: tuple[str, ...] = ()  #: folders in the bucket that are damaged in the backup
 
+    @property
+    def database_file(self) -> Path:
+        return self.files / DATABASE_FILES[self.manifest.database]
+
 
 def restore(
     folder: Path, target: RestoreTarget, progress: Progress, number: int | None = None, skip_damaged: bool = False
@@ -89,6 +91,7 @@ def restore(
                 "empty folder, or configure an empty database and bucket. To replace only the database, add "
                 "--database-only."
             )
+        target.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not present:
             mark.write_text(_BUCKET_WAS_EMPTY)
         mark.touch()
@@ -162,16 +165,11 @@ def _choose(
         raise BackupError(
             f"The backup in {folder} was never finished. Run `phlareweb backup` again on the original installation."
         )
-    if chosen.manifest.database != database.kind:
-        raise BackupError(
-            f"The backup has a {chosen.manifest.database} database, but PHLARE_DATABASE_URL points to a "
-            f"{database.kind} database."
-        )
-    for name in (DATABASE_FILES[database.kind], *KEY_FILES):
+    for name in (chosen.database_file.name, *KEY_FILES):
         path = chosen.files / name
         if not (matches(path, generation.files.get(name, "")) if generation else path.is_file()):
             raise BackupError(f"{path} is damaged or missing. Choose another generation with --generation: {listed}.")
-    database.check_copy(chosen.files / DATABASE_FILES[database.kind])
+    database.check_copy(chosen.database_file)
     return generation, chosen
 
 
@@ -201,6 +199,6 @@ def _locate_objects(
 def _replace_database(chosen: RestoreResult, target: RestoreTarget) -> None:
     for name in KEY_FILES:
         shutil.copy(chosen.files / name, target.data_dir / name)
-    target.database.restore(chosen.files / DATABASE_FILES[target.database.kind])
+    target.database.restore(chosen.database_file)
     target.finish()
     (target.data_dir / RESTORE_MARK).unlink()

@@ -33,7 +33,8 @@ class Command(BaseCommand):
     """Restores a backup."""
 
     help = (
-        "Verify a backup and restore its bucket, database and keys into an empty installation. If the "
+        "Verify a backup and restore its bucket, database and keys into an empty installation, which may have "
+        "another kind of database or bucket. If the "
         "bucket still exists, the database can be restored alone. Start the server afterwards. If the "
         "command is interrupted, run it again."
     )
