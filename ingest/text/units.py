@@ -1,7 +1,7 @@
 """Parses and formats sizes, durations, counts and times. Input is parsed exactly; output is rounded to three digits.
 
 This is the single grammar for user input in the web UI, URLs, commands and settings. ``time_range.js`` implements the
-same grammar for the web UI, and ``tests/page/written_times.json`` tests both implementations. Size suffixes are powers
+same grammar for the web UI, and ``tests/js/written_times.json`` tests both implementations. Size suffixes are powers
 of 1024. The output of :func:`format_bytes` and :func:`format_duration` parses back to the same number, while
 :func:`quantity`, :func:`share` and the ``shown_*`` functions round.
 """

@@ -49,7 +49,7 @@ class StaticFilesStorage(CompressedManifestStaticFilesStorage):
         forms = BUNDLES | ON_DEMAND
         sent = {name: (paths[name], form) for name, form in forms.items() if name in paths and not dry_run}
         for name, ((storage, path), form) in sent.items():
-            content = shipped_or_bundled(Path(storage.path(path)), form)
+            content = shipped_or_bundled(Path(storage.location), path, form)
             if content is not None:
                 self.delete(name)
                 self.save(name, ContentFile(content))

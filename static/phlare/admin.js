@@ -1,6 +1,6 @@
 // Additions to django-unfold: the theme and time zone of the other pages, keyboard access to menus, a copy button.
-import { closableMenu } from './settings_menu.js';
-import { timeZoneButton } from './time_zone.js';
+import { closableMenu } from './controls/settings_menu.js';
+import { timeZoneButton } from './lib/time_zone.js';
 
 /** The keys under which the pages (theme.js) and django-unfold store the theme. */
 const PAGES = 'phlare-theme',

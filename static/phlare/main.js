@@ -1,25 +1,25 @@
 // The entry point of all pages, bundled with its imports into one file (phlareweb/web/bundling.py). A page's own modules
 // run only on that page.
-import { onDemand } from './on_demand.js';
-import './shell.js';
+import { onDemand } from './lib/on_demand.js';
+import './shell/shell.js';
 
 const PAGES = {
-  home: () => import('./fleet.js'),
-  explore: () => import('./explore.js'),
-  diff: () => import('./diff.js'),
-  upload: () => import('./upload.js'),
-  service: () => import('./fleet.js'),
-  endpoint: () => import('./fleet.js'),
-  incidents: () => import('./fleet.js'),
-  libraries: () => import('./fleet.js'),
-  inbox: () => import('./inbox.js'),
-  start: () => import('./start.js'),
-  ring: () => import('./ring.js'),
-  limits: () => import('./limits.js'),
+  home: () => import('./pages/fleet/fleet.js'),
+  explore: () => import('./pages/explore/explore.js'),
+  diff: () => import('./pages/diff/diff.js'),
+  upload: () => import('./pages/upload/upload.js'),
+  service: () => import('./pages/fleet/fleet.js'),
+  endpoint: () => import('./pages/fleet/fleet.js'),
+  incidents: () => import('./pages/fleet/fleet.js'),
+  libraries: () => import('./pages/fleet/fleet.js'),
+  inbox: () => import('./pages/inbox.js'),
+  start: () => import('./pages/start.js'),
+  ring: () => import('./pages/ring/ring.js'),
+  limits: () => import('./pages/limits.js'),
   alerts: onDemand('alerts'),
   tokens: onDemand('tokens'),
   graph: onDemand('graph'),
-  status: () => import('./status.js'),
+  status: () => import('./pages/status/status.js'),
 };
 
 PAGES[document.body.dataset.page]?.();

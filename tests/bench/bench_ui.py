@@ -184,7 +184,7 @@ def measure_ring(browser: Browser, port: int) -> None:
     ring = ring_document(snapshot(random_ring(32, ("zone-a", "zone-b", "zone-c"), tokens=512), zones=True))
     painted = page.evaluate(
         f"""async (ring) => {{
-            const {{ Donut }} = await import('/static/phlare/ring_donut.js');
+            const {{ Donut }} = await import('/static/phlare/pages/ring/ring_donut.js');
             const tokens = ring.instances.map((one) => one.token_list);
             window.stage = {{ painted: async () => {{}} }};
             return timed({RUNS}, () => {{

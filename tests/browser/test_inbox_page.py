@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from playwright.sync_api import Browser, Route, expect
 
 ROOT = Path(__file__).resolve().parents[2]
-SCRIPT = '<p id="status"></p><script type="module" src="/static/phlare/inbox.js"></script>'
+SCRIPT = '<p id="status"></p><script type="module" src="/static/phlare/pages/inbox.js"></script>'
 RESPONSES = {
     "/api/v1/inbox": {"rows": [], "cursor": 0, "enabled": True},
     "/api/v1/binaries": {

@@ -18,7 +18,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, selector_text
 from ingest.promql.syntax import conditions, parse, selectors
 
-#: The label by which the rules of the alert form (static/phlare/alert_presets.js) name what they measure.
+#: The label by which the rules of the alert form (static/phlare/pages/alerts/alert_presets.js) name what they measure.
 MEASURE_LABEL: Final = "phlare_measure"
 _HANDLER_LABELS: Final = (LABEL_SERVICE_NAME, LABEL_ROUTE, LABEL_TASK, LABEL_METHOD, LABEL_VARIANT)
 _MATCHER: Final = r'\w+!?="(?:[^"\\]|\\.)*"'

@@ -317,7 +317,7 @@ def deletion(_site: Site, text: str) -> Any:
     return ProfileDeletion.objects.get().start_ns
 
 
-#: The push and query endpoints are tested above, and the pages' fields in ``tests/page``.
+#: The push and query endpoints are tested above, and the pages' fields in ``tests/js``.
 TIMES: dict[str, Place] = {
     "deletion in the admin": lambda _, text: cleaned(TimestampField(), text),
     "expiry in the admin": lambda _, text: _ns(cleaned(SplitTimestampField(), [text, ""]), 10**9),

@@ -162,7 +162,7 @@ def test_fields_and_the_focus_ring_have_enough_contrast(theme: str, background: 
 @pytest.mark.parametrize("theme", THEMES)
 def test_chart_lines_have_enough_contrast(theme: str) -> None:
     of = tokens(theme)
-    script = (FOLDER / "time_chart.js").read_text("utf-8")
+    script = (FOLDER / "charts" / "time_chart.js").read_text("utf-8")
     listed = re.search(r"^const HUES = \[([\d, ]+)\];$", script, re.MULTILINE)
     assert listed is not None
     assert "hsl(${HUES[index % HUES.length]} ${index >= HUES.length ? 30 : 62}% ${lightness})" in script

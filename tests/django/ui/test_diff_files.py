@@ -51,7 +51,9 @@ def held(*types: str, totals: dict[str, int] | None = None, **labels: list[str])
 def test_a_file_has_a_tab_per_profile_and_prefers_time_to_sample_counts(
     file: dict[str, Any], labels: list[str], first: int
 ) -> None:
-    made = in_node("file_pairs", "[m.tabsOf(data).map((tab) => tab.label), m.firstTab(m.tabsOf(data))]", file)
+    made = in_node(
+        "pages/upload/file_pairs", "[m.tabsOf(data).map((tab) => tab.label), m.firstTab(m.tabsOf(data))]", file
+    )
     assert made == [labels, first]
 
 
@@ -71,7 +73,7 @@ def test_two_files_are_paired_by_type_then_by_measured_quantity(
     left: dict[str, Any], right: dict[str, Any], pairs: list[tuple[str, int, int]]
 ) -> None:
     expression = "m.pairsOf(...data).map(({ type, graphs }) => [type, graphs[0].number, graphs[1].number])"
-    made = in_node("file_pairs", expression, [left, right])
+    made = in_node("pages/upload/file_pairs", expression, [left, right])
     assert [tuple(one) for one in made] == pairs
 
 
@@ -84,7 +86,7 @@ def test_a_file_is_stored_under_a_name_that_needs_no_quotes() -> None:
         "日本.txt": "uploaded",
         "": "uploaded",
     }
-    made = in_node("file_pairs", "data.map(m.serviceNameOf)", list(names))
+    made = in_node("pages/upload/file_pairs", "data.map(m.serviceNameOf)", list(names))
     assert dict(zip(names, made, strict=True)) == names
 
 

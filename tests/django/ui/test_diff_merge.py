@@ -17,7 +17,7 @@ from tests.support.site.page_modules import in_node
 pytestmark = pytest.mark.external  # node
 
 EMPTY = {"names": ["total"], "levels": [[0, 0, 0, 0]]}
-DECODED = "await load('flame_data').then(({ decode, functions }) => %s)"
+DECODED = "await load('flame/flame_data').then(({ decode, functions }) => %s)"
 Node = tuple[int, int, int, int]
 
 
@@ -62,7 +62,7 @@ def test_joined_graphs_match_the_diff_of_the_server() -> None:
     pairs = [(profile(seed), profile(seed + 1000)) for seed in range(40)]
     sent = [[graph_of(left), graph_of(right), of_the_server(left, right)] for left, right in pairs]
     both = DECODED % "data.map(([left, right, wanted]) => [m.joined(decode(left), decode(right)), decode(wanted)])"
-    for graph, wanted in in_node("diff_data", both, sent):
+    for graph, wanted in in_node("flame/diff_data", both, sent):
         assert by_path(graph) == by_path(wanted)
         assert graph["x"] == wanted["x"]
         assert graph["parent"] == wanted["parent"]
@@ -74,7 +74,7 @@ def test_in_share_mode_both_sides_are_equally_wide_and_a_frame_is_the_mean_of_it
         DECODED % "data.map(([left, right]) => m.joined(decode(left), decode(right)))"
         ".map((graph) => [graph, m.byShares(graph)])"
     )
-    for plain_graph, graph in in_node("diff_data", laid_out, sent):
+    for plain_graph, graph in in_node("flame/diff_data", laid_out, sent):
         assert by_path(graph) == by_path(plain_graph)
         left, right = graph["sides"]["left"], graph["sides"]["right"]
         assert graph["total"][0] == pytest.approx(left[0] + right[0])
@@ -85,7 +85,7 @@ def test_in_share_mode_both_sides_are_equally_wide_and_a_frame_is_the_mean_of_it
 
 def test_with_one_empty_side_the_width_comes_from_the_other_side() -> None:
     width = DECODED % "m.byShares(m.joined(decode(data[0]), decode(data[1]))).total"
-    total = in_node("diff_data", width, [EMPTY, graph_of(profile(7))])
+    total = in_node("flame/diff_data", width, [EMPTY, graph_of(profile(7))])
     assert total[0] == graph_of(profile(7))["levels"][0][1]
 
 
@@ -94,7 +94,7 @@ def test_one_side_of_a_diff_is_the_flame_graph_of_its_query(side: int) -> None:
     pairs = [(profile(seed), profile(seed + 500)) for seed in range(20)]
     sent = [[of_the_server(*pair), graph_of(pair[side])] for pair in pairs]
     halves = DECODED % f"data.map(([both, own]) => [m.sideOf(decode(both), {side}), decode(own)])"
-    for half, alone in in_node("diff_data", halves, sent):
+    for half, alone in in_node("flame/diff_data", halves, sent):
         for column in ("x", "total", "self", "parent", "offsets"):
             assert half[column] == alone[column], column
         assert half["sides"] is None
@@ -103,7 +103,7 @@ def test_one_side_of_a_diff_is_the_flame_graph_of_its_query(side: int) -> None:
 
 def test_a_side_without_data_is_an_empty_graph() -> None:
     made = in_node(
-        "diff_data",
+        "flame/diff_data",
         DECODED % "[[0, 1], [1, 0], [0, 0]].map(([a, b]) => m.joined(decode(data[a]), decode(data[b])))",
         [EMPTY, graph_of(profile(7))],
     )
@@ -114,7 +114,7 @@ def test_a_side_without_data_is_an_empty_graph() -> None:
     ]
     assert all(node[:2] == (0, 0) for node in by_path(made[0]).values())
     half = in_node(
-        "diff_data",
+        "flame/diff_data",
         DECODED % "m.sideOf(m.joined(decode(data[0]), decode(data[1])), 0)",
         [EMPTY, graph_of(profile(7))],
     )
@@ -125,7 +125,7 @@ def test_the_table_of_two_files_matches_the_table_of_the_server() -> None:
     pairs = [(profile(seed), profile(seed + 300)) for seed in range(20)]
     sent = [[graph_of(left), graph_of(right)] for left, right in pairs]
     rows = DECODED % ("data.map(([left, right]) => m.functionRows(functions(m.joined(decode(left), decode(right)))))")
-    for table, (left, right) in zip(in_node("diff_data", rows, sent), pairs, strict=True):
+    for table, (left, right) in zip(in_node("flame/diff_data", rows, sent), pairs, strict=True):
         assert sorted(table, key=lambda row: row["name"]) == sorted(
             (asdict(row) for row in top_diff(left, right)), key=lambda row: str(row["name"])
         )
@@ -147,7 +147,7 @@ def test_the_table_of_two_files_matches_the_table_of_the_server() -> None:
 def test_a_change_is_in_shares_or_values_and_added_and_removed_functions_are_labelled(
     values: Node, mode: str, kind: str, change: float, ratio: float | None
 ) -> None:
-    found = in_node("change", f"m.changeOf(...data, '{mode}')", list(values))
+    found = in_node("flame/change", f"m.changeOf(...data, '{mode}')", list(values))
     assert found["kind"] == kind
     assert found["change"] == pytest.approx(change)
     assert found["ratio"] == (None if ratio is None else pytest.approx(ratio))  # JSON has no Infinity

@@ -27,7 +27,7 @@ STATE = {
 
 
 def changed(expression: str) -> dict[str, str]:
-    made: dict[str, str] = in_node("diff_sides", expression, {"state": STATE, "now": NOW})
+    made: dict[str, str] = in_node("pages/diff/diff_sides", expression, {"state": STATE, "now": NOW})
     return made
 
 
@@ -91,7 +91,9 @@ def test_with_label_sets_one_matcher_and_preserves_the_others(
     query: str, remaining: list[tuple[str, str, str]]
 ) -> None:
     values = ["1.2", 'qu"ote', "back\\slash", ""]
-    made = in_node("diff_sides", "data[1].map((value) => m.withLabel(data[0], 'version', value))", [query, values])
+    made = in_node(
+        "pages/diff/diff_sides", "data[1].map((value) => m.withLabel(data[0], 'version', value))", [query, values]
+    )
     for selector, value in zip(made, values, strict=True):
         parsed = parse_selector(selector)
         assert isinstance(parsed, tuple), selector
@@ -118,14 +120,14 @@ def test_comparing_two_label_values_uses_the_same_range_for_both_sides() -> None
     ],
 )
 def test_an_invalid_range_is_reported_with_its_side(change: dict[str, str], side: str) -> None:
-    said = in_node("diff_sides", f"m.rangeError({{...data, ...{json.dumps(change)}}}, {NOW})", STATE)
+    said = in_node("pages/diff/diff_sides", f"m.rangeError({{...data, ...{json.dumps(change)}}}, {NOW})", STATE)
     assert bool(said) == bool(side)
     assert re.findall(r"\b[AB]\b", said) == [side] * bool(side)
 
 
 @pytest.mark.parametrize("text", ["now", "now-90m", "1700000000000"])
 def test_an_entered_time_is_displayed_and_parsed_back(text: str) -> None:
-    assert in_node("diff_sides", "m.parseTimeField(m.formatTimeField(data))", text) == text
+    assert in_node("pages/diff/diff_sides", "m.parseTimeField(m.formatTimeField(data))", text) == text
 
 
 @pytest.mark.parametrize(
@@ -139,4 +141,4 @@ def test_an_entered_time_is_displayed_and_parsed_back(text: str) -> None:
     ],
 )
 def test_dates_are_parsed_and_other_input_is_invalid(text: str, is_time: bool) -> None:
-    assert bool(in_node("diff_sides", "m.parseTimeField(data)", text)) == is_time
+    assert bool(in_node("pages/diff/diff_sides", "m.parseTimeField(data)", text)) == is_time

@@ -1,4 +1,4 @@
-"""The pages' script bundles stay within their size budgets, share common code in one file, and omit no module."""
+"""The pages' script bundles stay within their size budgets, omit no module, and import in one direction."""
 
 from __future__ import annotations
 
@@ -10,17 +10,19 @@ from pathlib import Path
 from phlareweb.web.bundling import BUNDLES, ON_DEMAND, Form, bundled
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
+#: The folders of scripts, from the top layer to the bottom; see static/README.md.
+LAYERS = ("pages", "shell", "views", "query", "flame", "charts", "controls", "lib")
 MAX_BYTES = 78_000
 #: The gzipped size budget of each view that is loaded when it is first opened.
 MAX_BYTES_ON_DEMAND = {
-    "phlare/alerts.js": 13_000,
-    "phlare/tokens.js": 5_500,
-    "phlare/graph.js": 17_500,
-    "phlare/heatmap.js": 5_200,
-    "phlare/function_view.js": 10_000,
-    "phlare/origins_menu.js": 3_600,
-    "phlare/side_by_side.js": 7_400,
-    "phlare/time_order.js": 4_400,
+    "phlare/pages/alerts/alerts.js": 13_000,
+    "phlare/pages/tokens.js": 5_500,
+    "phlare/pages/graph/graph.js": 17_500,
+    "phlare/charts/heatmap.js": 5_200,
+    "phlare/views/function_view.js": 10_000,
+    "phlare/query/origins_menu.js": 3_600,
+    "phlare/pages/explore/side_by_side.js": 7_400,
+    "phlare/pages/upload/time_order.js": 4_400,
 }
 
 
@@ -62,13 +64,29 @@ def test_the_template_lists_the_url_of_each_on_demand_view() -> None:
     assert set(re.findall(r"static '([^']+)'", template)) == ON_DEMAND.keys()
 
 
+def imports_of(script: Path) -> set[Path]:
+    found = re.findall(r"(?:from |^import |import\()'(\.[^']+)'", script.read_text("utf-8"), re.MULTILINE)
+    return {(script.parent / name).resolve() for name in found}
+
+
 def test_every_module_is_reachable_from_a_bundle_or_an_on_demand_view() -> None:
-    modules = {path.name: path.read_text("utf-8") for path in SCRIPTS.glob("*.js")}
-    reached: set[str] = set()
-    waiting = {Path(one).name for one in BUNDLES | ON_DEMAND}
+    reached: set[Path] = set()
+    waiting = {SCRIPTS.parent / name for name in BUNDLES | ON_DEMAND}
     while waiting:
-        name = waiting.pop()
-        reached.add(name)
-        found = re.findall(r"(?:from |^import |import\()'\./([\w.]+)'", modules[name], re.M)
-        waiting |= set(found) - reached
-    assert modules.keys() - reached == set()
+        script = waiting.pop()
+        reached.add(script)
+        waiting |= imports_of(script) - reached
+    assert set(SCRIPTS.rglob("*.js")) - reached == set()
+
+
+def test_a_script_imports_only_from_its_own_folder_and_from_lower_layers() -> None:
+    def layer(script: Path) -> int:
+        return LAYERS.index(script.relative_to(SCRIPTS).parts[0])
+
+    upward = [
+        (script.name, imported.name)
+        for script in SCRIPTS.glob("*/**/*.js")
+        for imported in imports_of(script)
+        if imported.parent != script.parent and layer(imported) <= layer(script)
+    ]
+    assert upward == []

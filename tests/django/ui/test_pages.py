@@ -15,7 +15,7 @@ from tests.support.site.fixed_ring import FixedRingView, ring_of
 from tests.support.site.page_text import html_of
 
 ROOT = Path(__file__).resolve().parents[3]
-SCRIPTS = sorted((ROOT / "static" / "phlare").glob("*.js"))
+SCRIPTS = sorted((ROOT / "static" / "phlare").rglob("*.js"))
 
 
 @pytest.mark.parametrize("path", ["/explore", "/inbox", "/ring", "/api/docs"])
@@ -34,7 +34,7 @@ def test_a_page_loads_nothing_external_and_every_referenced_file_exists(client: 
 def test_a_script_has_only_relative_imports_and_no_external_urls_or_inner_html(script: Path) -> None:
     text = script.read_text(encoding="utf-8")
     for module in re.findall(r"(?:from |^import |import\()'([^']+)'", text, re.MULTILINE):
-        assert module.startswith("./")
+        assert module.startswith(("./", "../"))
         assert (script.parent / module).is_file()
     assert not re.findall(r"https?://(?!www\.w3\.org)", text)
     assert "innerHTML" not in text
@@ -45,7 +45,7 @@ def test_a_script_has_only_relative_imports_and_no_external_urls_or_inner_html(s
 def test_every_element_that_a_script_looks_up_is_on_its_page(client: Client, admin_client: Client, script: str) -> None:
     browser_client = admin_client if script == "ring_actions.js" else client
     page = html_of(browser_client.get("/ring" if script.startswith("ring") else "/explore").content)
-    text = (ROOT / "static" / "phlare" / script).read_text(encoding="utf-8")
+    [text] = [path.read_text(encoding="utf-8") for path in SCRIPTS if path.name == script]
     wanted = set(re.findall(r"\$\('([^']+)'\)", text)) | {"notices"}
     assert wanted <= set(re.findall(r'id="([^"]+)"', page))
 

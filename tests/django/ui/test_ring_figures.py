@@ -17,7 +17,7 @@ QUARTER = RING_SIZE // 4
 
 
 def geometry(expression: str) -> object:
-    return in_node("ring_geometry", expression)
+    return in_node("pages/ring/ring_geometry", expression)
 
 
 def test_a_key_belongs_to_the_same_instance_as_in_the_ring() -> None:
@@ -80,16 +80,16 @@ def test_a_token_survives_a_round_trip_through_its_angle() -> None:
 def test_the_queue_sparkline_covers_the_last_minutes_with_its_maximum_at_the_top(
     points: list[list[int]], now: int, expected: str
 ) -> None:
-    assert in_node("ring_queues", f"corners({points}, {now})") == expected
+    assert in_node("pages/ring/ring_queues", f"corners({points}, {now})") == expected
 
 
 @pytest.mark.parametrize(("rate", "said"), [(0, "0/s"), (0.01, "under 0.1/s"), (0.25, "0.3/s"), (1284, "1.28 k/s")])
 def test_a_small_rate_is_distinguished_from_zero(rate: float, said: str) -> None:
-    assert in_node("format", f"rate({rate})") == said
+    assert in_node("lib/format", f"rate({rate})") == said
 
 
 def test_a_series_is_shown_without_server_added_labels() -> None:
     labels = {"__name__": "cpu", "__profile_type__": "cpu:x", "k8s.node": 'a"b', "service_name": "web"}
-    assert in_node("series_text", "m.seriesText(data)", labels) == (
+    assert in_node("lib/series_text", "m.seriesText(data)", labels) == (
         '{__name__="cpu", "k8s.node"="a\\"b", service_name="web"}'
     )

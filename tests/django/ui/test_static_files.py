@@ -127,18 +127,20 @@ def test_without_a_bundler_modules_are_served_unchanged(
 def test_shipped_bundles_need_no_bundler_and_are_ignored_when_stale(
     sources: Path, settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def sent() -> str:
+    def sent() -> list[str]:
         call_command("collect_static")
-        return Path(settings.STATIC_ROOT, StaticFilesStorage().stored_name("phlare/main.js")).read_text()
+        stored = map(StaticFilesStorage().stored_name, bundling.BUNDLES | bundling.ON_DEMAND)
+        return [Path(settings.STATIC_ROOT, name).read_text() for name in stored]
 
     for name in bundling.BUNDLES | bundling.ON_DEMAND:
-        (sources / name).write_text("import { one } from './page.js';\nconsole.log(one);\n")
+        (sources / name).parent.mkdir(parents=True, exist_ok=True)
+        (sources / name).write_text(f"import {{ one }} from '{sources / NAME}';\nconsole.log(one);\n")
     bundling.write_bundles(sources, tmp_path / "shipped")
     monkeypatch.setattr(bundling, "_SHIPPED", tmp_path / "shipped")
     monkeypatch.setattr(bundling, "_program", lambda: None)
-    assert "1,1,1" in sent()
+    assert all("1,1,1" in script for script in sent())
     (sources / NAME).write_text("export const one = 2;\n")
-    assert sent().startswith("import")
+    assert all(script.startswith("import") for script in sent())
 
 
 def test_an_invalid_script_does_not_block_other_files(sources: Path, settings: Settings) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
 SHEETS = sorted((ROOT / "static" / "phlare").glob("*.css"))
-SCRIPTS = sorted((ROOT / "static" / "phlare").glob("*.js"))
+SCRIPTS = sorted((ROOT / "static" / "phlare").rglob("*.js"))
 #: Elements of django-unfold's pages.
 OF_THE_ADMIN = {
     "#content",

@@ -14,11 +14,11 @@ DEFAULTS = {"type": "", "range": "1h", "label": [], "view": ["flame"]}
 
 
 def read(search: str) -> object:
-    return in_node("state", f"readState({json.dumps(search)}, {json.dumps(DEFAULTS)})")
+    return in_node("lib/state", f"readState({json.dumps(search)}, {json.dumps(DEFAULTS)})")
 
 
 def write(search: str, values: dict[str, object]) -> object:
-    return in_node("state", f"writeState({json.dumps(search)}, {json.dumps(values)}, {json.dumps(DEFAULTS)})")
+    return in_node("lib/state", f"writeState({json.dumps(search)}, {json.dumps(values)}, {json.dumps(DEFAULTS)})")
 
 
 @pytest.mark.parametrize(
@@ -72,4 +72,4 @@ def test_state_survives_a_round_trip(values: dict[str, object]) -> None:
     ],
 )
 def test_parameters_that_are_empty_are_not_sent(path: str, parameters: dict[str, object], expected: str) -> None:
-    assert in_node("page", f"withParameters({json.dumps(path)}, {json.dumps(parameters)})") == expected
+    assert in_node("lib/urls", f"withParameters({json.dumps(path)}, {json.dumps(parameters)})") == expected

@@ -58,7 +58,7 @@ def formatted(folder: Path, expressions: list[str]) -> list[str]:
     """Format numbers with the page's own ``format.js``, in one run of the script engine."""
     assert NODE is not None
     (folder / "package.json").write_text('{"type": "module"}', "utf-8")
-    module = (ROOT / "static" / "phlare" / "format.js").read_text("utf-8")
+    module = (ROOT / "static" / "phlare" / "lib" / "format.js").read_text("utf-8")
     script = f"{module}\nconsole.log(JSON.stringify([{', '.join(expressions)}]));"
     run = [NODE, "--input-type=module", "-"]
     done = subprocess.run(run, input=script, cwd=folder, capture_output=True, text=True, timeout=60, check=True)

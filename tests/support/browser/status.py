@@ -11,6 +11,6 @@ PATIENCE_MS = 120_000
 
 
 def has_status(page: Page, *states: str) -> None:
-    """Expect the page header to show one of these states (see showStatus in static/phlare/page.js)."""
+    """Expect the page header to show one of these states (see showStatus in static/phlare/lib/notices.js)."""
     pattern = re.compile(f"^({'|'.join(states)})$")
     expect(page.locator("#status")).to_have_attribute("data-state", pattern, timeout=PATIENCE_MS)

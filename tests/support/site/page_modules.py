@@ -6,7 +6,6 @@ import atexit
 import json
 import shutil
 import subprocess
-import tempfile
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -14,13 +13,14 @@ from typing import Any
 import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
-FOLDER = ROOT / "static" / "phlare"
 NODE = shutil.which("node")
 
 
 def in_node(module: str, expression: str, data: object = None) -> Any:
-    """Evaluate an expression in Node.js, or skip the test if Node.js is missing. In the expression, ``m`` is the
-    module, its exports are in scope, ``data`` is the given value, and ``load`` imports another module.
+    """Evaluate an expression in Node.js, or skip the test if Node.js is missing.
+
+    ``module`` is a path below ``static/phlare``, such as ``lib/format``. In the expression, ``m`` is that module, its
+    exports are in scope, ``data`` is the given value, and ``load`` imports another module.
     """
     if NODE is None:
         pytest.skip("node is not installed")
@@ -37,18 +37,7 @@ def in_node(module: str, expression: str, data: object = None) -> Any:
 @cache
 def _engine(node: str) -> subprocess.Popen[str]:
     """Start one process for all tests, because starting Node.js takes longer than any of the tests."""
-    # Node.js treats a .js file as a module only if a package.json says so.
-    folder = tempfile.TemporaryDirectory(prefix="phlareweb-pages-")
-    shutil.copytree(FOLDER, folder.name, dirs_exist_ok=True)
-    shutil.copy(Path(__file__).with_name("script_engine.js"), folder.name)
-    Path(folder.name, "package.json").write_text('{"type": "module"}', encoding="utf-8")
-    engine = subprocess.Popen(
-        [node, "script_engine.js"], cwd=folder.name, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE
-    )
-
-    def end() -> None:
-        engine.communicate()
-        folder.cleanup()
-
-    atexit.register(end)
+    program = Path(__file__).with_name("script_engine.mjs")
+    engine = subprocess.Popen([node, program], text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    atexit.register(engine.communicate)
     return engine

@@ -1,9 +1,9 @@
 // Mounts the components as a page does, and leaves them where a test reaches them.
-import { CallTree } from '/static/phlare/call_tree.js';
-import { decode, functions } from '/static/phlare/flame_data.js';
-import { FlameGraph } from '/static/phlare/flame.js';
-import { FunctionTable } from '/static/phlare/function_table.js';
-import { Sandwich } from '/static/phlare/sandwich.js';
+import { CallTree } from '/static/phlare/views/call_tree.js';
+import { decode, functions } from '/static/phlare/flame/flame_data.js';
+import { FlameGraph } from '/static/phlare/flame/flame.js';
+import { FunctionTable } from '/static/phlare/views/function_table.js';
+import { Sandwich } from '/static/phlare/flame/sandwich.js';
 
 const $ = (id) => document.getElementById(id);
 const actions = [];

@@ -68,7 +68,7 @@ def test_only_a_path_of_plain_names_is_taken(path: str, is_fine: bool) -> None:
 SCRIPT = """
 from io import BytesIO
 from phlareweb.wsgi import application
-for path in ("/profiles/explore", "/explore", "/profiles/static/phlare/page.js", "/static/phlare/page.js"):
+for path in ("/profiles/explore", "/explore", "/profiles/static/phlare/main.js", "/static/phlare/main.js"):
     environ = {"REQUEST_METHOD": "GET", "PATH_INFO": path, "SERVER_NAME": "h", "SERVER_PORT": "80",
                "wsgi.input": BytesIO(), "wsgi.url_scheme": "http", "wsgi.errors": None}
     status = []

@@ -1,0 +1,30 @@
+// The Share button: copies a link with absolute times, and shows it for manual copying if the browser denies access.
+import { copyText } from '../lib/clipboard.js';
+import { element } from '../lib/dom.js';
+import { opens } from './menu.js';
+
+/** @param {HTMLButtonElement} button @param {() => string} linkOf returns the link to the current view */
+export function shares(button, linkOf) {
+  opens(
+    button,
+    (panel) => {
+      const link = linkOf(),
+        status = element('p', { role: 'status' });
+      const field = element('input', {
+        readonly: true,
+        value: link,
+        'aria-label': 'Link',
+        onfocus: () => field.select(),
+      });
+      panel.append(status, field);
+      copyText(link).then((isCopied) => {
+        status.textContent = isCopied
+          ? 'Link copied. It always shows this time range.'
+          : 'Copy this link. It always shows this time range.';
+        field.focus();
+      });
+      return field;
+    },
+    { label: 'Share' },
+  );
+}

@@ -1,0 +1,54 @@
+// Creates, finds and updates elements.
+
+export const $ = (id) => document.getElementById(id);
+
+/** A value that the server has put into the page's head (templates/base.html); empty if there is none. */
+export const meta = (name) => globalThis.document?.querySelector(`meta[name="phlare-${name}"]`)?.content ?? '';
+
+/**
+ * Create an element. Strings become text, never markup. Attributes that start with "on" are listeners. Null attributes
+ * are omitted, and so are false ones unless they start with "aria-". Buttons submit only if their type says so.
+ */
+export function element(tag, attributes = {}, ...children) {
+  const made = document.createElement(tag);
+  if (tag === 'button') made.type = 'button';
+  for (const [name, value] of Object.entries(attributes)) {
+    if (name.startsWith('on')) made.addEventListener(name.slice(2), value);
+    else if (name === 'style')
+      made.style.cssText = value; // the Content Security Policy blocks style attributes
+    else if (typeof value === 'boolean' && !name.startsWith('aria-')) made.toggleAttribute(name, value);
+    else if (value != null) made.setAttribute(name, value);
+  }
+  made.append(...children.flat().filter((child) => child != null && child !== false));
+  return made;
+}
+
+const reachable = (host) => [
+  ...host.querySelectorAll('a[href], button:enabled, input, select, summary, [tabindex="0"]'),
+];
+
+/** Table cells, and an emphasised word. */
+export const cell = (...content) => element('td', {}, ...content);
+export const numberCell = (content) => element('td', { class: 'number' }, content);
+export const headCell = (...content) => element('th', { scope: 'row' }, ...content);
+export const badge = (text) => element('span', { class: 'badge' }, text);
+
+/** The children of a dl element, from [name, text] pairs. */
+export const terms = (pairs) => pairs.flatMap(([name, text]) => [element('dt', {}, name), element('dd', {}, text)]);
+
+/** Set a text only if it differs, to preserve the user's selection. */
+export function setText(node, text) {
+  if (node.textContent !== text) node.textContent = text;
+}
+
+/** Replace the children of a host. The focus is restored by the enclosing data-key, or else by position. */
+export function refill(host, ...children) {
+  const keyOf = (one) => one.closest('[data-key]')?.dataset.key;
+  const held = host.contains(document.activeElement) ? document.activeElement : null;
+  const key = held && keyOf(held),
+    at = held ? reachable(host).indexOf(held) : -1;
+  host.replaceChildren(...children);
+  if (at < 0) return;
+  const now = reachable(host);
+  ((key && now.find((one) => keyOf(one) === key)) ?? now[Math.min(at, now.length - 1)])?.focus({ preventScroll: true });
+}

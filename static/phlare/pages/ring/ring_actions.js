@@ -1,0 +1,116 @@
+// Actions on ingesters: buttons, confirmation dialog, request, and result. The page has the template of the buttons, with
+// their texts and requests, only for users who may use them.
+import { $ } from '../../lib/dom.js';
+import { quantity } from '../../lib/format.js';
+import { act, failure, showNotices } from '../../lib/notices.js';
+import { getJson } from '../../lib/requests.js';
+import { healthNotices } from '../../shell/health.js';
+
+/** Whether the user may manage ingesters. The page includes the dialog only for such users. */
+export const mayAct = () => Boolean($('confirm'));
+
+/** The buttons of one ingester; `node` is null for users without permission. */
+export class ActionBar {
+  constructor(id) {
+    this.node = $('actions')?.content.firstElementChild.cloneNode(true) ?? null;
+    this.node?.setAttribute('aria-label', `Actions for ${id}`);
+    this.node?.addEventListener('click', ({ target }) => {
+      if (target.closest('button')) confirm(this.one, target);
+    });
+  }
+
+  update(one) {
+    this.one = one;
+    if (!this.node) return;
+    const flags = {
+      healthy: one.healthy,
+      absent: one.isAbsent,
+      readOnly: one.read_only,
+      prepared: one.status.shutdown_prepared,
+    };
+    const holds = (name) => !name || (name.startsWith('!') ? !flags[name.slice(1)] : Boolean(flags[name]));
+    const focused = document.activeElement;
+    for (const button of this.node.children) {
+      const { shown, enabled, disabledReason } = button.dataset; // each is a flag, optionally negated with "!"
+      button.hidden = !holds(shown);
+      button.disabled = !holds(enabled);
+      button.title = button.disabled ? disabledReason : '';
+    }
+    if (this.node.contains(focused) && (focused.hidden || focused.disabled))
+      this.node.querySelector(':enabled:not([hidden])').focus();
+  }
+}
+
+/** List the ingesters that were shut down, each with a button to undo that. */
+export function showShutDown(ids) {
+  const host = $('shut-down');
+  if (host.dataset.names === ids.join()) return;
+  host.dataset.names = ids.join();
+  host.replaceChildren(
+    ...ids.map((id) => {
+      const node = $('left').content.cloneNode(true);
+      node.querySelector('b').textContent = id;
+      node
+        .querySelector('button')
+        ?.addEventListener('click', () => act(`Restart: ${id}`, 'POST', `${pathOf(id)}/restart`));
+      return node;
+    }),
+  );
+}
+
+function confirm(
+  one,
+  { textContent: title, dataset: { method, path, consequence, forecast, typed, style = 'primary' } },
+) {
+  const dialog = $('confirm');
+  const field = $('confirm-typed');
+  const go = $('confirm-go');
+  const plain = title.replace('…', '');
+  const held = one.status.head_bytes
+    ? `${quantity(one.status.head_bytes, 'bytes')} of data in memory`
+    : 'its data in memory';
+  $('confirm-title').textContent = `${plain}: ${one.id}`;
+  $('confirm-text').textContent = consequence.replace('{id}', one.id).replace('{held}', held);
+  $('confirm-type').hidden = !typed;
+  $('confirm-id').textContent = one.id;
+  go.textContent = plain;
+  go.className = `push ${style}`;
+  field.value = '';
+  const check = () => {
+    go.disabled = typed && field.value.trim() !== one.id;
+  };
+  field.oninput = check;
+  check();
+  // Enter in the field triggers the button beside it, not the form's first button.
+  field.onkeydown = (event) => {
+    if (event.key === 'Enter') {
+      event.preventDefault();
+      if (!go.disabled) dialog.close('go');
+    }
+  };
+  const controller = new AbortController();
+  showForecast(one.id, forecast, controller.signal);
+  dialog.onclose = async () => {
+    controller.abort();
+    if (dialog.returnValue !== 'go') return;
+    await act(`${plain}: ${one.id}`, method, `${pathOf(one.id)}/${path}`);
+    document.dispatchEvent(new Event('ringacted'));
+  };
+  dialog.returnValue = '';
+  dialog.showModal();
+  if (typed) field.focus();
+}
+
+/** Show in the dialog which requests would be rejected after an action, if any. */
+async function showForecast(id, action, signal) {
+  const host = $('confirm-forecast');
+  showNotices(action ? [['info', 'Checking which requests would be rejected…']] : [], host);
+  if (!action) return;
+  try {
+    showNotices(healthNotices(await getJson(`${pathOf(id)}/forecast`, { parameters: { action }, signal })), host);
+  } catch (error) {
+    if (!signal.aborted) showNotices([failure('Could not check which requests would be rejected', error)], host);
+  }
+}
+
+const pathOf = (id) => `/api/v1/ring/instances/${encodeURIComponent(id)}`;

@@ -1,0 +1,84 @@
+// The tabs of the upload page: the profiles of one file, or the profiles that two files have in common.
+import { typeTitle } from '../../query/profile_types.js';
+
+/** The sample type and unit of a profile type, without its name. */
+const kindOf = (id) => id.split(':').slice(1, 3).join(':');
+
+/** The tab label: the name of the profile type, plus the labels that distinguish the profile from others with that name. */
+function labelOf(profile, all) {
+  const label = typeTitle(profile.profile_type);
+  const alike = all.filter((one) => typeTitle(one.profile_type) === label);
+  if (alike.length < 2) return label;
+  const distinguishing = Object.entries(profile.labels).filter(
+    ([label, value]) => !label.startsWith('__') && alike.some((one) => one.labels[label] !== value),
+  );
+  return [
+    label,
+    ...(distinguishing.length
+      ? distinguishing.map(([label, value]) => `${label}=${value}`)
+      : [`${alike.indexOf(profile) + 1}`]),
+  ].join(' · ');
+}
+
+/** The initial tab: CPU time if there is any, since it is the most commonly used, or else the first non-empty one. */
+export function firstTab(tabs) {
+  const best = tabs.findIndex(({ type, total }) => total && /:(cpu|wall):nanoseconds:/.test(type));
+  return Math.max(0, best < 0 ? tabs.findIndex(({ total }) => total) : best);
+}
+
+/** @returns a tab for each profile of a file: label, type, total, and the graph. */
+export function tabsOf({ profiles }) {
+  return profiles.map((graph) => ({
+    label: labelOf(graph, profiles),
+    type: graph.profile_type,
+    unit: graph.unit,
+    total: graph.total,
+    graph,
+  }));
+}
+
+/**
+ * @returns a tab for each profile that two files have in common: the same type, or else the same kind and unit. Several
+ * profiles of one type are paired in their order.
+ */
+export function pairsOf(a, b) {
+  const left = tabsOf(a),
+    right = tabsOf(b),
+    taken = new Set(),
+    pairs = [];
+  const pair = (same) => {
+    for (const one of left) {
+      if (pairs.some(({ graphs }) => graphs[0] === one.graph)) continue;
+      const other = right.find((candidate) => !taken.has(candidate) && same(one.type, candidate.type));
+      if (!other) continue;
+      taken.add(other);
+      pairs.push({
+        label: one.label,
+        type: one.type,
+        unit: one.unit,
+        total: one.total + other.total,
+        graphs: [one.graph, other.graph],
+      });
+    }
+  };
+  pair((one, other) => one === other);
+  pair((one, other) => kindOf(one) === kindOf(other));
+  return pairs;
+}
+
+/** Derive a service name from a file name, without folders, extensions and characters that need quoting. */
+export function serviceNameOf(fileName) {
+  const plain = fileName
+    .split(/[\\/]/)
+    .pop()
+    .replace(
+      /(\.(gz|pb|pprof|prof|profile|txt|json|jfr|folded|collapsed|cpuprofile|csv|speedscope|out|otlp|pstats|pyisession))+$/i,
+      '',
+    );
+  return (
+    plain
+      .replace(/[^A-Za-z0-9._-]+/g, '-')
+      .replace(/^[-.]+|[-.]+$/g, '')
+      .slice(0, 60) || 'uploaded'
+  );
+}

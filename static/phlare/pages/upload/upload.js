@@ -1,0 +1,381 @@
+// The upload page: shows one file or compares two. The server stores a file only when it is saved to a service.
+// Two files are compared in the browser, so the server stores neither.
+import { step } from '../../controls/menu.js';
+import { functionRows, joined } from '../../flame/diff_data.js';
+import { FlameGraph } from '../../flame/flame.js';
+import { decode, functions, literally } from '../../flame/flame_data.js';
+import { explainWidth } from '../../flame/width_hint.js';
+import { $, element } from '../../lib/dom.js';
+import { counted, percent, quantity } from '../../lib/format.js';
+import { Loader } from '../../lib/loader.js';
+import { complain, failure, noticeElement, showNotices, showStatus } from '../../lib/notices.js';
+import { onDemand } from '../../lib/on_demand.js';
+import { getJson, sendJson } from '../../lib/requests.js';
+import { PageState } from '../../lib/state.js';
+import { clock } from '../../lib/time_range.js';
+import { withParameters } from '../../lib/urls.js';
+import { noCount } from '../../lib/written_numbers.js';
+import { queryOf } from '../../query/query_data.js';
+import { DiffView, VIEW_DEFAULTS, searchBySlash } from '../../views/diff_view.js';
+import { FunctionPanel } from '../../views/function_panel.js';
+import { FunctionTable } from '../../views/function_table.js';
+import { firstTab, pairsOf, serviceNameOf, tabsOf } from './file_pairs.js';
+
+const MAX_NODES = 65536;
+const MAX_FILES = 2;
+const ALERT = { role: 'alert' };
+
+const state = new PageState({ tab: '', order: '', ...VIEW_DEFAULTS }, () => draw());
+const loader = new Loader($('files'), { what: 'Loading files', skeleton: null });
+let files = []; // of {file, response, error}
+let maxBytes = Infinity;
+let tabs = [];
+let tab = null; // the shown tab
+let times = null; // the flame chart, while it is shown
+
+const panel = new FunctionPanel(state, (action, frame) =>
+  $('compare').hidden ? act(action, frame) : compare.act(action, frame),
+);
+const flame = new FlameGraph($('flame'), {
+  onframe: (frame) => table.hover(frame && frame.node > 0 ? frame.name : null),
+  onmenu: act,
+  onselect: (frame) => panel.follow(frame, flame),
+  onchange: ({ trail }) => {
+    $('back').disabled = !trail.length;
+  },
+});
+const timeOrder = onDemand('timeOrder', ({ TimeOrder }) => new TimeOrder($('time-order'), FlameGraph, act));
+const table = new FunctionTable($('functions'), {
+  onhover: (name) => flame.hover(name),
+  onselect: (name) => panel.open(name),
+});
+const compare = new DiffView($('compare'), panel, { onset: (changes) => state.set(changes, { replace: true }) });
+
+function act(action, frame) {
+  if (action === 'search') search(literally(frame.name));
+  if (action === 'sandwich') panel.open(frame.name);
+}
+
+/** The file and the index of one of its profiles, for the function panel. */
+function sideOf(profile) {
+  const { file, response } = files.find((one) => one.response?.profiles.includes(profile));
+  return { file, parameters: { ...hints(), profile: response.profiles.indexOf(profile) } };
+}
+
+function search(text) {
+  state.set({ q: text }, { replace: true });
+  $('search').value = text;
+  const found = flame.search(text);
+  table.filter(text);
+  times?.search(text);
+  $('found').textContent = found ? `${counted(found.functions, 'function')}, ${percent(found.share)}` : '';
+}
+
+/** Options for files that do not specify them. */
+const hints = () => ({ type: $('kind').value, sample_rate: $('rate').value });
+
+/** Add files: two replace the current ones, a single one is added to them. */
+function take(chosen) {
+  const brought = [...chosen].slice(0, MAX_FILES).map((file) => ({ file, response: null, error: null }));
+  if (!brought.length) return;
+  state.set({ fn: '' }, { replace: true });
+  files = brought.length < MAX_FILES ? [...files.slice(0, MAX_FILES - 1), ...brought] : brought;
+  showNotices(
+    chosen.length > MAX_FILES ? [['info', `Only the first two of ${chosen.length} files are compared.`]] : [],
+  );
+  read();
+}
+
+/** Upload the files that have not been parsed yet. */
+async function read() {
+  drawFiles();
+  const open = files.filter((one) => !one.response && !one.error);
+  if (open.length) showStatus('loading');
+  const done = await loader.run((signal) => Promise.all(open.map((one) => inspect(one, signal))));
+  if (done === undefined && loader.controller) return; // more files were added, so all are read again
+  if (done === undefined) for (const one of open) if (!one.response) one.error ??= new Error('Cancelled.');
+  drawFiles();
+  draw();
+  if (files.some((one) => one.error)) showStatus('failed');
+  else if (files.length) showStatus('loaded', `Loaded ${clock(Date.now())}`);
+  else showStatus('empty', '');
+}
+
+async function inspect(one, signal) {
+  const { file } = one;
+  try {
+    if (file.size > maxBytes)
+      throw new Error(
+        `The file is too large: ${quantity(file.size, 'bytes')}, the limit is ${quantity(maxBytes, 'bytes')}.`,
+      );
+    const response = (one.response = await sendJson('POST', '/api/v1/inspect', {
+      parameters: { ...hints(), max_nodes: MAX_NODES },
+      body: file,
+      headers: { 'Content-Type': 'application/octet-stream' },
+      signal,
+    }));
+    if (!response.profiles.length)
+      throw new Error(`The file has no samples with a positive value. ${negativeText(response)}`.trim());
+  } catch (error) {
+    if (!signal.aborted) Object.assign(one, { response: null, error });
+  }
+  return true;
+}
+
+/** Show the name, detected format and error of each file. */
+function drawFiles() {
+  $('files').hidden = !files.length;
+  $('drop').classList.toggle('small', files.length > 0);
+  if (files.length) $('formats').open = false;
+  $('swap').hidden = files.length < MAX_FILES;
+  const letter = (at) => (files.length > 1 ? element('strong', { class: 'letter' }, 'AB'[at]) : null);
+  $('file-list').replaceChildren(
+    ...files.map((one, at) =>
+      element(
+        'li',
+        { class: files.length > 1 ? `side-${at}` : null },
+        element(
+          'div',
+          { class: 'controls' },
+          letter(at),
+          element('span', { class: 'file-name' }, one.file.name),
+          element('span', { class: 'dim' }, factsOf(one)),
+          element(
+            'span',
+            { class: 'push file-actions' },
+            one.response ? element('button', { onclick: () => openSaveDialog(one) }, 'Save…') : null,
+            element('button', { 'aria-label': `Remove ${one.file.name}`, onclick: () => remove(one) }, 'Remove'),
+          ),
+        ),
+        one.error ? wrong(one) : null,
+        ...(one.response ? [negativeText(one.response), ...one.response.notes] : [])
+          .filter(Boolean)
+          .map((note) => noticeElement(['warn', note])),
+        one.saved ?? null,
+      ),
+    ),
+  );
+}
+
+function factsOf({ file, response, error }) {
+  const size = quantity(file.size, 'bytes');
+  if (!response) return error ? size : `${size}, loading`;
+  const more = response.left_out ? `, ${response.left_out} more not shown` : '';
+  return `${size}, format ${response.format}, ${counted(response.profiles.length, 'profile')}${more}${droppedText(response)}`;
+}
+
+/** Describe the data that was dropped from the file, such as unsupported events. */
+function droppedText({ dropped: { negative_samples: _, ...others } }) {
+  const names = Object.entries(others).map(([what, count]) => `${count.toLocaleString()} ${what.replaceAll('_', ' ')}`);
+  return names.length ? `; left out: ${names.join(', ')}` : '';
+}
+
+/** Files that are the difference of two profiles have negative values, which a flame graph cannot show. */
+function negativeText({ dropped: { negative_samples: count } }) {
+  return count
+    ? `${counted(count, 'negative sample')} ignored. This looks like a diff: upload its two source profiles to compare them.`
+    : '';
+}
+
+function wrong(one) {
+  const again = () => {
+    one.error = null;
+    read();
+  };
+  return noticeElement(failure('Could not open this file', one.error, again), ALERT);
+}
+
+function remove(one) {
+  files = files.filter((other) => other !== one);
+  showNotices([]);
+  read();
+}
+
+/** Show the selected tab of one file or of a comparison. */
+function draw() {
+  const responses = files.map(({ response }) => response).filter(Boolean);
+  const both = files.length === MAX_FILES && responses.length === MAX_FILES;
+  tabs = both ? pairsOf(...responses) : responses.length ? tabsOf(responses[0]) : [];
+  if (both)
+    showNotices(
+      tabs.length
+        ? []
+        : [
+            [
+              'warn',
+              `These files have no sample type in common. A: ${kinds(responses[0])}; B: ${kinds(responses[1])}. Remove one to view the other.`,
+            ],
+          ],
+    );
+  const { values } = state;
+  const chosen = tabs.findIndex(({ label }) => label === values.tab);
+  tab = tabs[chosen < 0 ? firstTab(tabs) : chosen] ?? null;
+  drawTabs();
+  $('single').hidden = !tab || both;
+  $('compare').hidden = !tab || !both;
+  if (!tab) panel.show(null);
+  else if (both) showPair(tab);
+  else showOne(tab);
+}
+
+const kinds = (response) => [...new Set(tabsOf(response).map(({ label }) => label))].slice(0, 8).join(', ');
+
+function showOne({ graph, unit }) {
+  const decoded = decode(graph);
+  const { file, response } = files.find((one) => one.response);
+  flame.show(decoded, { unit, title: file.name });
+  const rows = functions(decoded);
+  table.show(rows, graph.total, unit);
+  panel.show({ graph: decoded, unit, sides: [sideOf(graph)], initial: () => rows[0]?.name ?? '' });
+  $('single-total').textContent = `${quantity(graph.total, unit)} in ${counted(graph.samples, 'unique stack')}`;
+  search(state.values.q);
+  showOrder(file, response.may_have_times);
+}
+
+/** Show a file as a flame graph or as a flame chart. */
+async function showOrder(file, hasTimes) {
+  const order = hasTimes && state.values.order === 'time' ? 'time' : '';
+  $('orders').hidden = !hasTimes;
+  for (const button of $('orders').children) button.ariaPressed = button.value === order;
+  $('single').dataset.order = order;
+  $('time-order').hidden = !order;
+  times = null;
+  if (!order) return;
+  try {
+    const view = await timeOrder();
+    if ($('time-order').hidden) return;
+    times = view;
+    $('back').disabled = false;
+    view.search(state.values.q);
+    view.show(file);
+  } catch (error) {
+    showNotices([failure('Could not open the view', error)]);
+  }
+}
+
+function showPair({ graphs, unit }) {
+  const graph = joined(...graphs.map(decode));
+  compare.set(Object.fromEntries(Object.keys(VIEW_DEFAULTS).map((name) => [name, state.values[name]])));
+  compare.show({ graph, unit, sides: graphs.map(sideOf), rows: functionRows(functions(graph)) });
+}
+
+function drawTabs() {
+  $('tabs').hidden = tabs.length < 2;
+  const choose = (one) => {
+    state.set({ tab: one.label, q: '' });
+    draw();
+    $('tabs').querySelector('[aria-selected="true"]').focus();
+  };
+  $('tabs').replaceChildren(
+    ...tabs.map((one) =>
+      element(
+        'button',
+        {
+          role: 'tab',
+          title: one.type,
+          'aria-selected': one === tab,
+          tabindex: one === tab ? '0' : '-1',
+          onclick: () => choose(one),
+          onkeydown: (event) =>
+            step(event, [...$('tabs').children], ['ArrowRight', 'ArrowLeft'], (button) => button.click()),
+        },
+        one.label,
+        ' ',
+        element('span', { class: 'dim' }, quantity(one.total, one.unit)),
+      ),
+    ),
+  );
+}
+
+function openSaveDialog(one) {
+  const form = $('save-form');
+  $('save-file').textContent = one.file.name;
+  form.elements.service_name.value = serviceNameOf(one.file.name);
+  form.onsubmit = () => {
+    save(one, form.elements.service_name.value, form.elements.now.checked);
+  };
+  $('save').showModal();
+}
+
+async function save(one, service, now) {
+  try {
+    const parameters = { ...hints(), service_name: service, time: now ? 'now' : '' };
+    one.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-'); // the key deduplicates a retry after an error
+    const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': one.uploadKey };
+    const response = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
+    const stored = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
+    const rejection = response.rejected.map(({ message }) => message).join(' ');
+    const link = withParameters($('pages').dataset.explore, {
+      query: queryOf(service),
+      type: one.response.profiles[0].profile_type,
+    });
+    one.saved = noticeElement(
+      [
+        'ok',
+        `Saved ${counted(stored, 'profile')} to ${service}. ${rejection}`.trim(),
+        element('a', { class: 'button', href: link }, 'Open in Explore'),
+      ],
+      { role: 'status' },
+    );
+  } catch (error) {
+    one.saved = noticeElement(failure('Could not save the file', error), ALERT);
+  }
+  drawFiles();
+}
+
+async function readLimit() {
+  const { limits } = await getJson('/api/v1/limits').catch(() => ({ limits: [] }));
+  const most = Number(limits.find(({ name }) => name === 'max_profile_size_bytes')?.in_force);
+  if (!most) return;
+  maxBytes = most * Number($('pages').dataset.textFactor);
+  $('max-size').textContent = `Maximum file size: ${quantity(maxBytes, 'bytes')}.`;
+}
+
+$('choose').addEventListener('click', () => $('picker').click());
+$('picker').addEventListener('change', () => {
+  take($('picker').files);
+  $('picker').value = '';
+});
+$('search').addEventListener('input', () => search($('search').value));
+$('swap').addEventListener('click', () => {
+  files.reverse();
+  drawFiles();
+  draw();
+});
+$('back').addEventListener('click', () => (times ?? flame).undo());
+for (const button of $('orders').children)
+  button.addEventListener('click', () => {
+    state.set({ order: button.value });
+    draw();
+  });
+for (const name of ['kind', 'rate'])
+  $(name).addEventListener('change', () => {
+    const wrong = noCount($('rate').value);
+    if (wrong) {
+      complain($('rate'), wrong);
+      return;
+    }
+    files = files.map(({ file }) => ({ file, response: null, error: null }));
+    read();
+  });
+$('save-cancel').addEventListener('click', () => $('save').close());
+addEventListener('paste', (event) => {
+  if (event.target.closest('input, textarea')) return;
+  const text = event.clipboardData.getData('text/plain');
+  if (event.clipboardData.files.length) take(event.clipboardData.files);
+  else if (text) take([new File([text], 'pasted text')]);
+});
+for (const kind of ['dragenter', 'dragover'])
+  addEventListener(kind, (event) => {
+    event.preventDefault();
+    $('drop').classList.add('over');
+  });
+for (const kind of ['dragleave', 'drop'])
+  addEventListener(kind, (event) => {
+    event.preventDefault();
+    if (kind === 'drop' || !event.relatedTarget) $('drop').classList.remove('over');
+  });
+addEventListener('drop', (event) => take(event.dataTransfer.files));
+searchBySlash();
+explainWidth($('flame'));
+readLimit();
