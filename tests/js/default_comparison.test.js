@@ -14,7 +14,10 @@ afterEach(() => {
   globalThis.fetch = realFetch;
 });
 
-/** Mock the API for one service with profiles at `times`. Points are on multiples of the step. @returns the requests */
+/**
+ * Mock the API for one service with profiles at `times`. Points are on multiples of the step.
+ * @returns the requests
+ */
 function serve(times, stepOf = () => STEP) {
   const requests = [];
   globalThis.fetch = async (url) => {

@@ -26,8 +26,9 @@ export function valueAxis(largest, unit, wanted = 3, smallest = 0) {
 
 /**
  * Align series on common timestamps.
- * @param series [{timestamps_ms, values}]
- * @returns {times, values: one column per series, 0 where it has no point, tops: the cumulative sums of the columns}
+ * @param {{timestamps_ms: number[], values: number[]}[]} series
+ * @returns {{times: number[], values: Float64Array[], tops: Float64Array[]}} `values` has one column per series, with 0
+ *   where it has no point; `tops` has the cumulative sums of the columns
  */
 export function layOut(series) {
   const times = [...new Set(series.flatMap((one) => one.timestamps_ms))].sort((a, b) => a - b);
@@ -55,7 +56,7 @@ export const barAt = (times, step, ms) => times.findIndex((time) => time - step 
 /**
  * Sum, largest value and share of each line, largest sum first.
  * @param {number[]} [sums] replace the sums of the values
- * @returns [{index, sum, largest, share}]
+ * @returns {{index: number, sum: number, largest: number, share: number}[]}
  */
 export function summary(values, sums = []) {
   const rows = values.map((column, index) => ({

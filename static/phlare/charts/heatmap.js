@@ -1,10 +1,10 @@
-// Individual profiles or spans by time and value: a heatmap in which an area is selected by pointer or keyboard, and a list of
-// the largest values.
+// Individual profiles or spans by time and value: a heatmap in which an area is selected by pointer or keyboard, and a
+// list of the largest values.
+import { areaOf, bucketAxis, bucketOf } from './heatmap_area.js';
+import { LEFT, TOP, TimeChart } from './time_chart.js';
 import { element, refill } from '../lib/dom.js';
 import { counted, quantity } from '../lib/format.js';
 import { dateTime } from '../lib/time_range.js';
-import { areaOf, bucketAxis, bucketOf } from './heatmap_area.js';
-import { LEFT, TOP, TimeChart } from './time_chart.js';
 
 const LARGEST = 12;
 const DRAG = 4; // pixels up or down; less is a click
@@ -17,13 +17,22 @@ export const exemplarsOf = (slots) =>
 const within = (value, least, most) => Math.min(most, Math.max(least, value));
 
 export class Heatmap extends TimeChart {
+  slots = [];
+  floors = [];
+  area = null;
+  cursor = null;
+  anchor = null;
+
   /**
-   * `onpick(exemplar)`: show only this exemplar. `onarea(area | null)`: show only this area. `ondescribe(text)`: describes
-   * the hovered cell.
+   * `onpick(exemplar)`: show only this exemplar. `onarea(area | null)`: show only this area. `ondescribe(text)`:
+   * describes the hovered cell.
    */
-  constructor(host, list, callbacks) {
+  constructor(host, list, { onpick, onarea, ondescribe }) {
     super(host);
-    Object.assign(this, { list, ...callbacks, slots: [], floors: [], area: null, cursor: null, anchor: null });
+    this.list = list;
+    this.onpick = onpick;
+    this.onarea = onarea;
+    this.ondescribe = ondescribe;
     this.canvas.addEventListener('pointerdown', (event) => {
       this.startY = this.y = event.offsetY;
     });
@@ -40,19 +49,17 @@ export class Heatmap extends TimeChart {
   show({ slots, floors, step_ms: step, unit }, { from, until, picked, area }) {
     const counts = slots.flatMap((slot) => slot.counts);
     const most = counts.reduce((a, b) => Math.max(a, b), 1);
-    Object.assign(this, {
-      slots,
-      floors,
-      step,
-      unit,
-      from,
-      until,
-      picked,
-      area,
-      most,
-      axis: bucketAxis(floors, unit),
-      columns: Math.ceil((until - from) / step),
-    });
+    this.slots = slots;
+    this.floors = floors;
+    this.step = step;
+    this.unit = unit;
+    this.from = from;
+    this.until = until;
+    this.picked = picked;
+    this.area = area;
+    this.most = most;
+    this.axis = bucketAxis(floors, unit);
+    this.columns = Math.ceil((until - from) / step);
     this.canvas.ariaLabel = `Heatmap of ${counted(
       counts.reduce((a, b) => a + b, 0),
       'value',
@@ -149,6 +156,9 @@ export class Heatmap extends TimeChart {
     return TOP + (1 - (bucket + 1) / this.floors.length) * this.tall;
   }
 
+  /**
+   * @returns {[number, number][]}
+   */
   levels() {
     return this.axis.ticks.map(([value, bucket]) => [value, this.edge(bucket - 1) - 1]);
   }

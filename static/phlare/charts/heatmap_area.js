@@ -12,8 +12,9 @@ export const bucketOf = (floors, value) =>
 
 /**
  * The times and values, both ends included, of the cells between two corners. The lowest and the highest bucket are
- * open, as they are when values are counted. @returns {{from: number, until: number, least: number, most: ?number}}
- * null if the cells cover no value, which happens when there are few distinct values
+ * open, as they are when values are counted.
+ * @returns {{from: number, until: number, least: number, most: ?number}} null if the cells cover no value, which
+ *   happens when there are few distinct values
  */
 export function areaOf({ from, until, step, floors }, one, other) {
   const [first, last] = [Math.min(one.column, other.column), Math.max(one.column, other.column)];

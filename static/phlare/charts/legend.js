@@ -1,22 +1,29 @@
-// The legend of a grouped timeline: total, share and maximum of each group, with actions. Gauges show average and growth.
-import { element, headCell, numberCell, refill } from '../lib/dom.js';
-import { percent, quantity, signed } from '../lib/format.js';
+// The legend of a grouped timeline: total, share and maximum of each group, with actions. Gauges show average and
+// growth.
 import { growth, summary } from './chart_scale.js';
 import { lineColour } from './time_chart.js';
+import { element, headCell, numberCell, refill } from '../lib/dom.js';
+import { percent, quantity, signed } from '../lib/format.js';
 
 export class Legend {
+  sides = {};
+
   /**
    * `onhighlight(index)`: highlight a line, -1 for none. `onopen(value)`: show only that group. `difference(a, b)`:
    * returns the URL of a comparison.
    */
   constructor(host, { onhighlight, onopen, difference }) {
-    Object.assign(this, { host, onhighlight, onopen, difference, sides: {} });
+    this.host = host;
+    this.onhighlight = onhighlight;
+    this.onopen = onopen;
+    this.difference = difference;
   }
 
   /** Describe `timeline`, whose lines are grouped by `label`. If `label` is empty, no table is shown. */
   show(timeline, label) {
     if (label !== this.label) this.sides = {};
-    Object.assign(this, { timeline, label });
+    this.timeline = timeline;
+    this.label = label;
     const {
       host,
       sides: { A, B },

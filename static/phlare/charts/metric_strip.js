@@ -1,9 +1,9 @@
 // A line chart of a PromQL expression, with the selection of a timeline.
+import { valueAxis } from './chart_scale.js';
+import { Timeline } from './timeline.js';
 import { quantity } from '../lib/format.js';
 import { seriesText } from '../lib/series_text.js';
 import { dateTime } from '../lib/time_range.js';
-import { valueAxis } from './chart_scale.js';
-import { Timeline } from './timeline.js';
 
 const POINTS = 240;
 const MIN_STEP_S = 15; // the usual scrape interval
@@ -14,7 +14,8 @@ const MAX_NAMED = 3; // maximum number of lines whose values are shown at once
 /** Parameters of a query over a range, {from, until} in milliseconds. */
 export function metricParameters(expression, { from, until }) {
   const step = Math.max(MIN_STEP_S, Math.ceil((until - from) / POINTS / 1000));
-  return { query: expression, start: Math.ceil(from / 1000 / step) * step, end: until / 1000, step }; // the same points after a refresh
+  // The same points after a refresh.
+  return { query: expression, start: Math.ceil(from / 1000 / step) * step, end: until / 1000, step };
 }
 
 /** Convert a Prometheus API response to chart lines, largest first. Non-numeric values and histograms become gaps. */
@@ -36,12 +37,13 @@ const largest = ({ values }) => values.reduce((a, b) => Math.max(a, b), -Infinit
 const smallest = ({ values }) => values.reduce((a, b) => Math.min(a, b), Infinity);
 
 export class MetricStrip extends Timeline {
-  constructor(...parts) {
-    super(...parts);
-    Object.assign(this, { stacked: false, ticks: 2 });
-  }
+  stacked = false;
+  ticks = 2;
 
-  /** Show a response of /prometheus/api/v1/query_range, or else `series`; `step` is in milliseconds. */
+  /**
+   * Show a response of /prometheus/api/v1/query_range, or else `series`. Times are in milliseconds.
+   * @param {{response?: any, series?: any[], from: number, until: number, step: number, unit?: string}} shown
+   */
   show({ response, series = linesOf(response), ...range }) {
     super.show({ series, unit: '', ...range });
     this.largest = Math.max(0, ...series.map(largest));

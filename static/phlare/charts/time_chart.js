@@ -1,6 +1,6 @@
 // Base class of time charts: canvas, axes and pointer input. Subclasses draw the plot.
-import { quantity } from '../lib/format.js';
 import { tickText, timeTicks } from './time_ticks.js';
+import { quantity } from '../lib/format.js';
 
 export const LEFT = 64,
   RIGHT = 10,
@@ -14,12 +14,22 @@ export const lineColour = (index, lightness = 'var(--line-lightness)') =>
   `hsl(${HUES[index % HUES.length]} ${index >= HUES.length ? 30 : 62}% ${lightness})`;
 
 export class TimeChart {
+  from = 0;
+  until = 0;
+  unit = '';
+  /** The pointer's position in pixels, or null while it is outside. */
+  x = null;
+  /** The position at which the button was pressed, or null while it is up. */
+  start = null;
+  /** The value axis, which a subclass sets before it paints. */
+  axis;
+
   /**
    * `host` contains the canvas. Subclasses implement `paint()`, and optionally `moved(x, y)` (null when the pointer
    * leaves), `dragged()` (from `start` to `x`), `clicked(x, y)` and `key(event)` (returns true if handled).
    */
   constructor(host) {
-    Object.assign(this, { host, from: 0, until: 0, unit: '', x: null, start: null });
+    this.host = host;
     this.canvas = host.querySelector('canvas');
     this.context = this.canvas.getContext('2d');
     new ResizeObserver(() => this.queue()).observe(host);
@@ -59,13 +69,15 @@ export class TimeChart {
     return this.from === this.until;
   }
 
-  moved() {}
+  paint() {}
+
+  moved(_x, _y) {}
 
   dragged() {}
 
-  clicked() {}
+  clicked(_x, _y) {}
 
-  key() {
+  key(_event) {
     return false;
   }
 
@@ -111,7 +123,9 @@ export class TimeChart {
       { clientWidth: width, clientHeight: height } = host,
       ratio = devicePixelRatio || 1;
     if (!width || !height || this.isBlank()) return;
-    Object.assign(this, { wide: width - LEFT - RIGHT, tall: height - TOP - BOTTOM, style: getComputedStyle(host) });
+    this.wide = width - LEFT - RIGHT;
+    this.tall = height - TOP - BOTTOM;
+    this.style = getComputedStyle(host);
     canvas.width = width * ratio; // resizing clears the canvas and its context state
     canvas.height = height * ratio;
     context.scale(ratio, ratio);
@@ -144,7 +158,10 @@ export class TimeChart {
     this.context.fillText(text, x, y);
   }
 
-  /** The ticks of the value axis with their positions. @returns {[number, number][]} */
+  /**
+   * The ticks of the value axis with their positions.
+   * @returns {[number, number][]}
+   */
   levels() {
     const { step, top, bottom } = this.axis;
     return Array.from({ length: Math.round((top - bottom) / step) + 1 }, (_, at) => bottom + at * step).map((value) => [

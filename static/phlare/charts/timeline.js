@@ -1,29 +1,65 @@
-// The timeline: stacked bars or lines of several groups, with a selection that can be drawn, moved and resized by pointer or
-// keyboard, and a description for screen readers.
-import { counted, quantity } from '../lib/format.js';
-import { dateTime, rangeText } from '../lib/time_range.js';
+// The timeline: stacked bars or lines of several groups, with a selection that can be drawn, moved and resized by
+// pointer or keyboard, and a description for screen readers.
 import { barAt, layOut, valueAxis } from './chart_scale.js';
 import { LEFT, TOP, TimeChart, lineColour } from './time_chart.js';
+import { counted, quantity } from '../lib/format.js';
+import { dateTime, rangeText } from '../lib/time_range.js';
 
 const GRIP = 6; // pixels around a selection edge within which it can be dragged
 const MIN_MARK_SPACING = 10; // mean pixels between markers, below which they would cover the chart
 const CURSORS = { from: 'ew-resize', until: 'ew-resize', move: 'grab', draw: 'crosshair' };
 
 export class Timeline extends TimeChart {
+  series = [];
+  /** @type {number[]} the timestamps of all series, ascending */
+  times = [];
+  /** @type {Float64Array[]} one column per series, aligned with `times` */
+  values = [];
+  /** @type {Float64Array[]} the cumulative sums of `values`, for stacking */
+  tops = [];
+  /** @type {{from: number, until: number} | null} the selected range */
+  inner = null;
+  stacked = true;
+  highlighted = -1;
+  /** The index of the point at which the keyboard cursor is, or -1. */
+  cursor = -1;
+  marks = [];
+
   /**
    * `onselect(range | null)`: the inner selection, in milliseconds. `onzoom(range)`: zoom to this range.
    * `onpoint(index)`: the hovered point changed.
    */
-  constructor(host, description, callbacks) {
+  constructor(host, description, { onselect, onzoom, onpoint }) {
     super(host);
-    Object.assign(this, { description, ...callbacks, inner: null, stacked: true, highlighted: -1, marks: [] });
+    this.description = description;
+    this.onselect = onselect;
+    this.onzoom = onzoom;
+    this.onpoint = onpoint;
     this.canvas.addEventListener('dblclick', () => this.choose(null));
-    Object.assign(this, layOut([]), { series: [], cursor: -1 });
   }
 
-  /** `series`: API series, [{labels, timestamps_ms, values}]; a point at t is the sum over (t - step, t]. */
-  show({ series, ...range }) {
-    Object.assign(this, layOut(series), range, { series, cursor: -1 });
+  /**
+   * @param {object} shown times are in milliseconds
+   * @param {any[]} shown.series of the API: [{labels, timestamps_ms, values}]; a point at t is the sum over
+   *   (t - step, t]
+   * @param {number} shown.from
+   * @param {number} shown.until
+   * @param {number} shown.step
+   * @param {string} shown.unit
+   * @param {boolean} [shown.inUse] whether the values are a gauge, such as memory in use
+   */
+  show({ series, from, until, step, unit, inUse }) {
+    const { times, values, tops } = layOut(series);
+    this.series = series;
+    this.times = times;
+    this.values = values;
+    this.tops = tops;
+    this.from = from;
+    this.until = until;
+    this.step = step;
+    this.unit = unit;
+    this.inUse = inUse;
+    this.cursor = -1;
     this.largest = (this.stacked ? this.tops.slice(-1) : this.values).reduce(
       (most, column) => column.reduce((a, b) => Math.max(a, b), most),
       0,
@@ -211,7 +247,7 @@ export class Timeline extends TimeChart {
       const left = x + width + 10 > end ? x - width - 8 : x + 2;
       if (areCrowded || left < free) continue;
       this.box('--panel', left, 0, width + 8, 15);
-      this.write(text, left + 4, 8, 'left', '--accent', 600);
+      this.write(text, left + 4, 8, 'left', '--accent', '600');
       free = left + width + 8;
     }
   }

@@ -4,12 +4,20 @@ import { element } from '../lib/dom.js';
 const MAX_SUGGESTIONS = 50;
 
 export class Completion {
+  offered = [];
+  active = -1;
+  at = null;
+  lists = new Map();
+
   /**
    * `input` is a combobox and `list` its listbox. `language` has `completionAt` and `complete`, as in selector.js, and
-   * `suggestions(at, cached)`, which resolves with the candidates. `cached(key, read)` caches until the field loses focus.
+   * `suggestions(at, cached)`, which resolves with the candidates. `cached(key, read)` caches until the field loses
+   * focus.
    */
   constructor(input, list, language) {
-    Object.assign(this, { input, list, language, offered: [], active: -1, at: null, lists: new Map() });
+    this.input = input;
+    this.list = list;
+    this.language = language;
     input.addEventListener('input', () => this.offer());
     input.addEventListener('click', () => this.offer());
     input.addEventListener('blur', () => {
@@ -33,7 +41,8 @@ export class Completion {
     if (this.pendingContext !== context || document.activeElement !== input) return;
     const place = (text) => text.toLowerCase().indexOf(at.typed.toLowerCase());
     const found = all.filter((text) => place(text) >= 0 && text !== at.typed);
-    this.show(found.sort((a, b) => (place(a) > 0) - (place(b) > 0)).slice(0, MAX_SUGGESTIONS), at); // prefix matches first
+    // Prefix matches first.
+    this.show(found.sort((a, b) => Number(place(a) > 0) - Number(place(b) > 0)).slice(0, MAX_SUGGESTIONS), at);
   }
 
   cached(key, read) {
@@ -44,7 +53,9 @@ export class Completion {
   }
 
   show(offered, at) {
-    Object.assign(this, { offered, at, active: -1 });
+    this.offered = offered;
+    this.at = at;
+    this.active = -1;
     this.list.replaceChildren(
       ...offered.map((text, index) =>
         element(
@@ -63,7 +74,7 @@ export class Completion {
       ),
     );
     this.list.hidden = !offered.length;
-    this.input.ariaExpanded = offered.length > 0;
+    this.input.ariaExpanded = String(offered.length > 0);
     this.input.removeAttribute('aria-activedescendant');
   }
 
@@ -87,7 +98,7 @@ export class Completion {
     if (step) {
       this.active = (Math.max(this.active, step < 0 ? 0 : -1) + step + offered.length) % offered.length;
       [...list.children].forEach((item, index) => {
-        item.ariaSelected = index === this.active;
+        item.ariaSelected = String(index === this.active);
       });
       list.children[this.active].scrollIntoView({ block: 'nearest' });
       input.setAttribute('aria-activedescendant', list.children[this.active].id);

@@ -6,7 +6,10 @@ import { request } from '../lib/requests.js';
 export const postJson = (path, body) =>
   request(path, { method: 'POST', body: JSON.stringify(body), headers: { 'Content-Type': 'application/json' } });
 
-/** Open a dialog. Submitting it awaits `send()`; if that fails, the dialog stays open and shows `problem` with the cause. */
+/**
+ * Open a dialog. Submitting it awaits `send()`; if that fails, the dialog stays open and shows `problem` with the
+ * cause.
+ */
 export function openForm(id, problem, send, notices = []) {
   const dialog = $(id),
     host = $(`${id}-notices`),

@@ -5,21 +5,22 @@ const EDGE = 8; // minimum distance to the window edge in pixels
 const GAP = 4; // between a button and its panel
 
 /** Position a box at a point of the window, or as close as possible while fully visible. */
-export function putAt(box, x, y, [width, height] = [box.offsetWidth, box.offsetHeight]) {
+export function putAt(box, x, y, size = [box.offsetWidth, box.offsetHeight]) {
+  const [width, height] = size;
   box.style.left = `${Math.max(EDGE, Math.min(x, innerWidth - width - EDGE))}px`;
   box.style.top = `${Math.max(EDGE, Math.min(y, innerHeight - height - EDGE))}px`;
 }
 
 /** Make `button` open a panel. `fill(panel, close)` is called each time it opens and may return an element to focus. */
-export function opens(button, fill, { label = button.textContent } = {}) {
+export function opens(button, fill, { label = button.textContent.trim() } = {}) {
   const panel = element('div', { popover: 'auto', class: 'menu', role: 'dialog', 'aria-label': label });
   button.ariaHasPopup = 'dialog';
-  button.ariaExpanded = false;
+  button.ariaExpanded = String(false);
   const close = () => {
     if (panel.isConnected) panel.hidePopover();
   };
   panel.addEventListener('toggle', (event) => {
-    button.ariaExpanded = event.newState === 'open';
+    button.ariaExpanded = String(event.newState === 'open');
     if (event.newState !== 'open') panel.remove();
   });
   button.addEventListener('click', () => {

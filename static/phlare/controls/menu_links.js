@@ -15,7 +15,10 @@ function lookedAt(changes) {
   } // without storage, only the links of this page get the state
 }
 
-/** Update the links. @param [changes] the page's `from` and `until`, and optionally its `query`, `type` and `code` */
+/**
+ * Update the links.
+ * @param [changes] the page's `from` and `until`, and optionally its `query`, `type` and `code`
+ */
 export function linkMenu(changes) {
   const last = lookedAt(changes),
     parameters = { query: last, range: { from: last.from, until: last.until } };

@@ -1,9 +1,9 @@
 // The time range picker: presets or a custom range, no longer than the tenant's limits allow.
+import { opens } from './menu.js';
 import { quantity } from '../lib/format.js';
 import { longestRange } from '../lib/longest_range.js';
 import { serverNow } from '../lib/server_clock.js';
 import { fromField, rangeText, resolve, toField } from '../lib/time_range.js';
-import { opens } from './menu.js';
 
 export class RangePicker {
   /**
@@ -11,14 +11,16 @@ export class RangePicker {
    * until})` receives times in the API's format.
    */
   constructor(button, template, { onrange }) {
-    Object.assign(this, { button, template, onrange });
+    this.button = button;
+    this.template = template;
+    this.onrange = onrange;
     this.close = opens(button, (panel) => this.fill(panel), { label: 'Time range' });
   }
 
   show(range) {
     this.range = range;
     const preset = this.presets(this.template.content).find((one) => this.isShown(one));
-    this.button.textContent = preset?.textContent ?? rangeText(resolve(range, serverNow()));
+    this.button.textContent = preset?.textContent.trim() ?? rangeText(resolve(range, serverNow()));
   }
 
   presets(panel) {
@@ -37,7 +39,7 @@ export class RangePicker {
   fill(panel) {
     panel.append(this.template.content.cloneNode(true));
     for (const one of this.presets(panel)) {
-      one.ariaPressed = this.isShown(one);
+      one.ariaPressed = String(this.isShown(one));
       one.addEventListener('click', () => this.pick(one.value, 'now'));
     }
     let most = Infinity;

@@ -1,9 +1,12 @@
 // The Share button: copies a link with absolute times, and shows it for manual copying if the browser denies access.
+import { opens } from './menu.js';
 import { copyText } from '../lib/clipboard.js';
 import { element } from '../lib/dom.js';
-import { opens } from './menu.js';
 
-/** @param {HTMLButtonElement} button @param {() => string} linkOf returns the link to the current view */
+/**
+ * @param {HTMLElement} button
+ * @param {() => string} linkOf returns the link to the current view
+ */
 export function shares(button, linkOf) {
   opens(
     button,

@@ -1,5 +1,5 @@
-// A virtual list: only visible rows are elements, which are reused while scrolling. Keys move the active row, which is named
-// by aria-activedescendant.
+// A virtual list: only visible rows are elements, which are reused while scrolling. Keys move the active row, which is
+// named by aria-activedescendant.
 import { element } from '../lib/dom.js';
 
 const SPARE = 4; // extra rows outside the viewport, so that slow scrolling shows no gap
@@ -7,6 +7,10 @@ const MAX_PIXELS = 15_000_000; // browsers limit the height of an element
 let lists = 0;
 
 export class VirtualList {
+  count = 0;
+  active = -1;
+  pool = [];
+
   /**
    * @param {HTMLElement} scroller has a height, and a position that is not static
    * @param {object} rows
@@ -14,11 +18,17 @@ export class VirtualList {
    * @param {() => HTMLElement} rows.make an empty row
    * @param {(element: HTMLElement, index: number) => void} rows.fill
    * @param {(index: number) => void} [rows.onactive] a row became the active one; -1 for none
-   * @param {(index: number, event: Event) => void} [rows.onchoose] a row was clicked, or chosen by Enter
+   * @param {(index: number, event: UIEvent) => void} [rows.onchoose] a row was clicked, or chosen by Enter
    * @param {(index: number) => void} [rows.onpoint] the pointer is on a row; -1 for none
    */
   constructor(scroller, { height, make, fill, onactive = () => {}, onchoose = () => {}, onpoint = () => {} }) {
-    Object.assign(this, { scroller, height, make, fill, onactive, onchoose, onpoint, count: 0, active: -1, pool: [] });
+    this.scroller = scroller;
+    this.height = height;
+    this.make = make;
+    this.fill = fill;
+    this.onactive = onactive;
+    this.onchoose = onchoose;
+    this.onpoint = onpoint;
     this.id = `list-${++lists}`;
     this.body = element('div', {
       class: 'list-body',

@@ -23,7 +23,10 @@ export function changeOf(left, right, leftTotal, rightTotal, mode) {
 /** The change relative to the larger side, from -1 (gone) through 0 to 1 (new). */
 export const degreeOf = (ratio) => (ratio === Infinity ? 1 : ratio > 0 ? ratio / (1 + ratio) : ratio);
 
-/** The value of one side. @param {Mode} mode */
+/**
+ * The value of one side.
+ * @param {Mode} mode
+ */
 export const sideText = (value, whole, mode, unit) =>
   mode === 'share' ? percent(value / (whole || 1)) : quantity(value, unit);
 

@@ -5,7 +5,11 @@ import { TreeBuilder, numbering, positioned } from './flame_tree.js';
 
 /** @typedef {import('./flame_data.js').Graph} Graph */
 
-/** Join two graphs into a diff graph, as the server does for two queries. @param {Graph} left @param {Graph} right */
+/**
+ * Join two graphs into a diff graph, as the server does for two queries.
+ * @param {Graph} left
+ * @param {Graph} right
+ */
 export function joined(left, right) {
   const names = [];
   const numberOf = numbering(names);

@@ -1,8 +1,5 @@
-// The flame graph component: data, zoom, search and selection. See flame_draw.js for drawing, flame_input.js for pointer and
-// keyboard, and flame_transforms.js for transforms.
-import { copyText } from '../lib/clipboard.js';
-import { element } from '../lib/dom.js';
-import { counted, quantity } from '../lib/format.js';
+// The flame graph component: data, zoom, search and selection. See flame_draw.js for drawing, flame_input.js for
+// pointer and keyboard, and flame_transforms.js for transforms.
 import { colouring } from './flame_colours.js';
 import { decode, depthOf, follow, functions, pathOf, search } from './flame_data.js';
 import { ROW, draw, nodeAt, rowTop, runAt } from './flame_draw.js';
@@ -13,6 +10,9 @@ import { cutTo, extended, partOf, shown, trailOf, turned, zoomedOn } from './fla
 import { labelOf } from './flame_transforms.js';
 import { visible } from './frame_name.js';
 import { valuesOf, valuesText } from './frame_values.js';
+import { copyText } from '../lib/clipboard.js';
+import { element } from '../lib/dom.js';
+import { counted, quantity } from '../lib/format.js';
 
 const ANIMATION_MS = 160;
 const MIN_HEIGHT = 120;
@@ -20,37 +20,59 @@ const NARROWEST_VIEW = 1e-9; // fraction of the total; below it, positions lose 
 const FONT = '12px ui-monospace, "DejaVu Sans Mono", monospace';
 
 /**
- * The frame under the pointer. `total` is its width; `frames` is above 1 for a run of frames that are too narrow to draw.
- * @typedef {{node: number, name: string, path: string[], total: number, values: import('./frame_values.js').Value[], frames: number}} Frame
+ * The frame under the pointer. `total` is its width; `frames` is above 1 for a run of frames that are too narrow to
+ * draw.
+ * @typedef {{node: number, name: string, path: string[], total: number, values: import('./frame_values.js').Value[],
+ *   frames: number}} Frame
+ */
+
+/**
+ * @typedef {object} Options
+ * @property {'flame' | 'icicle'} view 'flame' has the root at the bottom
+ * @property {'package' | 'value' | 'change'} scheme what a frame's colour means
+ * @property {'blueOrange' | 'greenRed'} change the colours of a comparison
+ * @property {import('./change.js').Mode} mode
  */
 
 export class FlameGraph {
+  unit = '';
+  title = '';
+  /** @type {?Uint8Array} by name, whether it matches the search; null without a search */
+  matched = null;
+  found = null;
+  /** The node below the pointer or the keyboard cursor, or -1. */
+  pointed = -1;
+  /** @type {?import('./flame_draw.js').Run} the merged narrow frames below the pointer */
+  run = null;
+  /** The index of the name whose frames are marked, or -1. */
+  hovered = -1;
+  /** @type {import('./flame_draw.js').Run[]} */
+  runs = [];
+  /** @type {Options} */
+  options = { view: 'icicle', scheme: 'package', change: 'blueOrange', mode: 'share' };
+
   /**
    * @param {HTMLElement} host the scrolling container
    * @param {object} callbacks
    * @param {(frame: ?Frame) => void} [callbacks.onframe] the hovered frame changed
-   * @param {(action: string, frame: ?Frame) => void} [callbacks.onmenu] actions that the page handles: 'sandwich', 'search', 'diff',
-   *   'link', 'copied', 'not copied', 'help'
-   * @param {(frame: Frame, graph: FlameGraph) => void} [callbacks.onselect] the frame of a function was clicked, and is now zoomed
+   * @param {(action: string, frame: ?Frame) => void} [callbacks.onmenu] actions that the page handles: 'sandwich',
+   *   'search', 'diff', 'link', 'copied', 'not copied', 'help'
+   * @param {(frame: Frame, graph: FlameGraph) => void} [callbacks.onselect] the frame of a function was clicked, and is
+   *   now zoomed
    * @param {(graph: FlameGraph) => void} [callbacks.onchange] zoom, transforms or the data changed
-   * @param {typeof functions} [callbacks.functionsOf] self and total by function, if the page has more exact values than the graph
+   * @param {typeof functions} [callbacks.functionsOf] self and total by function, if the page has more exact values
+   *   than the graph
    */
   constructor(
     host,
     { onframe = () => {}, onmenu = () => {}, onselect = () => {}, onchange = () => {}, functionsOf = functions } = {},
   ) {
-    Object.assign(this, { host, onframe, onmenu, onselect, onchange, functionsOf });
-    Object.assign(this, {
-      unit: '',
-      title: '',
-      matched: null,
-      found: null,
-      pointed: -1,
-      run: null,
-      hovered: -1,
-      runs: [],
-    });
-    this.options = { view: 'icicle', scheme: 'package', change: 'blueOrange', mode: 'share' };
+    this.host = host;
+    this.onframe = onframe;
+    this.onmenu = onmenu;
+    this.onselect = onselect;
+    this.onchange = onchange;
+    this.functionsOf = functionsOf;
     this.build();
     listen(this);
     new ResizeObserver(() => this.resize()).observe(host);
@@ -72,19 +94,21 @@ export class FlameGraph {
 
   /**
    * Show a server response or an already decoded graph.
-   * @param {object} options
-   * @param {import('./flame_transforms.js').Transform[]} [options.transforms] initial steps, as returned by `transforms`: for a link, or the same view of newer data
+   * @param {any} graph a response of the API, or the result of decoding one
+   * @param {object} [options]
+   * @param {string} [options.unit]
+   * @param {string} [options.title] for screen readers
+   * @param {import('./flame_transforms.js').Transform[]} [options.transforms] initial steps, as returned by
+   *   `transforms`: for a link, or the same view of newer data
    * @param {number} [options.whole] the denominator of shares, if it is larger than the graph's total
-   * @param {[number, number]} [options.totals] the same for each side of a comparison
+   * @param {number[]} [options.totals] the same for each side of a comparison
    */
   show(graph, { unit = '', title = 'Flame graph', transforms = [], whole, totals } = {}) {
     const base = graph.offsets ? graph : decode(graph);
-    Object.assign(this, {
-      unit,
-      title,
-      whole: whole ?? base.total[0],
-      totals: totals ?? (base.sides && [base.sides.left[0], base.sides.right[0]]),
-    });
+    this.unit = unit;
+    this.title = title;
+    this.whole = whole ?? base.total[0];
+    this.totals = totals ?? (base.sides && [base.sides.left[0], base.sides.right[0]]);
     this.follow(transforms.reduce(extended, trailOf(base)));
     if (this.options.view === 'flame') this.host.scrollTop = this.host.scrollHeight;
   }
@@ -121,7 +145,10 @@ export class FlameGraph {
     return shown(this.steps).zoomed;
   }
 
-  /** The zoomed subtree as a separate graph. @returns {import('./flame_trail.js').Shown} */
+  /**
+   * The zoomed subtree as a separate graph.
+   * @returns {import('./flame_trail.js').Shown}
+   */
   get part() {
     return (this.alone ??= partOf(this.steps));
   }
@@ -135,8 +162,7 @@ export class FlameGraph {
   }
 
   /**
-   * @param {{view?: 'flame' | 'icicle', scheme?: 'package' | 'value' | 'change', change?: 'blueOrange' | 'greenRed',
-   *   mode?: import('./change.js').Mode}} options
+   * @param {Partial<Options>} options
    */
   set(options) {
     const turned = options.view && options.view !== this.options.view;
@@ -148,7 +174,10 @@ export class FlameGraph {
 
   follow(steps) {
     const before = this.graph;
-    Object.assign(this, { steps, graph: shown(steps).drawn, alone: null, functions: null });
+    this.steps = steps;
+    this.graph = shown(steps).drawn;
+    this.alone = null;
+    this.functions = null;
     this.zoomedNode = follow(this.graph, this.zoomed);
     const { x, total } = this.graph;
     const range = [x[this.zoomedNode], x[this.zoomedNode] + (total[this.zoomedNode] || 1)];
@@ -166,9 +195,14 @@ export class FlameGraph {
     return total[0] ? `${quantity(total[0], this.unit)} in ${counted(count - 1, 'frame')}` : 'empty';
   }
 
+  /**
+   * @param {number[]} range
+   */
   replace([from, until]) {
     cancelAnimationFrame(this.animation);
-    Object.assign(this, { from, until, runs: [] });
+    this.from = from;
+    this.until = until;
+    this.runs = [];
     this.point(-1);
     this.hovered = -1;
     if (this.text) this.search(this.text);
@@ -326,7 +360,9 @@ export class FlameGraph {
   /** Point at a node, or -1 for none. `aloud` announces it to screen readers, for keyboard navigation. */
   point(node, aloud = false, run = null) {
     if (node === this.pointed && run?.first === this.run?.first) return;
-    Object.assign(this, { pointed: node, run, hovered: node > 0 && !run ? this.graph.name[node] : -1 });
+    this.pointed = node;
+    this.run = run;
+    this.hovered = node > 0 && !run ? this.graph.name[node] : -1;
     const frame = this.frame(node);
     if (aloud && frame) this.live.textContent = this.sentence(frame);
     this.onframe(frame);

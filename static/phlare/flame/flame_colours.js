@@ -8,7 +8,8 @@ const DIMMED = HUES.length; // offset of the paler hues, for ancestors of the zo
 
 /** The package of a frame by each language's conventions: a folder, a file, a module or a namespace. */
 export function packageOf(name) {
-  const before = /^[a-z_][\w$]*(?:\.[a-z_][\w$]*)*(?=\.[A-Z])|^node:[^:]+|^[^!<(]+(?=!)/.exec(name); // a type, a function, a library's end
+  // A type, a function, a library's end.
+  const before = /^[a-z_][\w$]*(?:\.[a-z_][\w$]*)*(?=\.[A-Z])|^node:[^:]+|^[^!<(]+(?=!)/.exec(name);
   if (before) return before[0];
   const file = /^(.*\/)?([^/]+?\.(?:py|rb|php|jsx?|tsx?))\b/.exec(name);
   if (file) return file[1] || file[2];
@@ -46,8 +47,9 @@ const GONE = 2 * STEPS + 1;
 const NEW = 2 * STEPS + 2;
 
 /**
- * @param {'package' | 'value' | 'change'} scheme
- * @param {import('./change.js').Mode} mode of a comparison @param {[number, number]} totals of its sides, the denominators of shares
+ * @param {import('./flame_data.js').Graph} graph
+ * @param {Partial<import('./flame.js').Options> & {totals?: number[]}} [options] `totals` are those of the sides of a
+ *   comparison, the denominators of shares
  * @returns {{palette: string[], of: (node: number, dimmed: boolean) => number}} `of` returns the index in the palette
  */
 export function colouring(graph, { scheme = 'package', change = 'blueOrange', mode = 'share', totals } = {}) {
@@ -57,7 +59,9 @@ export function colouring(graph, { scheme = 'package', change = 'blueOrange', mo
     const of = (node) => {
       if (!left[node]) return NEW;
       if (!right[node]) return GONE;
-      return NO_CHANGE + Math.round(STEPS * degreeOf(changeOf(left[node], right[node], ...wholes, mode).ratio));
+      return (
+        NO_CHANGE + Math.round(STEPS * degreeOf(changeOf(left[node], right[node], wholes[0], wholes[1], mode).ratio))
+      );
     };
     return { palette: PALETTES[change], of };
   }

@@ -175,7 +175,8 @@ export function outermost({ count, parent, name, names, first }) {
 
 /**
  * Self and total by function, largest self first. Where two profiles are compared each row has both sides as well.
- * @returns {{name: string, self: number, total: number, left?: number, right?: number, leftSelf?: number, rightSelf?: number}[]}
+ * @returns {{name: string, self: number, total: number, left?: number, right?: number, leftSelf?: number, rightSelf?:
+ *   number}[]}
  */
 export function functions(graph) {
   const { count, names, name, sides } = graph;
@@ -206,7 +207,8 @@ export function functions(graph) {
  */
 export function matcher(text) {
   const lower = text.toLowerCase();
-  const isIn = (name) => name.toLowerCase().includes(lower); // also match literally, for names copied from a graph such as Foo::bar(int)
+  // Also match literally, for names copied from a graph such as Foo::bar(int).
+  const isIn = (name) => name.toLowerCase().includes(lower);
   try {
     const pattern = new RegExp(text, 'i');
     return (name) => pattern.test(name) || isIn(name);
@@ -221,8 +223,8 @@ export const literally = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&') |
 /**
  * Find the matching names, and the share of the total in or under a match.
  * @param {number} whole the denominator of the share
- * @returns {{matched: Uint8Array, functions: number, share: number, sides: ?[number, number]}} `matched` is by name; `sides` are
- *   the values of both where two profiles are compared
+ * @returns {{matched: Uint8Array, functions: number, share: number, sides: ?[number, number]}} `matched` is by name;
+ *   `sides` are the values of both where two profiles are compared
  */
 export function search(graph, text, whole = graph.total[0]) {
   const { count, names, name, parent, total, sides } = graph;

@@ -1,9 +1,9 @@
 // Draws a flame graph on a canvas the size of the viewport. The cost is bounded by pixels, not by nodes: only visible
 // rows are visited, the first visible frame of a row is found by binary search, and runs of frames narrower than a
 // pixel are drawn as one bar and skipped, again by binary search.
-import { counted } from '../lib/format.js';
 import { depthOf, seek } from './flame_data.js';
 import { shortened, visible } from './frame_name.js';
+import { counted } from '../lib/format.js';
 
 export const ROW = 20;
 const SLIVER = 1.5; // pixels below which frames are drawn as one bar
@@ -13,8 +13,10 @@ const RUN_LABEL_ROOM = 90;
 /**
  * @typedef {object} Scene
  * @property {import('./flame_data.js').Graph} graph
- * @property {number} width of the view in pixels @property {number} height
- * @property {number} from left edge of the view, in units of value @property {number} until right edge
+ * @property {number} width of the view in pixels
+ * @property {number} height
+ * @property {number} from left edge of the view, in units of value
+ * @property {number} until right edge
  * @property {number} top pixels scrolled past
  * @property {boolean} rising whether the root is at the bottom
  * @property {number} dimmedAbove levels above this one are those of callers of the frame zoomed on
@@ -22,10 +24,14 @@ const RUN_LABEL_ROOM = 90;
  * @property {number} hovered index of a name whose frames are marked, -1 for none
  * @property {number} pointed node, -1 for none
  * @property {{palette: string[], of: Function}} colouring
- * @property {{panel: string, muted: string, text: string, dim: string, accent: string, font: string, characterWidth: number}} style
+ * @property {{panel: string, muted: string, text: string, dim: string, accent: string, font: string, characterWidth:
+ *   number}} style
  */
 
-/** A run of frames too narrow to be seen, drawn as one bar. @typedef {{depth: number, left: number, right: number, first: number, end: number}} Run */
+/**
+ * A run of frames too narrow to be seen, drawn as one bar.
+ * @typedef {{depth: number, left: number, right: number, first: number, end: number}} Run
+ */
 
 /** Top of a level in pixels of the view. */
 export function rowTop({ graph, rising, top }, depth) {
@@ -38,7 +44,11 @@ export function levelAt({ graph, rising, top }, y) {
   return rising ? graph.depth - 1 - row : row;
 }
 
-/** @param {CanvasRenderingContext2D} context @param {Scene} scene @returns {Run[]} the merged runs */
+/**
+ * @param {CanvasRenderingContext2D} context
+ * @param {Scene} scene
+ * @returns {Run[]} the merged runs
+ */
 export function draw(context, scene) {
   const { width, height, style, colouring } = scene;
   const layers = {

@@ -1,5 +1,5 @@
-// Pointer and keyboard input of a flame graph: click zooms and selects, right click opens the menu, drag pans, Ctrl with the wheel
-// scales. See flame_touch.js for touch gestures.
+// Pointer and keyboard input of a flame graph: click zooms and selects, right click opens the menu, drag pans, Ctrl
+// with the wheel scales. See flame_touch.js for touch gestures.
 import { depthOf } from './flame_data.js';
 import { ontouch } from './flame_touch.js';
 
@@ -143,7 +143,8 @@ function onmenu(flame, event) {
   const byKey = event.target === flame.host;
   event.preventDefault();
   flame.tooltip.hide();
-  if (byKey || event.pointerType === 'touch') return; // the key has already opened the menu; flame_touch.js handles touch
+  // The key has already opened the menu; flame_touch.js handles touch.
+  if (byKey || event.pointerType === 'touch') return;
   const node = flame.at(event.offsetX, event.offsetY);
   if (node >= 0) flame.openMenu(node, event.clientX, event.clientY);
 }

@@ -1,16 +1,16 @@
 // The frame menu, opened by right click, the menu key or Shift+F10. All graphs of a page share the element in
 // templates/ingest/frame_menu.html.
+import { visible } from './frame_name.js';
 import { putAt, step } from '../controls/menu.js';
 import { $, element } from '../lib/dom.js';
-import { visible } from './frame_name.js';
 
 /**
  * Open the menu at a point of the window.
- * @param {string} values values of the frame as text
- * @param {(action: string)
- * => void} onaction receives the selected action, after the focus is restored
- * @param {{compared: boolean}} of whether
- * the graph compares two profiles
+ * @param {{name: string}} frame
+ * @param {string} values the values of the frame, as text
+ * @param {number[]} position x and y in the window
+ * @param {(action: string) => void} onaction
+ * @param {{compared: boolean}} options whether the graph is a comparison
  */
 export function openFrameMenu({ name }, values, [x, y], onaction, { compared }) {
   const menu = $('frame-menu');

@@ -1,21 +1,26 @@
 // The tooltip of a frame: its values in a small table.
-import { putAt } from '../controls/menu.js';
-import { element } from '../lib/dom.js';
-import { counted, percent, quantity } from '../lib/format.js';
 import { changeOf, changeTexts, sideText } from './change.js';
 import { visible } from './frame_name.js';
 import { placeOf } from './function_places.js';
+import { putAt } from '../controls/menu.js';
+import { element } from '../lib/dom.js';
+import { counted, percent, quantity } from '../lib/format.js';
 
 const OFFSET = 14; // pixels from the pointer
 const MARGIN = 8;
 
 export class Tooltip {
+  shown = '';
+
   constructor() {
-    this.element = element('div', { class: 'flame-tooltip', 'aria-hidden': true, hidden: true }); // screen readers use the live text of the graph
-    this.shown = '';
+    // Screen readers use the live text of the graph.
+    this.element = element('div', { class: 'flame-tooltip', 'aria-hidden': true, hidden: true });
   }
 
-  /** @param {import('./flame.js').Frame} frame @param {import('./flame.js').FlameGraph} flame the frame's graph */
+  /**
+   * @param {import('./flame.js').Frame} frame
+   * @param {import('./flame.js').FlameGraph} flame the frame's graph
+   */
   show(frame, flame, x, y) {
     const key = `${frame.node} ${frame.frames} ${flame.zoomedNode} ${placeOf(frame.name)}`;
     if (key !== this.shown || this.element.hidden) {
@@ -73,7 +78,7 @@ function comparison({ values }, { unit, totals, options: { mode } }) {
   const compared = values.map(({ label, sides }) => [
     label,
     ...both(sides, mode),
-    ...changeTexts(changeOf(...sides, ...totals, mode), mode, unit),
+    ...changeTexts(changeOf(sides[0], sides[1], totals[0], totals[1], mode), mode, unit),
   ]);
   const absolute =
     mode === 'share'

@@ -4,6 +4,7 @@
 const REST_MS = 500; // duration of the long press that opens the menu
 const MAX_SHAKE = 8; // pixels that a finger may move during a long press
 
+/** @type {(fingers: {x: number, y: number}[]) => number} */
 const spread = ([a, b]) => Math.max(1, Math.hypot(a.x - b.x, a.y - b.y));
 
 /** Listen for touches. `hand` is the drag state of flame_input.js, which a gesture cancels. */
@@ -13,6 +14,7 @@ export function ontouch(flame, hand) {
   let resting = null;
   let endedLong = false; // whether the last finger that was lifted ended a long press
   const placeOf = ({ clientX: x, clientY: y }) => ({ x, y });
+  /** @type {(fingers: {x: number}[]) => number} */
   const middle = ([a, b]) => (a.x + b.x) / 2 - canvas.getBoundingClientRect().left;
   const on = (name, act) =>
     canvas.addEventListener(name, (event) => {

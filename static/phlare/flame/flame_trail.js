@@ -14,7 +14,10 @@ import { inverted, mergedBy, transformed } from './flame_transforms.js';
  * @typedef {{profile: Graph, drawn: Graph, zoomed: string[], within: string}} Shown
  */
 
-/** Immutable: each step creates a new trail. @typedef {{base: Graph, steps: (Shown & {transform: Transform})[]}} Trail */
+/**
+ * Immutable: each step creates a new trail.
+ * @typedef {{base: Graph, steps: (Shown & {transform: Transform})[]}} Trail
+ */
 
 /** @returns {Trail} */
 export const trailOf = (base) => ({ base, steps: [] });

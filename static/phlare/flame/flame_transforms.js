@@ -71,6 +71,7 @@ export function runtimeAmong(names) {
 }
 
 /** Functions from (profile, transform, drawn) to a profile. Zooming and inverting change only the view. */
+/** @type {Record<Transform['kind'], (profile: Graph, transform: any, drawn: Graph) => Graph>} */
 const APPLY = {
   zoom: (profile) => profile,
   invert: (profile) => profile,
@@ -103,8 +104,10 @@ const APPLY = {
 };
 
 /**
- * @param {Graph} profile with callers above callees @param {Transform} transform
- * @param {Graph} drawn the graph that paths refer to; focusing in an inverted graph preserves whole stacks and self values
+ * @param {Graph} profile with callers above callees
+ * @param {Transform} transform
+ * @param {Graph} drawn the graph that paths refer to; focusing in an inverted graph preserves whole stacks and self
+ *   values
  * @returns {Graph}
  */
 export function transformed(profile, transform, drawn = profile) {
@@ -138,7 +141,8 @@ export function labelOf(transform) {
 /**
  * Map each node, parents first, to a node of a new tree, and sum the values there.
  * @param {number} root where the root's own value goes: 0, or -1 to leave it out
- * @param {(tree: TreeBuilder, node: number, above: number, name: number) => number} placeOf `above` is the parent's new node; -1 drops a node
+ * @param {(tree: TreeBuilder, node: number, above: number, name: number) => number} placeOf `above` is the parent's new
+ *   node; -1 drops a node
  * @param {(tree: TreeBuilder) => void} more adds further nodes
  */
 export function remap(graph, root, placeOf, more = () => {}) {
@@ -157,8 +161,7 @@ export function remap(graph, root, placeOf, more = () => {}) {
 
 /**
  * Keep only the stacks that end at the given nodes, starting from their entry point.
- * @param {Uint8Array} ends 1 for
- * each of these nodes
+ * @param {Uint8Array} ends 1 for each of these nodes
  */
 function withStacks(graph, ends) {
   const { count, parent, name } = graph;

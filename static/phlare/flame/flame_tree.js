@@ -9,10 +9,14 @@ const FIRST_SLOTS = 1 << 10;
  * node, so hundreds of thousands of nodes take milliseconds. Node 0 is the root.
  */
 export class TreeBuilder {
-  /** @param like the graph whose names and sides are used; @param rootName index of the root's name. */
+  count = 1;
+
+  /**
+   * @param like the graph whose names and sides are used;
+   * @param rootName index of the root's name.
+   */
   constructor(like, rootName = like.name[0]) {
     this.like = like;
-    this.count = 1;
     this.parent = new Int32Array(FIRST_SLOTS);
     this.name = new Uint32Array(FIRST_SLOTS);
     this.selves = selvesOf(like);
@@ -67,6 +71,7 @@ export class TreeBuilder {
 
   /**
    * Add a graph that has its own name table. Its self values are added to the columns in `sums`.
+   * @param {import('./flame_data.js').Graph} graph
    * @param {(name: string) => number} numberOf returns the index of a name in the tree's name table
    */
   addGraph({ count, parent, name, names, self }, numberOf, sums) {
@@ -175,7 +180,7 @@ function ranksOf(names) {
   if (made) return made;
   const order = Uint32Array.from(names.keys()).sort((a, b) => {
     const [left, right] = [names[a], names[b]];
-    return (left === OTHER) - (right === OTHER) || (left < right ? -1 : left > right ? 1 : 0);
+    return Number(left === OTHER) - Number(right === OTHER) || (left < right ? -1 : left > right ? 1 : 0);
   });
   made = new Uint32Array(names.length);
   order.forEach((index, place) => {

@@ -18,8 +18,8 @@ export const visible = (name) => name.replace(name.trim() ? UNSEEN : /./gsu, cod
 
 /**
  * Find where the parts of a name begin, ignoring brackets and arguments. The separators / and ! and " - " end a path or
- * a library; the separators . and : and # divide names. @returns {{at: number, path: boolean}[]} from left to right,
- * without the first part
+ * a library; the separators . and : and # divide names.
+ * @returns {{at: number, path: boolean}[]} from left to right, without the first part
  */
 function borders(name) {
   const found = [];

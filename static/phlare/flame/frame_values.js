@@ -1,17 +1,21 @@
 // The values of a frame, for its tooltip, its menu and screen readers.
-import { percent, quantity } from '../lib/format.js';
 import { changeOf, changeTexts, sideText } from './change.js';
 import { shortened, visible } from './frame_name.js';
+import { percent, quantity } from '../lib/format.js';
 
 const MAX_CHARS = 24; // maximum length of a name in front of a value
 
-/** One labelled value; `sides` are the values of A and B where two profiles are compared. @typedef {{label: string, value: number, sides: ?[number, number]}} Value */
+/**
+ * One labelled value; `sides` are the values of A and B where two profiles are compared.
+ * @typedef {{label: string, value: number, sides: ?number[]}} Value
+ */
 
 /**
  * Self and total of a frame. In an inverted tree, a frame's width is the self value of its first-level function when
  * called from here. That value is listed after the function's self and total, which do not depend on the direction.
  * @param {import('./flame_data.js').Graph} graph
- * @param {(name: string) => object} functionOf returns the flame_data.js row of a function in an inverted graph
+ * @param {number} node
+ * @param {(name: string) => Columns} [functionOf] returns the flame_data.js row of a function in an inverted graph
  * @returns {Value[]}
  */
 export function valuesOf(graph, node, functionOf) {
@@ -31,7 +35,15 @@ export function valuesOf(graph, node, functionOf) {
   return graph.sides ? values : values.map((one) => ({ ...one, sides: null }));
 }
 
-/** The values of a node, with the field names of a function row. */
+/**
+ * @typedef {{total: number, self: number, left?: number, right?: number, leftSelf?: number, rightSelf?: number}}
+ *   Columns
+ */
+
+/**
+ * The values of a node, with the field names of a function row.
+ * @returns {Columns}
+ */
 function columnsOf({ total, self, sides }, node) {
   return {
     total: total[node],
@@ -48,7 +60,9 @@ function firstOf({ parent }, node) {
 
 /**
  * Format values on one line.
- * @param {{unit: string, whole: number, mode: import('./change.js').Mode, totals: [number, number]}} scale the denominators of shares, and the comparison mode
+ * @param {Value[]} values
+ * @param {{unit: string, whole: number, mode: import('./change.js').Mode, totals: number[]}} scale the
+ *   denominators of shares, and the comparison mode
  */
 export function valuesText(values, { unit, whole, mode, totals }) {
   return values
@@ -56,7 +70,7 @@ export function valuesText(values, { unit, whole, mode, totals }) {
       const name = at > 1 ? label.replace(/^In/, 'in') : label.toLowerCase();
       if (!sides) return `${name} ${quantity(value, unit)}${at ? '' : `, ${percent(value / (whole || 1))}`}`;
       const [a, b] = sides.map((one, side) => sideText(one, totals[side], mode, unit));
-      return `${name} A ${a}, B ${b}, ${changeTexts(changeOf(...sides, ...totals, mode), mode, unit)[0]}`;
+      return `${name} A ${a}, B ${b}, ${changeTexts(changeOf(sides[0], sides[1], totals[0], totals[1], mode), mode, unit)[0]}`;
     })
     .join('; ');
 }

@@ -1,12 +1,16 @@
 // The sandwich view of a function: callers above, callees below, merged over all call sites.
-import { element } from '../lib/dom.js';
 import { FlameGraph } from './flame.js';
 import { sandwich } from './flame_transforms.js';
 import { visible } from './frame_name.js';
 import { valuesOf, valuesText } from './frame_values.js';
+import { element } from '../lib/dom.js';
 
 export class Sandwich {
-  /** @param {HTMLElement} host the container @param {{onmenu?: Function, onselect?: Function}} callbacks of both flame graphs */
+  /**
+   * @param {HTMLElement} host the container
+   * @param {{onmenu?: (action: string, frame: any) => void, onselect?: (frame: any, graph: FlameGraph) => void}}
+   *   callbacks of both flame graphs
+   */
   constructor(host, { onmenu, onselect } = {}) {
     const hover = (frame) => {
       for (const graph of this.halves ?? []) graph.hover(frame?.name ?? null);
@@ -15,15 +19,17 @@ export class Sandwich {
     this.heading = element('p', { class: 'sandwich-heading' });
     host.classList.add('sandwich');
     host.replaceChildren(above, this.heading, below);
-    this.halves = [this.callers, this.callees] = [above, below].map(
-      (half) => new FlameGraph(half, { onframe: hover, onmenu, onselect }),
-    );
+    this.halves = [above, below].map((half) => new FlameGraph(half, { onframe: hover, onmenu, onselect }));
+    this.callers = this.halves[0];
+    this.callees = this.halves[1];
     this.callers.view = 'flame';
   }
 
   /**
-   * @param {import('./flame_data.js').Graph} graph with callers above callees @param {string} name of the function
-   * @param options those of FlameGraph.show, and `mode`: the comparison mode
+   * @param {import('./flame_data.js').Graph} graph with callers above callees
+   * @param {string} name of the function
+   * @param {{unit?: string, whole?: number, totals?: number[], mode?: import('./change.js').Mode}} [options] those of
+   *   FlameGraph.show, and the comparison mode
    */
   show(
     graph,

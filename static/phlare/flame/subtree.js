@@ -18,7 +18,8 @@ export function hasHidden({ names, name, first, total }, node) {
 }
 
 /**
- * @param {Graph} graph @param {string[]} path names from below the root to the frame
+ * @param {Graph} graph
+ * @param {string[]} path names from below the root to the frame
  * @param {Graph} deep only the stacks that begin with this path
  * @returns {Graph} the graph with everything under that frame from `deep`
  */

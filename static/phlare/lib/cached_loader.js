@@ -4,7 +4,12 @@ import { getPartial } from './requests.js';
 import { tenant, withParameters } from './urls.js';
 
 export class CachedLoader extends Loader {
-  /** `get(path, parameters, signal)` makes the request. */
+  /**
+   * `get(path, parameters, signal)` makes the request.
+   * @param {HTMLElement} host
+   * @param {{get?: typeof getPartial, what?: string, skeleton?: string}} [options] `get` sends the request; the others
+   *   are those of Loader
+   */
   constructor(host, { get = getPartial, ...options } = {}) {
     super(host, options);
     this.get = get;

@@ -1,17 +1,29 @@
 // Creates, finds and updates elements.
 
-export const $ = (id) => document.getElementById(id);
+/**
+ * The element with this id, or null if the page has none.
+ * @param {string} id
+ */
+export function $(id) {
+  return /** @type {PageElement} */ (document.getElementById(id));
+}
 
 /** A value that the server has put into the page's head (templates/base.html); empty if there is none. */
-export const meta = (name) => globalThis.document?.querySelector(`meta[name="phlare-${name}"]`)?.content ?? '';
+export function meta(name) {
+  return globalThis.document?.querySelector(`meta[name="phlare-${name}"]`)?.content ?? '';
+}
 
 /**
  * Create an element. Strings become text, never markup. Attributes that start with "on" are listeners. Null attributes
  * are omitted, and so are false ones unless they start with "aria-". Buttons submit only if their type says so.
+ * @template {keyof HTMLElementTagNameMap} Tag
+ * @param {Tag} tag
+ * @param {Record<string, any>} [attributes]
+ * @returns {HTMLElementTagNameMap[Tag]}
  */
 export function element(tag, attributes = {}, ...children) {
   const made = document.createElement(tag);
-  if (tag === 'button') made.type = 'button';
+  if (made instanceof HTMLButtonElement) made.type = 'button';
   for (const [name, value] of Object.entries(attributes)) {
     if (name.startsWith('on')) made.addEventListener(name.slice(2), value);
     else if (name === 'style')
@@ -23,18 +35,32 @@ export function element(tag, attributes = {}, ...children) {
   return made;
 }
 
-const reachable = (host) => [
-  ...host.querySelectorAll('a[href], button:enabled, input, select, summary, [tabindex="0"]'),
-];
+/** The elements in `host` that the Tab key reaches. */
+function reachable(host) {
+  return [...host.querySelectorAll('a[href], button:enabled, input, select, summary, [tabindex="0"]')];
+}
 
-/** Table cells, and an emphasised word. */
-export const cell = (...content) => element('td', {}, ...content);
-export const numberCell = (content) => element('td', { class: 'number' }, content);
-export const headCell = (...content) => element('th', { scope: 'row' }, ...content);
-export const badge = (text) => element('span', { class: 'badge' }, text);
+export function cell(...content) {
+  return element('td', {}, ...content);
+}
+
+export function numberCell(content) {
+  return element('td', { class: 'number' }, content);
+}
+
+export function headCell(...content) {
+  return element('th', { scope: 'row' }, ...content);
+}
+
+/** An emphasised word. */
+export function badge(text) {
+  return element('span', { class: 'badge' }, text);
+}
 
 /** The children of a dl element, from [name, text] pairs. */
-export const terms = (pairs) => pairs.flatMap(([name, text]) => [element('dt', {}, name), element('dd', {}, text)]);
+export function terms(pairs) {
+  return pairs.flatMap(([name, text]) => [element('dt', {}, name), element('dd', {}, text)]);
+}
 
 /** Set a text only if it differs, to preserve the user's selection. */
 export function setText(node, text) {

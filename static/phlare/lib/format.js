@@ -29,14 +29,17 @@ const SCALES = { nanoseconds: DURATIONS, bytes: BYTES, '%': [[1, '%']] };
  * @param {string | {name: string, calls: number}} [unit] with `calls`, the value is divided by that number
  */
 export function quantity(value, unit, magnitude = value) {
-  if (unit?.calls) return quantity(value / unit.calls, unit.name, magnitude / unit.calls);
-  const scale = SCALES[unit] || COUNTS;
+  if (typeof unit === 'object' && unit?.calls) return quantity(value / unit.calls, unit.name, magnitude / unit.calls);
+  const scale = SCALES[String(unit)] || COUNTS;
   const [size, name] = scale.find(([limit]) => Math.abs(magnitude) >= limit) || scale[scale.length - 1];
   const number = value / size; // four integer digits are all shown, as on the server: 1023 KiB
   return `${Math.abs(number) < 1000 ? +number.toPrecision(3) : Math.round(number)} ${name}`.trim();
 }
 
-/** A change with its sign. @param {(size: number) => string} format */
+/**
+ * A change with its sign.
+ * @param {(size: number) => string} format
+ */
 export const signed = (change, format) => `${change > 0 ? '+' : change < 0 ? '−' : ''}${format(Math.abs(change))}`;
 
 export const percent = (part) => `${(100 * part).toFixed(part && Math.abs(part) < 0.001 ? 3 : 1)} %`;

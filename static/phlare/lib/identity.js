@@ -7,7 +7,9 @@ let cached = null;
 /** The current user: the response of /api/v1/whoami, requested once per script. */
 export const whoAmI = () => (cached ??= getJson('/api/v1/whoami'));
 
-/** Scopes of the user in the tenant of this page: a set of push, query, admin. All scopes if access control is disabled. */
+/**
+ * Scopes of the user in the tenant of this page: a set of push, query, admin. All scopes if access control is disabled.
+ */
 export async function allowedScopes() {
   const who = await whoAmI();
   if (!who.access_enabled || who.is_operator) return new Set(['push', 'query', 'admin']);

@@ -1,4 +1,5 @@
-// Loading data for one part of a page: a skeleton or the dimmed old content first, then the elapsed time and a Cancel button.
+// Loading data for one part of a page: a skeleton or the dimmed old content first, then the elapsed time and a Cancel
+// button.
 import { element } from './dom.js';
 import { progressOf } from './requests.js';
 
@@ -7,9 +8,16 @@ const LONG_MS = 2000;
 
 /** Runs the requests of one part of a page, one at a time: a newer request cancels the one before. */
 export class Loader {
+  controller = null;
+  timers = [];
+  bar = null;
+  isCancelled = false;
+
   /** `host` is the element that is filled. `skeleton`: its class while it is empty; null for none. */
   constructor(host, { what = 'Loading', skeleton = 'skeleton' } = {}) {
-    Object.assign(this, { host, what, skeleton, controller: null, timers: [], bar: null, isCancelled: false });
+    this.host = host;
+    this.what = what;
+    this.skeleton = skeleton;
   }
 
   /**
@@ -19,7 +27,8 @@ export class Loader {
   async run(request, isSilent = false) {
     this.cancel();
     const controller = new AbortController();
-    Object.assign(this, { controller, isCancelled: false });
+    this.controller = controller;
+    this.isCancelled = false;
     if (!isSilent) this.show();
     try {
       const result = await request(controller.signal);

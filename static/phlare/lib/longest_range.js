@@ -6,15 +6,22 @@ let cached = null;
 
 async function fetchBounds() {
   const { limits } = await getJson('/api/v1/limits');
-  const boundOf = (name) => 1000 * (limits.find((one) => one.name === name)?.in_force || Infinity); // in seconds, 0 = no limit
+  // In seconds, 0 = no limit.
+  const boundOf = (name) => 1000 * (limits.find((one) => one.name === name)?.in_force || Infinity);
   return { length: boundOf('max_query_length'), lookback: boundOf('max_query_lookback') };
 }
 
-/** The limits in milliseconds, requested once per page; Infinity if unlimited or unknown. @returns {Promise<{length: number, lookback: number}>} */
+/**
+ * The limits in milliseconds, requested once per page; Infinity if unlimited or unknown.
+ * @returns {Promise<{length: number, lookback: number}>}
+ */
 export function queryBounds() {
   cached ??= fetchBounds();
   return cached.catch(() => NO_BOUNDS);
 }
 
-/** The longest range that ends now. @returns {Promise<number>} */
+/**
+ * The longest range that ends now.
+ * @returns {Promise<number>}
+ */
 export const longestRange = () => queryBounds().then(({ length, lookback }) => Math.min(length, lookback));

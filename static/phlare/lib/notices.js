@@ -5,7 +5,10 @@ import { withParameters } from './urls.js';
 
 const STATUS_TEXT = { loading: 'Loading…', cancelled: 'Cancelled', failed: 'Failed', empty: 'No data' };
 
-/** Show the state of the page in its header: 'loading', 'loaded', 'live', 'paused', 'stale', 'cancelled', 'failed' or 'empty'. */
+/**
+ * Show the state of the page in its header: 'loading', 'loaded', 'live', 'paused', 'stale', 'cancelled', 'failed' or
+ * 'empty'.
+ */
 export function showStatus(state, text = STATUS_TEXT[state]) {
   $('status').dataset.state = state;
   setText($('status'), text);
@@ -36,7 +39,10 @@ export function complain(field, message) {
   field.addEventListener('input', () => field.setCustomValidity(''), { once: true });
 }
 
-/** A single notice outside a notice host. */
+/**
+ * A single notice outside a notice host.
+ * @param {any[]} notice [kind, text, ...more], as for `showNotices`
+ */
 export function noticeElement([kind, text, ...more], attributes = {}) {
   const actions = more.map((one) =>
     typeof one === 'function' ? element('button', { onclick: one }, 'Try again') : one,

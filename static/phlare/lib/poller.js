@@ -40,14 +40,32 @@ export function poll(refresh, seconds) {
 
 /** Loads the data of a page every `seconds`. */
 export class Poller {
+  data = null;
+  error = null;
+
   /**
    * `what`: what is loaded, for example "the ring". `host`: the element that the first response fills.
    * `request(signal)` loads the data, `show(data, signal)` draws it and may load more, `notices(data)` are additional
    * notices. `isPaused()`: refresh only by `now()`. `tick()` is called every second. Data that was old when it was sent
    * has its age in `stale_seconds`.
    */
-  constructor({ what, host, seconds, request, show, notices = () => [], isPaused = () => false, tick = () => {} }) {
-    Object.assign(this, { what, seconds, request, show, notices, isPaused, tick, data: null, error: null });
+  constructor({
+    what,
+    host,
+    seconds,
+    request,
+    show,
+    notices = (_data) => [],
+    isPaused = () => false,
+    tick = () => {},
+  }) {
+    this.what = what;
+    this.seconds = seconds;
+    this.request = request;
+    this.show = show;
+    this.notices = notices;
+    this.isPaused = isPaused;
+    this.tick = tick;
     this.loader = new Loader(host, { what: `Loading ${what}` });
     this.polling = poll(
       (isManual) => this.loader.isCancelled || (!isManual && this.data && isPaused()) || this.refresh(),
@@ -78,7 +96,10 @@ export class Poller {
         this.data,
       );
       if (data) {
-        Object.assign(this, { data, error: null, loadedAt: performance.now(), loadedAtMs: Date.now() });
+        this.data = data;
+        this.error = null;
+        this.loadedAt = performance.now();
+        this.loadedAtMs = Date.now();
         await this.show(data, AbortSignal.timeout(TIMEOUT_MS));
       }
     } catch (error) {
@@ -124,7 +145,7 @@ export function showFigures(figures) {
     );
   }
   figures.forEach(([, value, note = '', style = ''], number) => {
-    const cell = host.children[number].lastChild;
+    const cell = host.children[number].lastElementChild;
     cell.className = style;
     setText(cell.firstChild, value);
     setText(cell.lastChild, note);

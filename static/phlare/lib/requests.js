@@ -16,14 +16,31 @@ const PROXY_ERRORS = {
 const csrfToken = () => /(?:^|; )csrftoken=([^;]+)/.exec(document.cookie)?.[1] ?? meta('csrf');
 
 /**
+ * @typedef {object} RequestOptions
+ * @property {string} [method] GET by default
+ * @property {Record<string, any>} [parameters] the query string; see `withParameters`
+ * @property {Record<string, string>} [headers]
+ * @property {BodyInit} [body]
+ * @property {AbortSignal} [signal]
+ * @property {boolean} [keepalive] whether the request outlives the page
+ * @property {number} [attempts] by default 2 for GET, and otherwise 1
+ */
+
+/**
  * A failed request, with the message of the server if it sent one. `status` is 0 without a response. `reason` is the
  * server's reason, or 'timeout', 'unreachable', 'incomplete', 'not_json' or 'proxy'. `body` is the JSON of the
  * response.
  */
 export class RequestError extends Error {
+  name = 'RequestError';
+
   constructor(message, { status = 0, reason = '', requestId = '', retryAfterSeconds = 0, body = {} } = {}) {
     super(message);
-    Object.assign(this, { name: 'RequestError', status, reason, requestId, retryAfterSeconds, body });
+    this.status = status;
+    this.reason = reason;
+    this.requestId = requestId;
+    this.retryAfterSeconds = retryAfterSeconds;
+    this.body = body;
   }
 
   /** Whether a retry may succeed. */
@@ -40,10 +57,16 @@ export class RequestError extends Error {
 /**
  * Send a request and return the Response. GET requests are retried once after a transient error.
  * Rejects with RequestError, or with AbortError when `signal` was used.
+ * @param {string} path
+ * @param {RequestOptions} [options]
  */
 export const request = (path, options = {}) => withRetry(options, () => send(path, options));
 
-/** Get JSON. */
+/**
+ * Get JSON.
+ * @param {string} path
+ * @param {RequestOptions} [options]
+ */
 export const getJson = (path, options = {}) => withRetry(options, async () => read(await send(path, options)));
 
 /** Get JSON and accept a partial result; the response lists the missing sources. */
@@ -62,6 +85,12 @@ export const progressOf = async (signal) =>
 /** Send with POST, PUT or DELETE and return the JSON of the response. */
 export const sendJson = (method, path, options = {}) => getJson(path, { ...options, method });
 
+/**
+ * Call `attempt` until it succeeds, its error is not transient, or no attempts are left.
+ * @template T
+ * @param {RequestOptions} options
+ * @param {() => Promise<T>} attempt
+ */
 async function withRetry({ method = 'GET', signal, attempts = method === 'GET' ? ATTEMPTS : 1 }, attempt) {
   let last = null;
   for (let left = attempts - 1; ; left -= 1) {
@@ -80,6 +109,10 @@ async function withRetry({ method = 'GET', signal, attempts = method === 'GET' ?
   }
 }
 
+/**
+ * @param {string} path
+ * @param {RequestOptions} options
+ */
 async function send(path, { method = 'GET', parameters, headers = {}, body, signal, keepalive }) {
   const own = { Accept: 'application/json' };
   if (tenant()) own['X-Scope-OrgID'] = tenant();
@@ -128,7 +161,8 @@ async function read(response) {
     text = await response.text();
   } catch (error) {
     if (error.name === 'AbortError') throw error;
-    throw new RequestError('The response was incomplete.', { reason: 'incomplete', requestId }); // no status: a retry may succeed
+    // No status: a retry may succeed.
+    throw new RequestError('The response was incomplete.', { reason: 'incomplete', requestId });
   }
   try {
     return JSON.parse(text);
@@ -149,7 +183,8 @@ async function errorOf(response) {
     /* a proxy responded */
   }
   const cause = PROXY_ERRORS[response.status];
-  const message = typeof body === 'string' ? body : body.message || body.error; // Alertmanager sends a string, /prometheus `error`
+  // Alertmanager sends a string, /prometheus `error`.
+  const message = typeof body === 'string' ? body : body.message || body.error;
   return new RequestError(
     message ||
       (cause

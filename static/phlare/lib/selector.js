@@ -3,12 +3,16 @@
 
 const STRING = /"(?:[^"\\]|\\[ntr\\"'])*"|'(?:[^'\\]|\\[ntr\\"'])*'|`[^`]*`/.source;
 const CONDITION = new RegExp(`\\s*([a-zA-Z_]\\w*|${STRING})\\s*(=~|!~|!=|=)\\s*(${STRING})\\s*(?:,|$)`, 'sy');
-const QUOTED = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)/gs; // with any escapes; the last string may be unterminated
+// With any escapes; the last string may be unterminated.
+const QUOTED = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)/gs;
 const ESCAPES = { n: '\n', t: '\t', r: '\r' };
 
 /** @typedef {{name: string, op: string, value: string}} Matcher */
 
-/** The matchers of a selector, or null if the text is not a plain list of them. @returns {Matcher[] | null} */
+/**
+ * The matchers of a selector, or null if the text is not a plain list of them.
+ * @returns {Matcher[] | null}
+ */
 export function parseSelector(text) {
   const inner = /^\s*\{(.*)\}\s*$/s.exec(text)?.[1].trim();
   if (inner === undefined) return null;

@@ -5,8 +5,7 @@ const MIN_MS = 10_000; // smaller offsets are ignored, because a slow response l
 
 /**
  * By how much the server's clock is ahead of the browser's, in milliseconds.
- * @param serverMs when the server wrote the
- * page; 0 = not known
+ * @param serverMs when the server wrote the page; 0 if unknown
  * @param receivedMs when the page was received, by the browser's clock
  */
 export function aheadBy(serverMs, receivedMs) {
@@ -15,14 +14,17 @@ export function aheadBy(serverMs, receivedMs) {
 }
 
 /** Both sizes are 0 until the page is completely loaded. */
-const isFromCache = ({ deliveryType, transferSize, decodedBodySize }) =>
+const isFromCache = ({ deliveryType = '', transferSize, decodedBodySize }) =>
   deliveryType === 'cache' || (!transferSize && decodedBodySize > 0);
 
 function measured() {
-  const navigation = globalThis.performance?.getEntriesByType('navigation')[0];
+  const navigation = /** @type {PerformanceNavigationTiming} */ (
+    globalThis.performance?.getEntriesByType('navigation')[0]
+  );
   const written = Number(globalThis.document?.querySelector('meta[name="phlare-now"]')?.content);
   if (!navigation || isFromCache(navigation)) return 0; // a cached page has an outdated timestamp
-  return aheadBy(written, Math.round(Date.now() - performance.now() + navigation.responseStart)); // ranges are whole milliseconds
+  // Ranges are whole milliseconds.
+  return aheadBy(written, Math.round(Date.now() - performance.now() + navigation.responseStart));
 }
 
 const ahead = measured();
@@ -30,5 +32,8 @@ const ahead = measured();
 /** Unix milliseconds. */
 export const serverNow = () => Date.now() + ahead;
 
-/** How long ago a time was. @param {number} atMs unix milliseconds */
+/**
+ * How long ago a time was.
+ * @param {number} atMs unix milliseconds
+ */
 export const since = (atMs) => ago((serverNow() - atMs) / 1000);

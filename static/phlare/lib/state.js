@@ -28,8 +28,9 @@ export function writeState(search, values, defaults) {
 
 /** The state of a page. `onchange(values)` is called after every change that did not come from `set`: Back, Forward. */
 export class PageState {
-  constructor(defaults, onchange = () => {}) {
+  constructor(defaults, onchange = (_values) => {}) {
     this.defaults = defaults;
+    /** @type {any} has the keys of `defaults` */
     this.values = readState(location.search, defaults);
     addEventListener('popstate', () => {
       this.values = readState(location.search, defaults);

@@ -18,7 +18,7 @@ const WORDS = Object.fromEntries(
     ['w week weeks', UNITS.w],
     ['mon month months', 30 * UNITS.d],
     ['y year years', 365 * UNITS.d],
-  ].flatMap(([words, ms]) => words.split(' ').map((word) => [word, ms])),
+  ].flatMap((/** @type {[string, number]} */ [words, ms]) => words.split(' ').map((word) => [word, ms])),
 );
 const PART = /(\d+(?:\.\d+)?)\s*([a-zµμ]+)\s*/g;
 const SPAN = new RegExp(`^(?:${PART.source})+$`);
@@ -86,7 +86,7 @@ function isoMs(text, zoned) {
   const [, year, month, day, hour, minute, second, fraction = '', utc, sign, zoneHours, zoneMinutes = 0] = found;
   const ms = calendar(year, month, day, hour, minute, second) + Number(fraction.slice(0, 3).padEnd(3, '0'));
   if (!sign) return utc || Number.isNaN(ms) ? ms : zoned(ms);
-  return ms + (sign === '-' ? 1 : -1) * (zoneHours * UNITS.h + zoneMinutes * UNITS.m);
+  return ms + (sign === '-' ? 1 : -1) * (Number(zoneHours) * UNITS.h + Number(zoneMinutes) * UNITS.m);
 }
 
 /** Parse a time to milliseconds; NaN if it is invalid. A date without a time zone is UTC, as in all URLs. */

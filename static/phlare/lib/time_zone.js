@@ -5,14 +5,19 @@ const COOKIE = 'phlare_time_zone';
 const YEAR_SECONDS = 31_536_000;
 
 /** The IANA name of the page's time zone. */
-export const timeZone = () => globalThis.document?.getElementById('time-zone')?.textContent ?? 'UTC';
+export const timeZone = () => globalThis.document?.getElementById('time-zone')?.textContent.trim() ?? 'UTC';
 
 const formats = new Map();
 
-/** A cached date format in the page's time zone, with a 24-hour clock as on the server. */
+/**
+ * A cached date format in the page's time zone, with a 24-hour clock as on the server.
+ * @param {object} options those of Intl.DateTimeFormat
+ * @param {string | string[]} [locale] by default the browser's
+ */
 export function zonedFormat(options, locale = []) {
-  const all = { ...options, timeZone: timeZone(), hourCycle: 'h23' },
-    key = JSON.stringify([all, locale]);
+  /** @type {Intl.DateTimeFormatOptions} */
+  const all = { ...options, timeZone: timeZone(), hourCycle: 'h23' };
+  const key = JSON.stringify([all, locale]);
   if (!formats.has(key)) formats.set(key, new Intl.DateTimeFormat(locale, all));
   return formats.get(key);
 }
@@ -22,7 +27,7 @@ export function offsetAt(ms) {
   const [, sign, hours = 0, minutes = 0] = /GMT(?:(.)(\d+):(\d+))?/.exec(
     zonedFormat({ timeZoneName: 'longOffset' }, 'en').format(ms),
   );
-  return (sign === '+' ? 60_000 : -60_000) * (hours * 60 + Number(minutes));
+  return (sign === '+' ? 60_000 : -60_000) * (Number(hours) * 60 + Number(minutes));
 }
 
 /** The timestamp at which the zone's clocks show `wallMs`. Of two such timestamps, this is the earlier. */
@@ -33,7 +38,7 @@ export function fromWallClock(wallMs) {
 
 /** Make the header's button switch between UTC and the browser's time zone. */
 export function timeZoneButton() {
-  const button = document.getElementById('time-zone');
+  const button = document.querySelector('#time-zone');
   const other = timeZone() === 'UTC' ? new Intl.DateTimeFormat().resolvedOptions().timeZone : 'UTC';
   if (!button?.dataset.path || other === timeZone()) return;
   button.disabled = false;

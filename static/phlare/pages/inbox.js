@@ -145,7 +145,7 @@ async function showFindings() {
 }
 
 function filter() {
-  state.set({ show: form.show.value, service_name: form.service_name.value.trim() });
+  state.set({ show: form.elements.show.value, service_name: form.elements.service_name.value.trim() });
   poller.now();
 }
 
@@ -161,7 +161,7 @@ const poller = new Poller({
   seconds: PERIOD_SECONDS,
   request,
   show,
-  isPaused: () => !form.live.checked,
+  isPaused: () => !form.elements.live.checked,
 });
 showNameless().catch(() => {}); // the list of pushes reports the error
 showFindings().catch(() => {});

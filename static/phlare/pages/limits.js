@@ -29,7 +29,7 @@ function show([limits, hours]) {
  */
 function withRate({ tenant, limits }, { now_ms: now, counts }) {
   const rates = Object.entries(Object.groupBy(counts, (one) => one.hour_ms)).map(
-    ([hour, of]) => (1000 * sum(of, 'raw_bytes')) / Math.max(MIN_MS, Math.min(now - hour, HOUR_MS)),
+    ([hour, of]) => (1000 * sum(of, 'raw_bytes')) / Math.max(MIN_MS, Math.min(now - Number(hour), HOUR_MS)),
   );
   return {
     tenant,
@@ -68,7 +68,8 @@ function showLimits({ tenant, limits: all }, rejections) {
     ['Overrides', `${limits.filter((row) => row.own !== null).length}`],
     ['Limits reached', `${full}`, ' in 24 h', full ? 'level-full' : ''],
   ]);
-  const form = $('limits').dataset.change?.replace('TENANT', encodeURIComponent(tenant)); // only for users who may change limits
+  // Only for users who may change limits.
+  const form = $('limits').dataset.change?.replace('TENANT', encodeURIComponent(tenant));
   refill(
     $('limits'),
     ...Object.entries(Object.groupBy(limits, (row) => row.group)).map(([group, rows]) => panel(group, rows, form)),

@@ -18,6 +18,7 @@ const REJECTED = ['rejected', 'failed'];
 const tabs = [...document.querySelectorAll('[role=tab]')];
 const nameOf = (tab) => tab.id.slice('tab-'.length);
 const state = new PageState({ with: nameOf(tabs[0]) }, showTab);
+/** @type {[PageElement, string][]} each snippet with its original text */
 const codes = [...document.querySelectorAll('.snippet code')].map((code) => [code, code.textContent]);
 const began = performance.now();
 let token = '';
@@ -29,7 +30,7 @@ function showTab() {
   const wanted = tabs.find((tab) => nameOf(tab) === state.values.with) ?? tabs[0];
   for (const tab of tabs) {
     const isWanted = tab === wanted;
-    tab.ariaSelected = isWanted;
+    tab.ariaSelected = String(isWanted);
     tab.tabIndex = isWanted ? 0 : -1;
     $(`panel-${nameOf(tab)}`).hidden = !isWanted;
   }

@@ -51,7 +51,7 @@ async function load() {
     }
     const tokens = (await getJson(PATH)).tokens.filter((one) => !one.revoked_at);
     refill($('tokens').tBodies[0], ...tokens.map(row));
-    $('tokens').parentNode.hidden = !tokens.length;
+    $('tokens').parentElement.hidden = !tokens.length;
     $('manage').hidden = false;
     showNotices([]);
   } catch (error) {

@@ -1,5 +1,5 @@
-// The label bar: conditions of the query as removable chips, and menus to include or exclude label values. Private labels
-// such as __name__ are hidden.
+// The label bar: conditions of the query as removable chips, and menus to include or exclude label values. Private
+// labels such as __name__ are hidden.
 import { opens } from '../controls/menu.js';
 import { element, refill } from '../lib/dom.js';
 import { counted } from '../lib/format.js';
@@ -8,7 +8,10 @@ import { excluding, formatSelector, including, parseSelector } from '../lib/sele
 
 const MAX_ROWS = 200;
 
-/** Values of each label with the number of series that have them, most first. @returns Map of name -> [[value, count], ...] */
+/**
+ * Values of each label with the number of series that have them, most first.
+ * @returns Map of name -> [[value, count], ...]
+ */
 export function countValues(series) {
   const labels = new Map();
   for (const one of series) {
@@ -26,9 +29,11 @@ export function countValues(series) {
 }
 
 /**
- * Load the labels of a selection. If there are too many series to list, each label's values are requested instead, without
- * counts. @param path that of the series @returns {labels, truncated, sources}: `labels` is like a result of countValues, and
- * `truncated` is the set of labels that have further values
+ * Load the labels of a selection. If there are too many series to list, each label's values are requested instead,
+ * without counts.
+ * @param path that of the series
+ * @returns {Promise<{labels: Map<string, any>, truncated: Set<string>, sources: any}>} `labels` is like a result of
+ *   countValues, and `truncated` is the set of labels that have further values
  */
 export async function loadLabels(path, parameters, signal) {
   const limited = { ...parameters, limit: MAX_LISTED },
@@ -50,14 +55,22 @@ export async function loadLabels(path, parameters, signal) {
 }
 
 export class LabelBar {
+  labels = new Map();
+  truncated = new Set();
+  key = '';
+
   /** `onquery(text)` is called with the new query. */
   constructor(host, { onquery }) {
-    Object.assign(this, { host, onquery, labels: new Map(), truncated: new Set(), key: '' });
+    this.host = host;
+    this.onquery = onquery;
   }
 
   /** `loaded` is a result of loadLabels, or null to leave the previous labels until new ones are loaded. */
   show(query, loaded = null) {
-    if (loaded) Object.assign(this, { labels: loaded.labels, truncated: loaded.truncated });
+    if (loaded) {
+      this.labels = loaded.labels;
+      this.truncated = loaded.truncated;
+    }
     const key = JSON.stringify([query, ...[...this.labels].map(([name, values]) => [name, values.length])]);
     if (key === this.key) return; // a refresh must not close an open menu or move the focus
     this.key = key;

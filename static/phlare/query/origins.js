@@ -31,7 +31,7 @@ export const sourceNote = (values) =>
 /** Show the state of the "My code / Everything" switch. Switching drops the steps, because they name frames. */
 export function showCodeSwitch({ code }, change) {
   for (const button of $('code').children) {
-    button.ariaPressed = (button.value === 'own') === (code === 'own');
+    button.ariaPressed = String((button.value === 'own') === (code === 'own'));
     button.onclick = () => change({ code: button.value, steps: '' });
   }
 }
@@ -43,7 +43,10 @@ export function originsNotices(values, change) {
   return text ? [['info', text, element('button', { onclick: showAll }, 'Show all functions')]] : [];
 }
 
-/** Make a button open the list of libraries and files. @param page see origins_menu.js */
+/**
+ * Make a button open the list of libraries and files.
+ * @param page see origins_menu.js
+ */
 export function offerOrigins(button, page) {
   const menu = onDemand('originsMenu');
   opens(button, (panel) => {

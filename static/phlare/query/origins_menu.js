@@ -8,7 +8,10 @@ import { getPartial } from '../lib/requests.js';
 const MAX_ROWS = 100;
 const MAX_LISTED = 10_000; // the API's limit
 
-/** Names with one share per side, largest first. @param response of /api/v1/top or /api/v1/diff/top */
+/**
+ * Names with one share per side, largest first.
+ * @param response of /api/v1/top or /api/v1/diff/top
+ */
 export function originRows(response) {
   const sides = 'total' in response ? ['total'] : ['left_total', 'right_total'];
   return response.functions
@@ -23,27 +26,25 @@ export function toggled({ hide, focus }, action, origin) {
 }
 
 export class OriginsMenu {
+  rows = [];
+
   /**
-   *
-   * @param page `state`: the page's PageState; `change(changes)`; `tableRequest()`: path and parameters of the page's table
-   * of functions
+   * @param page `state`: the page's PageState; `change(changes)`; `tableRequest()`: path and parameters of the page's
+   *   table of functions
    */
   constructor(host, page) {
     host.append($('origins-menu').content.cloneNode(true));
     const [kind, grouping, filter] = host.querySelectorAll('select, input');
-    Object.assign(this, {
-      page,
-      kind,
-      grouping,
-      filter,
-      list: host.querySelector('ul'),
-      note: host.querySelector('[role="status"]'),
-      rows: [],
-    });
+    this.page = page;
+    this.kind = kind;
+    this.filter = filter;
+    this.list = host.querySelector('ul');
+    this.note = host.querySelector('[role="status"]');
     const { frames } = page.state.values;
     kind.value = frames === 'file' ? 'file' : 'library';
     grouping.checked = Boolean(frames);
-    const group = () => page.change({ frames: grouping.checked ? kind.value : '', steps: '', fn: '' }); // these name frames
+    // These name frames.
+    const group = () => page.change({ frames: grouping.checked ? kind.value : '', steps: '', fn: '' });
     grouping.onchange = group;
     kind.onchange = () => {
       if (grouping.checked) group();

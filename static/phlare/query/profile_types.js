@@ -59,7 +59,10 @@ const TITLES = new Map(
     'tasks_sent:delayed': 'Sent tasks (delayed)',
   }),
 );
-/** Types that `phlare run` sends for the service pages. Their frames are buckets or repeat other types, or their sums mean nothing. */
+/**
+ * Types that `phlare run` sends for the service pages. Their frames are buckets or repeat other types, or their sums
+ * mean nothing.
+ */
 const INTERNAL =
   /^(calls|call_(?!failures)\w+|destination_outcomes|task_events|tasks_sent|sampling_surplus|running_calls|runs|workers|heartbeats|memory_limit|process_deaths(?!:deaths:)):/;
 
@@ -79,7 +82,10 @@ export function samplesNotice(id, types) {
   ];
 }
 
-/** Profile types with their labels. The ID is added where two types have the same name. @returns {{id: string, text: string}[]} */
+/**
+ * Profile types with their labels. The ID is added where two types have the same name.
+ * @returns {{id: string, text: string}[]}
+ */
 export function namedTypes(types) {
   const titles = types.map(typeTitle);
   return titles.map((title, at) => ({

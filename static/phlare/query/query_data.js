@@ -1,14 +1,17 @@
 // Data of the explore page, without DOM: services, profile types, notices.
+import { sortServices } from './favourites.js';
 import { counted, percent, quantity } from '../lib/format.js';
 import { parseSelector, quoted } from '../lib/selector.js';
 import { clock } from '../lib/time_range.js';
-import { sortServices } from './favourites.js';
 
 const LIST = new Intl.ListFormat('en-GB');
 const PREFERRED_TYPES = ['process_cpu:cpu:', 'process_cpu:', 'wall:wall:', 'wall:', 'memory:inuse_space:', 'memory:'];
 const COUNT_TYPES = /^(calls|call_\w+|sql|stalls):/;
 
-/** Group profile types by service. @returns Map of service -> Set of type ids, sorted by name */
+/**
+ * Group profile types by service.
+ * @returns Map of service -> Set of type ids, sorted by name
+ */
 export function servicesOf(series) {
   const nameOf = (one) => one.service_name ?? '';
   const services = new Map(
@@ -99,8 +102,8 @@ export function missingNotice(responses, again) {
 
 /**
  * Messages for parts that could not be loaded; parts with the same error share a message.
- * @param failures and @returns
- * [[text, error], ...]
+ * @param {any[][]} failures [[name of the part, error], ...]
+ * @returns [[text, error], ...]
  */
 export function failureTexts(failures) {
   const alike = new Map(); // grouped by error message

@@ -16,7 +16,7 @@ export function showHealth({ state, title, lines }) {
   const dot = $('health');
   dot.dataset.state = state;
   dot.title = inPageZone(lines.join('\n'));
-  setText(dot.firstChild, title);
+  setText(dot.firstElementChild, title);
 }
 
 /** Poll the health status for the dot in the header. */

@@ -1,4 +1,5 @@
 // What all pages share: theme, time zone, tenant, navigation and expanders.
+import { watchHealth } from './health.js';
 import { linkMenu } from '../controls/menu_links.js';
 import { closableMenu } from '../controls/settings_menu.js';
 import { $ } from '../lib/dom.js';
@@ -6,7 +7,6 @@ import { whoAmI } from '../lib/identity.js';
 import { sendJson } from '../lib/requests.js';
 import { timeZoneButton } from '../lib/time_zone.js';
 import { tenant } from '../lib/urls.js';
-import { watchHealth } from './health.js';
 
 function themeButton() {
   const button = $('theme');
@@ -59,7 +59,7 @@ async function choose(name) {
 
 for (const button of document.querySelectorAll('.expander'))
   button.addEventListener('click', () => {
-    button.ariaExpanded = button.ariaExpanded !== 'true';
+    button.ariaExpanded = String(button.ariaExpanded !== 'true');
   });
 themeButton();
 timeZoneButton();

@@ -1,9 +1,9 @@
 // The call tree: a tree table with the heaviest branches first. For an inverted graph it shows the callers of a
 // function, and how much of its self value each one accounts for.
+import { ROW, fillRow, functionGrid, functionRow } from './function_grid.js';
 import { VirtualList } from '../controls/virtual_list.js';
 import { matcher } from '../flame/flame_data.js';
 import { element } from '../lib/dom.js';
-import { ROW, fillRow, functionGrid, functionRow } from './function_grid.js';
 
 const INDENT = 14; // pixels per level
 const MAX_INDENT = 24; // levels of indentation
@@ -12,13 +12,19 @@ const COLUMNS = ['Total', 'Self'],
 const HOT = 0.5; // branches with at least this share of their parent are open initially
 
 export class CallTree {
+  graph = null;
+  rows = [];
+  open = new Set();
+  unit = '';
+  matches = null;
+
   /**
    * @param {HTMLElement} host the container
    * @param {object} callbacks
    * @param {(node: number, name: string) => void} [callbacks.onselect] a row was chosen by Enter or a double click
    */
   constructor(host, { onselect = () => {} } = {}) {
-    Object.assign(this, { onselect, graph: null, rows: [], open: new Set(), unit: '', matches: null });
+    this.onselect = onselect;
     host.classList.add('call-tree');
     this.grid = functionGrid(
       host,
@@ -43,17 +49,19 @@ export class CallTree {
     return this.graph.names[this.graph.name[node]];
   }
 
-  /** @param {import('../flame/flame_data.js').Graph} graph @param {{unit?: string, whole?: number, rows?: object[]}} options `rows`: functions of an inverted graph */
+  /**
+   * @param {import('../flame/flame_data.js').Graph} graph
+   * @param {{unit?: string, whole?: number, rows?: {name: string, total: number}[]}} options `rows`: functions of an
+   *   inverted graph
+   */
   show(graph, { unit = '', whole = graph.total[0], rows = [] } = {}) {
-    Object.assign(this, {
-      graph,
-      unit,
-      whole,
-      open: new Set([0]),
-      totals: new Map(rows.map(({ name, total }) => [name, total])),
-    });
+    this.graph = graph;
+    this.unit = unit;
+    this.whole = whole;
+    this.open = new Set([0]);
+    this.totals = new Map(rows.map(({ name, total }) => [name, total]));
     (graph.inverted ? INVERTED_COLUMNS : COLUMNS).forEach((text, at) => {
-      this.grid.firstChild.children[at + 1].textContent = text;
+      this.grid.firstElementChild.children[at + 1].textContent = text;
     });
     for (let node = 0; ;) {
       // open the heaviest path while it dominates
@@ -84,7 +92,7 @@ export class CallTree {
       if (this.open.has(node)) stack.push(...this.children(node).reverse());
     }
     this.rows = rows;
-    this.grid.ariaRowCount = rows.length + 1;
+    this.grid.ariaRowCount = String(rows.length + 1);
     this.list.show(rows.length, keep);
   }
 

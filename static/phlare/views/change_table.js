@@ -10,24 +10,34 @@ import { counted, exact } from '../lib/format.js';
 const ROWS = 50; // initial rows, and rows added per click
 
 export class ChangeTable {
-  /** @param host contains the table @param {(name: string) => void} onselect a function was chosen */
+  rows = [];
+  sort = 'total';
+  descending = true;
+  limit = ROWS;
+  options = {
+    /** @type {import('../flame/change.js').Mode} */
+    mode: 'share',
+    only: 'all',
+    q: '',
+    runtimes: '',
+    unit: '',
+    totals: [0, 0],
+    count: 0,
+    judgement: null,
+  };
+
+  /**
+   * @param host contains the table
+   * @param {(name: string) => void} onselect a function was chosen
+   */
   constructor(host, onselect) {
-    Object.assign(this, { onselect, rows: [], sort: 'total', descending: true, limit: ROWS });
-    this.options = {
-      mode: 'share',
-      only: 'all',
-      q: '',
-      runtimes: '',
-      unit: '',
-      totals: [0, 0],
-      count: 0,
-      judgement: null,
-    };
+    this.onselect = onselect;
     this.summary = host.querySelector('[role="status"]');
     this.heads = [...host.querySelectorAll('[data-column]')];
     this.body = host.querySelector('tbody');
     this.more = host.querySelector('.more');
-    for (const head of this.heads) head.firstChild.addEventListener('click', () => this.sortBy(head.dataset.column));
+    for (const head of this.heads)
+      head.firstElementChild.addEventListener('click', () => this.sortBy(head.dataset.column));
     this.more.addEventListener('click', () => {
       this.limit += ROWS;
       this.draw();
@@ -69,13 +79,14 @@ export class ChangeTable {
   /** The change of one pair of values of a row; `part` is 'self' or 'total'. */
   changed(row, part) {
     const { mode, totals } = this.options;
-    return changeOf(row[`left_${part}`], row[`right_${part}`], ...totals, mode);
+    return changeOf(row[`left_${part}`], row[`right_${part}`], totals[0], totals[1], mode);
   }
 
   /** Rows that pass the filters, in the order of the chosen column; changes are ordered by their size. */
   ordered() {
     const { only, q, runtimes, judgement } = this.options;
-    const isRuntime = runtimes || q ? () => false : runtimeAmong(this.rows.map(({ name }) => name)); // a search includes runtime functions
+    // A search includes runtime functions.
+    const isRuntime = runtimes || q ? () => false : runtimeAmong(this.rows.map(({ name }) => name));
     const isFound = matcher(q),
       matches = (name) => isFound(name) && (!isRuntime(name) || judgement?.isCause(name));
     const filtered = this.rows.filter(
@@ -106,7 +117,7 @@ export class ChangeTable {
     const { totals, judgement } = this.options;
     const mayBeChance = judgement?.mayBeChance(
       row.name,
-      changeOf(row.left_total, row.right_total, ...totals, 'share').change,
+      changeOf(row.left_total, row.right_total, totals[0], totals[1], 'share').change,
     );
     return element(
       'tr',
@@ -131,7 +142,8 @@ export class ChangeTable {
     const changed = this.changed(row, part),
       [size, relative] = changeTexts(changed, mode, unit);
     const [left, right] = [row[`left_${part}`], row[`right_${part}`]];
-    const title = mode === 'share' ? `A ${exact(left, unit)}, B ${exact(right, unit)}` : exact(right - left, unit); // a share may fall while its value rises
+    // A share may fall while its value rises.
+    const title = mode === 'share' ? `A ${exact(left, unit)}, B ${exact(right, unit)}` : exact(right - left, unit);
     return element(
       'td',
       { class: `number ${changed.kind}`, title },

@@ -1,5 +1,6 @@
 // The comparison of two queries or two files: one graph with both, two graphs side by side, or a table of changes.
 // Static parts are in templates/ingest/diff_view.html; diff.css shows and hides them by view and mode.
+import { ChangeTable } from './change_table.js';
 import { changeOf, sideText } from '../flame/change.js';
 import { byShares, sideOf } from '../flame/diff_data.js';
 import { FlameGraph } from '../flame/flame.js';
@@ -7,7 +8,6 @@ import { changeScale } from '../flame/flame_colours.js';
 import { functions, literally, search } from '../flame/flame_data.js';
 import { element } from '../lib/dom.js';
 import { counted, percent, quantity } from '../lib/format.js';
-import { ChangeTable } from './change_table.js';
 
 /** The view options and their defaults; pages store them in the URL. */
 export const VIEW_DEFAULTS = {
@@ -42,27 +42,27 @@ export function searchBySlash() {
 }
 
 export class DiffView {
+  shown = null;
+  rows = null;
+  graphs = {};
+  choices = {};
+
   /**
    * @param host contains the markup of templates/ingest/diff_view.html
    * @param {import('./function_panel.js').FunctionPanel} panel
    * @param callbacks `onset(changes)`: the user changed some of VIEW_DEFAULTS; `onneed()`: the table is visible and
    *   needs rows; `onlink(q)`: the user requested a link to this search
    */
-  constructor(host, panel, { onset, onneed = () => {}, onlink = () => {} }) {
-    Object.assign(this, {
-      host,
-      panel,
-      onset,
-      onneed,
-      onlink,
-      options: { ...VIEW_DEFAULTS },
-      shown: null,
-      rows: null,
-      graphs: {},
-    });
+  constructor(host, panel, { onset, onneed = () => {}, onlink = (_search) => {} }) {
+    this.host = host;
+    this.panel = panel;
+    this.onset = onset;
+    this.onneed = onneed;
+    this.onlink = onlink;
+    /** @type {any} has the keys of VIEW_DEFAULTS */
+    this.options = { ...VIEW_DEFAULTS };
     const part = (selector) => host.querySelector(selector);
     this.controls = [...host.querySelectorAll('[name]')];
-    this.choices = {};
     for (const one of host.querySelectorAll('button[name], option'))
       (this.choices[one.name ?? one.parentElement.name] ??= []).push(one.value);
     this.search = part('[name="q"]');
@@ -91,7 +91,7 @@ export class DiffView {
    * @param shown `graph`, decoded; `unit`; and `rows`: the functions of both sides, or null if they are loaded later;
    *   `sides` and `isTruncated` are for the function panel
    */
-  show({ graph, unit, sides, isTruncated, rows = null, count = rows?.length ?? 0 }) {
+  show({ graph, unit, sides, isTruncated = false, rows = null, count = rows?.length ?? 0 }) {
     this.shown = { graph, unit, totals: [graph.sides.left[0], graph.sides.right[0]] };
     this.drawn = ''; // the mode in which the overlay was drawn
     this.paired = false;
@@ -112,7 +112,10 @@ export class DiffView {
     this.draw();
   }
 
-  /** Mark the changes that are not significant. @param {?object} judgement from diff_cause.js; null while unknown */
+  /**
+   * Mark the changes that are not significant.
+   * @param {?object} judgement from diff_cause.js; null while unknown
+   */
   judge(judgement) {
     this.table.set({ judgement });
   }
@@ -123,7 +126,7 @@ export class DiffView {
     Object.assign(this.host.dataset, { view, mode });
     for (const control of this.controls) {
       const value = this.options[control.name];
-      if (control.type === 'button') control.ariaPressed = control.value === value;
+      if (control.type === 'button') control.ariaPressed = String(control.value === value);
       else if (control.type === 'checkbox') control.checked = !value;
       else if (control.value !== value) control.value = value;
     }
@@ -168,7 +171,7 @@ export class DiffView {
     const { unit, totals, graph } = this.shown;
     this.paired = true;
     this.figures.forEach((figure, side) => {
-      this.graphs[side] ??= this.graphIn(figure.lastChild);
+      this.graphs[side] ??= this.graphIn(figure.lastElementChild);
       figure.querySelector('.dim').textContent = quantity(totals[side], unit);
       this.graphs[side].show(sideOf(graph, side), { unit, title: `Flame graph of ${'AB'[side]}` });
     });
@@ -223,12 +226,15 @@ export class DiffView {
   /** Describe the search result, with the values of both sides in the current mode. */
   foundText({ functions: count, sides }) {
     const { totals, unit } = this.shown;
-    return `${counted(count, 'function')}, ${sides.map((value, side) => `${'AB'[side]} ${sideText(value, totals[side], this.options.mode, unit)}`).join(', ')}`;
+    const values = sides.map(
+      (value, side) => `${'AB'[side]} ${sideText(value, totals[side], this.options.mode, unit)}`,
+    );
+    return `${counted(count, 'function')}, ${values.join(', ')}`;
   }
 }
 
 /** The function whose self value changed most; empty where there is none. */
 function mostChanged(graph, totals, mode) {
-  const size = ({ leftSelf, rightSelf }) => Math.abs(changeOf(leftSelf, rightSelf, ...totals, mode).change);
+  const size = (row) => Math.abs(changeOf(row.leftSelf, row.rightSelf, totals[0], totals[1], mode).change);
   return functions(graph).reduce((most, row) => (!most || size(row) > size(most) ? row : most), null)?.name ?? '';
 }

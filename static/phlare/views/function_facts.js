@@ -59,7 +59,8 @@ export function releaseTable(response) {
 
 /**
  * The services and releases that ran a function, most recent first, as {labels, from, until}.
- * @param compacted a response of /api/v1/occurrences @param recent the function's /api/v1/timeline by service and version
+ * @param compacted a response of /api/v1/occurrences
+ * @param recent the function's /api/v1/timeline by service and version
  */
 export function servicesOf(compacted, recent) {
   const found = new Map();

@@ -40,7 +40,11 @@ export function functionRow(...before) {
   );
 }
 
-/** Fill a row. @param {number[]} values of its two cells @param {number} whole the denominator of their shares */
+/**
+ * Fill a row.
+ * @param {number[]} values of its two cells
+ * @param {number} whole the denominator of their shares
+ */
 export function fillRow(row, name, values, whole, unit) {
   const written = visible(name);
   const [cell, ...cells] = row.children;

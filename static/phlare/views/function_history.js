@@ -25,18 +25,24 @@ export function sharesOfTimelines({ series: [own] }, { series: [all], step_ms: s
 }
 
 export class FunctionHistory extends TimeChart {
+  points = [];
+
   /** @param {HTMLElement} host has a canvas and a paragraph for the caption */
   constructor(host) {
     super(host);
     this.caption = host.querySelector('figcaption');
-    this.points = [];
   }
 
   /** Show shares over time; hidden if the function has none. A point's time is the start of its step. */
   show({ from, until, step, points }, title) {
     this.host.hidden = !points.some(({ share }) => share);
     if (this.host.hidden) return;
-    Object.assign(this, { from, until, step, points, title, unit: '%' });
+    this.from = from;
+    this.until = until;
+    this.step = step;
+    this.points = points;
+    this.title = title;
+    this.unit = '%';
     this.axis = valueAxis(100 * Math.max(...points.map(({ share }) => share)), '%', 2);
     this.describe();
     this.queue();

@@ -16,13 +16,22 @@ const COMPLETE = 0.999;
 /**
  * One set of profiles: `parameters` of /api/v1/flamegraph, or of /api/v1/inspect/function if `file` is set. `note` is
  * shown with its source.
- * @typedef {{parameters: object, file?: File, note?: string}} Side
+ * @typedef {{parameters: Record<string, any>, file?: File, note?: string}} Side
  */
 
 export class FunctionPanel {
-  /** @param state the PageState @param {Function} onmenu receives the actions of the frame menu that the page handles */
+  profiles = null;
+  /** @type {any} the function and the profiles that the panel shows; empty while it is closed */
+  shown = {};
+  options = {};
+
+  /**
+   * @param state the PageState
+   * @param {Function} onmenu receives the actions of the frame menu that the page handles
+   */
   constructor(state, onmenu) {
-    Object.assign(this, { state, host: $('function-panel'), profiles: null, shown: {}, options: {} });
+    this.state = state;
+    this.host = $('function-panel');
     this.sandwich = new Sandwich($('sandwich'), {
       onselect: ({ name }) => this.open(name),
       onmenu: (action, frame) =>
@@ -95,7 +104,7 @@ export class FunctionPanel {
 
   resize(size) {
     this.host.dataset.size = size;
-    for (const button of this.sizes) button.ariaPressed = button.value === size;
+    for (const button of this.sizes) button.ariaPressed = String(button.value === size);
     this.update();
   }
 
@@ -148,7 +157,7 @@ export class FunctionPanel {
       decode(await getPartial('/api/v1/flamegraph', { ...parameters, function: shown.name }, signal));
     const graphs = await Promise.all(shown.profiles.sides.map(load)).catch(() => null);
     if (!graphs || signal.aborted) return;
-    const graph = graphs.length > 1 ? joined(...graphs) : graphs[0];
+    const graph = graphs.length > 1 ? joined(graphs[0], graphs[1]) : graphs[0];
     if (!graph.names.includes(shown.name) || graph.total[0] < COMPLETE * shown.graph.total[0]) return;
     shown.graph = graph;
     this.draw();

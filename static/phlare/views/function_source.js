@@ -140,7 +140,10 @@ function listingsOf(response, unit, isFile) {
 }
 
 export class FunctionSource {
-  /** @param {string} title @param {string} [style] a CSS class */
+  /**
+   * @param {string} title
+   * @param {string} [style] a CSS class
+   */
   constructor(title, style) {
     this.choice = element('span');
     this.body = element('div', {}, hint('Loading…'));
@@ -152,7 +155,10 @@ export class FunctionSource {
     );
   }
 
-  /** Load and show the source. A selected release stays selected. @param {import('./function_panel.js').Side} side */
+  /**
+   * Load and show the source. A selected release stays selected.
+   * @param {import('./function_panel.js').Side} side
+   */
   async show(name, side, unit, signal) {
     const { file, note } = side,
       { releaseQuery } = this,

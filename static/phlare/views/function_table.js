@@ -1,13 +1,22 @@
 // The function table of a graph, with sorting and filtering.
+import { ROW, fillRow, functionGrid, functionRow } from './function_grid.js';
 import { VirtualList } from '../controls/virtual_list.js';
 import { matcher } from '../flame/flame_data.js';
 import { element } from '../lib/dom.js';
-import { ROW, fillRow, functionGrid, functionRow } from './function_grid.js';
 
 /** Columns: the field of a row, and the heading. */
 const COLUMNS = Object.entries({ name: 'Function', self: 'Self', total: 'Total' });
 
 export class FunctionTable {
+  all = [];
+  rows = [];
+  total = 0;
+  unit = '';
+  text = '';
+  hovered = null;
+  by = 'self';
+  rising = false;
+
   /**
    * @param {HTMLElement} host the container
    * @param {object} callbacks
@@ -15,17 +24,6 @@ export class FunctionTable {
    * @param {(name: string) => void} [callbacks.onselect] a function was chosen
    */
   constructor(host, { onhover = () => {}, onselect = () => {} } = {}) {
-    Object.assign(this, {
-      onhover,
-      all: [],
-      rows: [],
-      total: 0,
-      unit: '',
-      text: '',
-      hovered: null,
-      by: 'self',
-      rising: false,
-    });
     host.classList.add('function-table');
     this.grid = functionGrid(
       host,
@@ -46,9 +44,14 @@ export class FunctionTable {
     this.show([], 0, '');
   }
 
-  /** @param {{name: string, self: number, total: number}[]} rows @param {number} total the denominator of shares */
+  /**
+   * @param {{name: string, self: number, total: number}[]} rows
+   * @param {number} total the denominator of shares
+   */
   show(rows, total, unit) {
-    Object.assign(this, { all: rows, total, unit });
+    this.all = rows;
+    this.total = total;
+    this.unit = unit;
     this.arrange();
   }
 
@@ -79,8 +82,8 @@ export class FunctionTable {
     if (this.by === 'name') rows.sort((a, b) => sign * (a.name < b.name ? -1 : a.name > b.name ? 1 : 0));
     else rows.sort((a, b) => sign * (a[this.by] - b[this.by]));
     this.rows = rows;
-    this.grid.ariaRowCount = rows.length + 1;
-    for (const cell of this.grid.firstChild.children)
+    this.grid.ariaRowCount = String(rows.length + 1);
+    for (const cell of this.grid.firstElementChild.children)
       cell.ariaSort = cell.dataset.key !== this.by ? 'none' : this.rising ? 'ascending' : 'descending';
     this.list.show(rows.length);
   }

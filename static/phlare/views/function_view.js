@@ -1,4 +1,7 @@
 // The parts of the function panel that need their own requests: source, history and other services. Loaded on demand.
+import { releaseTable, serviceTable, servicesOf } from './function_facts.js';
+import { FunctionHistory, dailyShares, sharesOfTimelines } from './function_history.js';
+import { FunctionSource } from './function_source.js';
 import { $, element } from '../lib/dom.js';
 import { longestRange } from '../lib/longest_range.js';
 import { failure, noticeElement } from '../lib/notices.js';
@@ -6,9 +9,6 @@ import { getPartial } from '../lib/requests.js';
 import { formatSelector } from '../lib/selector.js';
 import { address, tenant, withParameters } from '../lib/urls.js';
 import { queryOf, serviceOf } from '../query/query_data.js';
-import { releaseTable, serviceTable, servicesOf } from './function_facts.js';
-import { FunctionHistory, dailyShares, sharesOfTimelines } from './function_history.js';
-import { FunctionSource } from './function_source.js';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -23,13 +23,20 @@ export class FunctionDetails {
     this.daily = new FunctionHistory($('history').firstElementChild);
   }
 
-  /** @param profiles see FunctionPanel.show @param {AbortSignal} signal aborted when the panel shows something else */
+  /**
+   * @param {string} name of the function
+   * @param {{sides: import('./function_panel.js').Side[], unit: string}} profiles see FunctionPanel.show
+   * @param {AbortSignal} signal aborted when the panel shows something else
+   */
   show(name, { sides, unit }, signal) {
     const { file, parameters } = sides.at(-1),
       key = JSON.stringify([name, sides.map((side) => [side.parameters.query, side.parameters.profile_type])]);
     const isRefresh = !file && key === this.key; // then the old details stay until the new ones arrive
     const isFunction = Boolean(name) && !parameters.frames;
-    Object.assign(this, { name, parameters, signal, key: isFunction && key });
+    this.name = name;
+    this.parameters = parameters;
+    this.signal = signal;
+    this.key = isFunction && key;
     $('function-past').hidden = Boolean(file) || !isFunction;
     if (!isFunction) {
       $('lines').replaceChildren(
@@ -88,7 +95,7 @@ export class FunctionDetails {
       [name, ''].map((one) => getPartial('/api/v1/timeline', { ...parameters, function: one }, signal)),
     );
     if (!signal.aborted)
-      this.recent.show({ from, until, ...sharesOfTimelines(...timelines, from) }, `Share in ${range}`);
+      this.recent.show({ from, until, ...sharesOfTimelines(timelines[0], timelines[1], from) }, `Share in ${range}`);
   }
 
   /** Show the share by day and by release. Skipped unless one service is selected, because it would be slow. */

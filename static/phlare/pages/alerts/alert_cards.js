@@ -32,12 +32,16 @@ function annotationTexts(annotations, runbookUrl) {
 }
 
 export class AlertCards {
+  expanded = new Set();
+
   /**
    * `onsilence(labels)`: silence the alerts with these labels. `onexpire(silence)`: expire the silence. `onexpand()`:
    * redraw.
    */
-  constructor(callbacks) {
-    Object.assign(this, callbacks, { expanded: new Set() });
+  constructor({ onsilence, onexpire, onexpand }) {
+    this.onsilence = onsilence;
+    this.onexpire = onexpire;
+    this.onexpand = onexpand;
   }
 
   /** The card of one group. It has buttons for silences only if `maySilence`. */

@@ -1,10 +1,10 @@
 // The dialogs that create and edit rules: a form for the usual alerts, and the text of any other group.
+import { HANDLER_LABELS, MEASURES, handlerTitle, pick, ruleOf } from './alert_presets.js';
 import { openForm, postJson } from '../../controls/form_dialog.js';
 import { $ } from '../../lib/dom.js';
 import { MAX_LISTED, getJson, request } from '../../lib/requests.js';
 import { formatSelector } from '../../lib/selector.js';
 import { serverNow } from '../../lib/server_clock.js';
-import { HANDLER_LABELS, MEASURES, handlerTitle, pick, ruleOf } from './alert_presets.js';
 
 const NAMESPACE = 'alerts-page';
 const OFFSET_SECONDS = 60; // rules over profiles are evaluated this far in the past
@@ -31,7 +31,10 @@ function readForm() {
   };
 }
 
-/** Replace the options after the first with [value, text] pairs. The `chosen` pair is selected, and added if it is missing. */
+/**
+ * Replace the options after the first with [value, text] pairs. The `chosen` pair is selected, and added if it is
+ * missing.
+ */
 function offer(select, pairs, chosen = [select.value, select.selectedOptions[0].text]) {
   const [any] = select.options,
     others = [...new Map([chosen, ...pairs])].filter(([value]) => value !== any.value);
@@ -87,9 +90,9 @@ async function update() {
   $('alert-unit').textContent = unit;
   $('alert-threshold').max = most;
   $('alert-threshold').disabled = isAbsence;
-  $('alert-threshold').parentNode.hidden = isAbsence;
+  $('alert-threshold').parentElement.hidden = isAbsence;
   $('alert-service').required = isAbsence;
-  $('alert-handler').parentNode.hidden = !isOfCalls;
+  $('alert-handler').parentElement.hidden = !isOfCalls;
   $('alert-now').textContent = 'Loading…';
   const [text] = await Promise.all([currentValue(signal), loadChoices(signal)]).catch((error) => [
     `Could not load the current values: ${error.message}`,
@@ -97,7 +100,10 @@ async function update() {
   if (!signal.aborted) $('alert-now').textContent = text;
 }
 
-/** Open the form with some or all values of a preset. Saving replaces `group` if it is given, and then calls `onsaved`. */
+/**
+ * Open the form with some or all values of a preset. Saving replaces `group` if it is given, and then calls `onsaved`.
+ * @param {Partial<import('./alert_presets.js').Preset>} preset
+ */
 export function openAlertForm({ measure: name, scope = {}, threshold, minutes }, onsaved, group = null) {
   $('alert-title').textContent = group ? 'Edit alert' : 'New alert';
   $('alert-measure').replaceChildren(
@@ -107,10 +113,11 @@ export function openAlertForm({ measure: name, scope = {}, threshold, minutes },
   offer($('alert-handler'), [], handlerOption(scope));
   let previous = measure();
   $('alert-threshold').value = threshold ?? previous.usual ?? 0;
-  $('alert-minutes').value = minutes ?? usualMinutes(previous);
+  $('alert-minutes').value = String(minutes ?? usualMinutes(previous));
   $('alert-measure').onchange = () => {
     if (measure().unit !== previous.unit) $('alert-threshold').value = measure().usual ?? 0;
-    if ($('alert-minutes').valueAsNumber === usualMinutes(previous)) $('alert-minutes').value = usualMinutes(measure());
+    if ($('alert-minutes').valueAsNumber === usualMinutes(previous))
+      $('alert-minutes').value = String(usualMinutes(measure()));
     previous = measure();
     update();
   };

@@ -142,10 +142,16 @@ const tidy = (value) => Number(value.toPrecision(14));
 export const pick = (labels, names) =>
   Object.fromEntries(names.filter((name) => labels[name]).map((name) => [name, labels[name]]));
 
+/**
+ * @param {Record<string, string>} labels
+ */
 export const handlerTitle = ({ method, route, task, variant }) =>
   [method, route, task, variant && `(${variant})`].filter(Boolean).join(' ');
 
-/** The rule of a preset, in the format of a rule file. @param {Preset} preset */
+/**
+ * The rule of a preset, in the format of a rule file.
+ * @param {Preset} preset
+ */
 export function ruleOf({ measure, scope, threshold, minutes }) {
   const { title, kind, unit, scale, usual, value, summary, isAbsence } = MEASURES[measure];
   const isCount = usual === 0;
@@ -158,7 +164,10 @@ export function ruleOf({ measure, scope, threshold, minutes }) {
   };
 }
 
-/** The preset of a group of /prometheus/api/v1/rules, or null if the form cannot express it. @returns {Preset | null} */
+/**
+ * The preset of a group of /prometheus/api/v1/rules, or null if the form cannot express it.
+ * @returns {Preset | null}
+ */
 export function presetOf({ interval, limit, rules: [rule, ...others] }) {
   const [, selector, bound = 0] =
     /(\{(?:"(?:[^"\\]|\\.)*"|[^"{}])*\})(?:.* > (\S+)|\))$/s.exec(rule.labels.phlare_measure ? rule.query : '') ?? [];
@@ -172,7 +181,7 @@ export function presetOf({ interval, limit, rules: [rule, ...others] }) {
       .map(([measure, { scale, isOfCalls }]) => ({
         measure,
         scope: pick(labels, ['service_name', ...(isOfCalls ? HANDLER_LABELS : [])]),
-        threshold: tidy(bound / scale),
+        threshold: tidy(Number(bound) / scale),
         minutes: rule.duration / 60,
       }))
       .find((preset) => {
@@ -182,7 +191,10 @@ export function presetOf({ interval, limit, rules: [rule, ...others] }) {
   );
 }
 
-/** What a preset watches, and for how long its condition must hold. @param {Preset} preset */
+/**
+ * What a preset watches, and for how long its condition must hold.
+ * @param {Preset} preset
+ */
 export function describe({ measure, scope, minutes }) {
   const handler = MEASURES[measure].isOfCalls && (handlerTitle(scope) || 'any endpoint or task');
   return [scope.service_name ?? 'Any service', handler, minutes && `for ${minutes} min`].filter(Boolean).join(', ');

@@ -1,4 +1,9 @@
 // The alerts page: pending and firing alerts, their rules and their receivers.
+import { AlertCards, actions, graphAddress } from './alert_cards.js';
+import { openAlertForm, openGroupEditor, rulesPath } from './alert_form.js';
+import { HANDLER_LABELS, describe, presetOf } from './alert_presets.js';
+import { receiverUrl, resetReceiverForm } from './receiver_form.js';
+import { openSilenceDialog } from './silence_dialog.js';
 import { confirmDeletion, openForm, postJson } from '../../controls/form_dialog.js';
 import { $, cell, element, refill } from '../../lib/dom.js';
 import { age } from '../../lib/format.js';
@@ -8,11 +13,6 @@ import { getJson, request } from '../../lib/requests.js';
 import { since } from '../../lib/server_clock.js';
 import { PageState } from '../../lib/state.js';
 import { dateTime } from '../../lib/time_range.js';
-import { AlertCards, actions, graphAddress } from './alert_cards.js';
-import { openAlertForm, openGroupEditor, rulesPath } from './alert_form.js';
-import { HANDLER_LABELS, describe, presetOf } from './alert_presets.js';
-import { receiverUrl, resetReceiverForm } from './receiver_form.js';
-import { openSilenceDialog } from './silence_dialog.js';
 
 const SOURCES = ['/api/v1/alerts/groups', '/prometheus/api/v1/rules?exclude_alerts=true', '/api/v1/receivers'];
 
@@ -51,7 +51,7 @@ function showAlerts({ groups, silences, may_silence: maySilence }) {
     $('silences'),
     ...others.map((one) => element('div', {}, element('code', {}, one.selector), cards.silenceNote(one, maySilence))),
   );
-  $('silences').parentNode.hidden = !others.length;
+  $('silences').parentElement.hidden = !others.length;
 }
 
 function reportSaved() {
@@ -211,7 +211,7 @@ function show([
   $('new-receiver').hidden = !mayAdd;
   $('lag').textContent = lagText(groups);
   $('quiet').hidden = alerts.groups.length || !rules.length;
-  $('rules').parentNode.hidden = !rules.length;
+  $('rules').parentElement.hidden = !rules.length;
   $('none').hidden = rules.length;
   $('to-graph').href = graphAddress('');
   if (isFirstResponse) followLink(alerts);

@@ -4,7 +4,9 @@ import { labelList } from '../../controls/label_list.js';
 import { $ } from '../../lib/dom.js';
 import { counted } from '../../lib/format.js';
 
-/** Open the dialog for the alerts with `labels`, given the page's current responses. `oncreated` gets the new silence. */
+/**
+ * Open the dialog for the alerts with `labels`, given the page's current responses. `oncreated` gets the new silence.
+ */
 export function openSilenceDialog(labels, { groups, silences_problem: problem }, receivers, oncreated) {
   const matches = (own) => Object.entries(labels).every(([name, value]) => own[name] === value);
   const count = groups.flatMap((group) =>

@@ -13,9 +13,10 @@ const MAX_SERVICES = 5; // to try per time range
 
 /**
  * Split a range so that both halves have values.
- * @param points [[Unix ms, value], ...] in order; each covers the `stepMs` before its timestamp
- * @returns {from, cut, until, even}: the halves are from–cut and cut–until. `even` is true if they halve the whole
- * range, false if they halve only the part with data. Null if fewer than two points have a value.
+ * @param {number[][]} points [[Unix ms, value], ...] in order; each covers the `stepMs` before its timestamp
+ * @returns {{from: number, cut: number, until: number, even: boolean}} the halves are from–cut and cut–until. `even` is
+ *   true if they halve the whole range, false if they halve only the part with data. Null if fewer than two points have
+ *   a value.
  */
 export function halves(points, stepMs, { from, until }) {
   const times = points.filter(([, value]) => value > 0).map(([time]) => time);
@@ -73,7 +74,10 @@ async function servicesIn(selection, signal) {
   return servicesOf(series);
 }
 
-/** Compare the two halves of a query's data in a range, if there is enough data. @returns as defaultComparison */
+/**
+ * Compare the two halves of a query's data in a range, if there is enough data.
+ * @returns as defaultComparison
+ */
 export async function comparisonIn({ query, type: given, from, until }, nowMs, signal) {
   const range = resolve({ from, until }, nowMs),
     middle = Math.floor((range.from + range.until) / 2);
@@ -92,7 +96,8 @@ export async function comparisonIn({ query, type: given, from, until }, nowMs, s
 
 /**
  * Choose a comparison that has profiles on both sides.
- * @returns {state, notice}: values for the page's state and a notice that describes it; null when there is none.
+ * @returns {Promise<?{state: any, notice: any}>} values for the page's state and a notice that describes it; null when
+ *   there is none.
  */
 export async function defaultComparison(nowMs, signal) {
   for (const [back, period] of WINDOWS) {

@@ -1,4 +1,26 @@
 // The diff page: compares two queries. Its state is in the URL, with the parameter names of /api/v1/diff.
+import { comparisonIn, defaultComparison } from './default_comparison.js';
+import { Cause } from './diff_cause.js';
+import { listLabels } from './diff_labels.js';
+import {
+  FIELDS,
+  NAME_OF,
+  PRESETS,
+  SIDES,
+  TIMES,
+  comparedAs,
+  rangeError,
+  exploreParameters,
+  fixed,
+  compareLabelValues,
+  parseTimeField,
+  formatTimeField,
+  sideParameters,
+  splitAt,
+  swapped,
+  linked,
+} from './diff_sides.js';
+import { DiffTimeline } from './diff_timeline.js';
 import { keepInMenu } from '../../controls/menu_links.js';
 import { shares } from '../../controls/share.js';
 import { offerSkipLink } from '../../controls/skip_link.js';
@@ -27,28 +49,6 @@ import { listTypes } from '../../query/profile_types.js';
 import { missingNotice, preferredType, queryOf, staleText } from '../../query/query_data.js';
 import { DiffView, VIEW_DEFAULTS, searchBySlash } from '../../views/diff_view.js';
 import { FunctionPanel } from '../../views/function_panel.js';
-import { comparisonIn, defaultComparison } from './default_comparison.js';
-import { Cause } from './diff_cause.js';
-import { listLabels } from './diff_labels.js';
-import {
-  FIELDS,
-  NAME_OF,
-  PRESETS,
-  SIDES,
-  TIMES,
-  comparedAs,
-  rangeError,
-  exploreParameters,
-  fixed,
-  compareLabelValues,
-  parseTimeField,
-  formatTimeField,
-  sideParameters,
-  splitAt,
-  swapped,
-  linked,
-} from './diff_sides.js';
-import { DiffTimeline } from './diff_timeline.js';
 
 const FIRST_NODES = 16384;
 const ALL_NODES = 1048576;
@@ -201,7 +201,9 @@ async function load() {
     }
     isInitialised = true;
     const resolved = fixed(state.values, Date.now());
-    let types = state.values.type ? null : await listTypesIn(resolved); // a URL with a profile type need not wait for the list
+    // A URL with a profile type need not wait for the list.
+    /** @type {string[] | Promise<string[]> | null} */
+    let types = state.values.type ? null : await listTypesIn(resolved);
     if (!types && !state.values.type) return;
     current = { ...resolved, type: state.values.type };
     fillForm(current);

@@ -9,6 +9,7 @@ const time = (value) => quantity(value, 'nanoseconds');
 /**
  * The measures of a route: the field that marks a change, the title, the field of each side, and its format. The server
  * prefers causes in the same order.
+ * @type {[string, string, string, (value: number) => string][]}
  */
 const MEASURES = [
   ['failure_change', 'failed calls', 'failure_rate', percent],
@@ -21,7 +22,7 @@ const MEASURES = [
   ['duration_change', 'mean duration', 'duration_ns', time],
   ['cpu_change', 'CPU per call', 'cpu_ns', time],
 ];
-const position = ({ file, line }) => `${file.split('/').pop()}:${line}`;
+const position = (site) => `${site.file.split('/').pop()}:${site.line}`;
 const causeDetail = ({ caller, upgrade, detail, ...site }) =>
   [
     site.file && position(site),
@@ -45,8 +46,10 @@ export function judgement({ findings, smallest_change_points: least }) {
 }
 
 /**
- * The significant changes in a response of /api/v1/compare: each measure of a route or task, then each function that is a cause.
- * @returns {{what: string, measure: string, before: string, after: string, cause: string, detail: string}[]} `cause` is a function or empty
+ * The significant changes in a response of /api/v1/compare: each measure of a route or task, then each function that is
+ * a cause.
+ * @returns {{what: string, measure: string, before: string, after: string, cause: string, detail: string}[]} `cause` is
+ *   a function or empty
  */
 export function changeRows({ handlers = [], findings }) {
   const ofHandlers = handlers.flatMap(({ name, method, variant, left, right, is_new: isNew, cause, ...changes }) =>
@@ -77,13 +80,17 @@ export function changeRows({ handlers = [], findings }) {
 }
 
 export class Cause {
+  running = null;
+
   /**
    * @param host the container of the summary
    * @param {(found: ?object) => void} onjudged receives the judgement, or null while there is none
    * @param {(name: string) => void} onselect a function in the table was selected
    */
   constructor(host, onjudged, onselect) {
-    Object.assign(this, { host, onjudged, onselect, running: null });
+    this.host = host;
+    this.onjudged = onjudged;
+    this.onselect = onselect;
   }
 
   /** Load the summary. The comparison is usable without it, so an error does not fail the page. */

@@ -1,8 +1,8 @@
 // The form that compares two values of a label: lists of labels and of their values.
+import { SIDES } from './diff_sides.js';
 import { element } from '../../lib/dom.js';
 import { failure } from '../../lib/notices.js';
 import { MAX_LISTED, getJson } from '../../lib/requests.js';
-import { SIDES } from './diff_sides.js';
 
 /**
  * Fill the form's lists when they are opened.

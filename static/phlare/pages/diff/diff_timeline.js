@@ -19,19 +19,33 @@ function usualStep(points) {
 }
 
 export class DiffTimeline extends TimeChart {
-  /** @param host contains a canvas. @param callbacks `onselect(from, until)` after a drag, `onsplit(time)` after a click or Enter, in Unix ms. */
-  constructor(host, callbacks) {
+  /**
+   * @param {HTMLElement} host contains a canvas
+   * @param {object} callbacks all times are in Unix ms
+   * @param {(from: number, until: number) => void} callbacks.onselect called after a drag
+   * @param {(time: number) => void} callbacks.onsplit called after a click or Enter
+   */
+  constructor(host, { onselect, onsplit }) {
     super(host);
-    Object.assign(this, callbacks);
+    this.onselect = onselect;
+    this.onsplit = onsplit;
   }
 
   /**
-   * @param {object} shown
-   * @param shown.lines for A and B, or one for both: [[Unix ms, value], ...] in order. @param shown.bands [from, until] of A and B in Unix ms.
-   * @param shown.from,shown.until the range of the chart. @param shown.unit of the values.
+   * @param {object} shown all times are in Unix ms
+   * @param {number[][][]} shown.lines for A and B, or one for both: [[time, value], ...] in order
+   * @param {number[][]} shown.bands [from, until] of A and of B
+   * @param {number} shown.from the start of the chart
+   * @param {number} shown.until the end of the chart
+   * @param {string} shown.unit of the values
    */
-  set(shown) {
-    Object.assign(this, shown, { x: null });
+  set({ lines, bands, from, until, unit }) {
+    this.lines = lines;
+    this.bands = bands;
+    this.from = from;
+    this.until = until;
+    this.unit = unit;
+    this.x = null;
     this.axis = valueAxis(
       this.lines.flat().reduce((most, [, value]) => Math.max(most, value), 0),
       this.unit,
@@ -50,7 +64,7 @@ export class DiffTimeline extends TimeChart {
   }
 
   dragged() {
-    this.onselect(...[this.start, this.x].sort((a, b) => a - b).map((px) => this.time(px)));
+    this.onselect(this.time(Math.min(this.start, this.x)), this.time(Math.max(this.start, this.x)));
   }
 
   clicked(x) {
@@ -70,7 +84,7 @@ export class DiffTimeline extends TimeChart {
 
   paint() {
     const isOne = String(this.bands[0]) === String(this.bands[1]); // overlaying both colours would give grey
-    this.bands.forEach((band, side) => this.band(band, side, isOne ? 0 : 0.16));
+    this.bands.forEach(([from, until], side) => this.band([from, until], side, isOne ? 0 : 0.16));
     this.lines.forEach((points, side) => this.line(points, this.lines.length > 1 ? COLOURS[side] : COMMON_COLOUR));
     if (this.x !== null) this.pointer();
   }
@@ -82,7 +96,7 @@ export class DiffTimeline extends TimeChart {
     if (this.px(until) < left) return;
     this.box(colour, left, TOP, width, this.tall, opacity);
     this.box(colour, left, TOP + 3 * side, width, 2); // both stay visible if the ranges are equal
-    this.write('AB'[side], left + 4 + 14 * side, TOP + 14, 'left', colour, 600);
+    this.write('AB'[side], left + 4 + 14 * side, TOP + 14, 'left', colour, '600');
   }
 
   line(points, colour) {

@@ -1,4 +1,31 @@
 // The explore page. Its state is in the URL; each part loads its own data, and only when its parameters change.
+import {
+  DEFAULTS,
+  aroundSelection,
+  bandOf,
+  chartRequest,
+  comparison,
+  comparisonWithBefore,
+  countedRange,
+  fixedTimes,
+  graphParameters,
+  groupQuery,
+  linesParameters,
+  movedRange,
+  placesParameters,
+  rangeOf,
+  refreshSeconds,
+  selectionOf,
+  servicesParameters,
+  topParameters,
+  traceOf,
+} from './explore_query.js';
+import { exportMenu } from './export_menu.js';
+import { GraphPanel } from './graph_panel.js';
+import { denominatorParameters, perCall, perCallNotice, withinCalls } from './per_call.js';
+import { firstWithData } from './recent_data.js';
+import { releaseComparison, releasesParameters, showReleases } from './release_list.js';
+import { ServiceList } from './services.js';
 import { Legend } from '../../charts/legend.js';
 import { MetricStrip, metricParameters } from '../../charts/metric_strip.js';
 import { Timeline } from '../../charts/timeline.js';
@@ -45,33 +72,6 @@ import {
   typeOf,
   typesOf,
 } from '../../query/query_data.js';
-import {
-  DEFAULTS,
-  aroundSelection,
-  bandOf,
-  chartRequest,
-  comparison,
-  comparisonWithBefore,
-  countedRange,
-  fixedTimes,
-  graphParameters,
-  groupQuery,
-  linesParameters,
-  movedRange,
-  placesParameters,
-  rangeOf,
-  refreshSeconds,
-  selectionOf,
-  servicesParameters,
-  topParameters,
-  traceOf,
-} from './explore_query.js';
-import { exportMenu } from './export_menu.js';
-import { GraphPanel } from './graph_panel.js';
-import { denominatorParameters, perCall, perCallNotice, withinCalls } from './per_call.js';
-import { firstWithData } from './recent_data.js';
-import { releaseComparison, releasesParameters, showReleases } from './release_list.js';
-import { ServiceList } from './services.js';
 
 const MAX_PATH_CHARS = 6000; // of a frame's path in a URL; proxies limit the length of URLs
 
@@ -103,7 +103,8 @@ const loaders = Object.fromEntries(
 );
 let nowMs = serverNow();
 state.set(aroundSelection(state.values, nowMs), { replace: true });
-if (state.values.trace && !state.values.query) state.set({ query: '{}' }, { replace: true }); // a trace crosses services
+// A trace crosses services.
+if (state.values.trace && !state.values.query) state.set({ query: '{}' }, { replace: true });
 const isComplete = () => Boolean(state.values.query && state.values.type);
 // Requested early, because building the page takes as long as the response. load() uses the results and reports errors.
 if (!refreshSeconds(state.values) && !rangeError(state.values, nowMs)) {
@@ -228,8 +229,8 @@ function setNotices(part, list) {
 
 /**
  * Load and show one part. Errors become notices with a retry.
- * @param {Function} [script] from on_demand.js; `show`
- * receives its view after the response @returns the data, or undefined if there is none
+ * @param {Function} [script] from on_demand.js; `show` receives its view after the response
+ * @returns the data, or undefined if there is none
  */
 async function loadPart(part, path, parameters, show, script) {
   const turn = turns.set(part, (turns.get(part) ?? 0) + 1).get(part);
@@ -316,7 +317,10 @@ async function load() {
 
 const loaded = () => showStatus('loaded', `Updated ${clock(Date.now())}`);
 
-/** Select the initial service and profile type. @returns whether there is any data */
+/**
+ * Select the initial service and profile type.
+ * @returns whether there is any data
+ */
 function chooseInitial() {
   const first = initialState(state.values, services.types, services.favourites);
   if (first)
@@ -326,8 +330,8 @@ function chooseInitial() {
 }
 
 /**
- * If the first service has no data, open a service with data. Searches the last day if the URL has no range. @returns
- * whether the page state changed
+ * If the first service has no data, open a service with data. Searches the last day if the URL has no range.
+ * @returns whether the page state changed
  */
 async function openRecent({ type, from, until }) {
   const { values } = state;
@@ -421,13 +425,15 @@ function showGraph(response) {
       failures.delete(part);
     } // of the previous graph
     panel.show(response);
-    if (!shownAt) requestAnimationFrame(() => setTimeout(() => performance.mark('phlare-first-graph'))); // after it is painted
+    // After it is painted.
+    if (!shownAt) requestAnimationFrame(() => setTimeout(() => performance.mark('phlare-first-graph')));
     shownAt = Date.now();
     if (response.hidden_nodes) loadPart('top', '/api/v1/top', topParameters(state.values, nowMs), () => panel.relist());
   } else panel.restore();
   $('facts').textContent = panel.facts();
   showChoiceNotices();
-  const isNarrowed = bandOf(state.values) || state.values.focus || state.values.trace; // then an empty graph does not mean that the query has no data
+  // Then an empty graph does not mean that the query has no data.
+  const isNarrowed = bandOf(state.values) || state.values.focus || state.values.trace;
   setNotices('facts', [
     samplesNotice(state.values.type, typesOf(services.types, state.values.query)),
     hiddenNotice(response),
@@ -469,7 +475,9 @@ function traceNotice({ total }) {
   );
 }
 
-/** Run the text of the selector field. A trace id is looked up in all services, in a profile type that can have traces. */
+/**
+ * Run the text of the selector field. A trace id is looked up in all services, in a profile type that can have traces.
+ */
 function run(text) {
   const trace = traceOf(text),
     { type } = state.values;
@@ -591,7 +599,7 @@ function controls() {
   $('query-text').value = values.query;
   choose($('group'), values.group);
   $('chart-kind').value = values.chart;
-  $('per-call').ariaPressed = values.per === 'call';
+  $('per-call').ariaPressed = String(values.per === 'call');
   $('per-call').hidden = !values.per && !typesOf(services.types, values.query).some((id) => id.startsWith('calls:'));
   $('refresh-every').value = values.refresh;
   $('refresh-every').disabled = !isRelative(values);
@@ -624,7 +632,10 @@ function controls() {
   document.title = `${serviceOf(values.query) || 'Explore'} · phlareweb`;
 }
 
-/** Reload the same range relative to the current time. @returns whether it succeeded, for polling */
+/**
+ * Reload the same range relative to the current time.
+ * @returns whether it succeeded, for polling
+ */
 async function refresh() {
   nowMs = serverNow();
   for (const loader of Object.values(loaders)) loader.forget();

@@ -125,7 +125,10 @@ export const servicesParameters = (values, nowMs) => ({
   labels: 'service_name,__profile_type__',
 });
 
-/** The chart's request, as [path, parameters]. */
+/**
+ * The chart's request, as [path, parameters].
+ * @returns {[string, Record<string, any>]} the path and the parameters
+ */
 export function chartRequest(values, nowMs) {
   const common = { ...rangeOf(values, nowMs), ...selectionOf(values) };
   if (countedBy(values)) return ['/api/v1/heatmap', { ...common, counted: countedBy(values) }];

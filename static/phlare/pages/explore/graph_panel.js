@@ -22,6 +22,10 @@ const KEYS = Object.keys(VIEWS);
 const MAX_STEPS_CHARS = 6000; // of steps in a link; proxies limit the length of URLs
 
 export class GraphPanel {
+  response = null;
+  ready = false;
+  restoring = false;
+
   /**
    * @param state the PageState; this panel owns view, q, fn, steps, direction and colour
    * @param callbacks `onsteps(flame)`: the steps changed; `onaction(action, frame)`: diff, link or help; `onacross()`:
@@ -29,7 +33,11 @@ export class GraphPanel {
    *   server's rows of the function table, or null until they are loaded
    */
   constructor(state, { onsteps, onaction, onacross, side, wantsTop = () => null }) {
-    Object.assign(this, { state, onsteps, onacross, side, wantsTop, response: null, ready: false, restoring: false });
+    this.state = state;
+    this.onsteps = onsteps;
+    this.onacross = onacross;
+    this.side = side;
+    this.wantsTop = wantsTop;
     const menu = (this.menu = (action, frame) => this.act(action, frame, onaction));
     this.function = new FunctionPanel(state, menu);
     const onselect = (this.onselect = (frame, graph) => this.function.follow(frame, graph));
@@ -207,7 +215,10 @@ export class GraphPanel {
     this.views();
   }
 
-  /** The state for a link to a frame: a zoom, by name if the path is too long. Frames of the function panel have no path. */
+  /**
+   * The state for a link to a frame: a zoom, by name if the path is too long. Frames of the function panel have no
+   * path.
+   */
   stateOf({ name, path }) {
     if (!path) return { fn: writtenName(name) };
     const steps = written(zoomedOn(this.flame.steps, path).steps.map(({ transform }) => transform));
@@ -218,7 +229,7 @@ export class GraphPanel {
     const { values } = this.state;
     const view = viewOf(values.view);
     for (const button of document.querySelectorAll('#views [data-view]'))
-      button.ariaPressed = button.dataset.view === view;
+      button.ariaPressed = String(button.dataset.view === view);
     const held = document.activeElement.closest('#graph-views > *');
     for (const id of new Set(Object.values(VIEWS).flat())) $(id).hidden = !VIEWS[view].includes(id);
     $('graph-views').dataset.view = view;
@@ -274,7 +285,7 @@ export class GraphPanel {
     const { direction, colour } = this.state.values;
     const view = direction === 'flame' ? 'flame' : 'icicle',
       scheme = colour === 'value' ? 'value' : 'package';
-    $('direction').ariaPressed = view === 'flame';
+    $('direction').ariaPressed = String(view === 'flame');
     $('colour').value = scheme;
     if (this.flame.view !== view || this.flame.options.scheme !== scheme) this.flame.set({ view, scheme });
     this.function.set({ scheme });

@@ -1,5 +1,5 @@
-// Values per call on the explore page. The server returns a number of calls, and the selection of the samples that these
-// calls caused. The page loads that selection, and divides its values when it formats them.
+// Values per call on the explore page. The server returns a number of calls, and the selection of the samples that
+// these calls caused. The page loads that selection, and divides its values when it formats them.
 import { bandOf, countedRange, selectionOf } from './explore_query.js';
 
 /** Whether the graph is restricted to single profiles, spans or traces, for which calls are not counted. */

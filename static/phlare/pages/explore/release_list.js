@@ -1,9 +1,9 @@
 // The releases below the timeline. Each has a link that compares it with the previous release.
+import { comparison, groupQuery, rangeOf, selectionOf } from './explore_query.js';
 import { tickText } from '../../charts/time_ticks.js';
 import { element } from '../../lib/dom.js';
 import { dateTime } from '../../lib/time_range.js';
 import { serviceOf } from '../../query/query_data.js';
-import { comparison, groupQuery, rangeOf, selectionOf } from './explore_query.js';
 
 const DAY_MS = 86_400_000;
 const MINUTE_MS = 60_000;
@@ -22,7 +22,12 @@ export function releaseComparison(values, nowMs, label, { service_name: service,
   return comparison({ ...values, sel: '' }, nowMs, ...sides);
 }
 
-/** Fill the list. @param {(release: object) => string} address returns the URL of a release's comparison @param {number} length of the range in ms */
+/**
+ * Fill the list.
+ * @param {HTMLElement} host
+ * @param {{releases: any[], query: string, length: number, address: (release: any) => string}} shown `length` is that
+ *   of the time range in ms; `address` returns the URL of a release's comparison
+ */
 export function showReleases(host, { releases, query, length, address }) {
   const isOne = typeof serviceOf(query) === 'string';
   const line = (release) =>

@@ -13,19 +13,18 @@ const sum = (values) => values.reduce((a, b) => a + b, 0);
 const titleOf = (name) => (name === null ? 'All services' : name || '(no service name)');
 
 export class ServiceList {
+  names = [];
+  types = new Map();
+  lines = new Map();
+  picked = null;
+
   /** `onpick(name)`: null means all services. */
   constructor(list, filter, select, { onpick }) {
-    Object.assign(this, {
-      list,
-      filter,
-      select,
-      onpick,
-      names: [],
-      types: new Map(),
-      lines: new Map(),
-      picked: null,
-      favourites: readFavourites(),
-    });
+    this.list = list;
+    this.filter = filter;
+    this.select = select;
+    this.onpick = onpick;
+    this.favourites = readFavourites();
     select.addEventListener('change', () => onpick(JSON.parse(select.value)));
     filter.addEventListener('input', () => {
       list.scrollTop = 0;
@@ -54,7 +53,10 @@ export class ServiceList {
     // Averages of services that ran at different times do not add up. `Overview.memory` applies the same rule.
     this.whole = amounts.every((amount) => amount <= whole) && whole >= ADDS_UP * sum(amounts) ? whole : null;
     this.lines = new Map(series.map((line, at) => [line.labels.service_name ?? '', { ...line, amount: amounts[at] }]));
-    Object.assign(this, { from, until, step, unit });
+    this.from = from;
+    this.until = until;
+    this.step = step;
+    this.unit = unit;
     this.queue();
   }
 

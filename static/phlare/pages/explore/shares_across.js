@@ -32,10 +32,9 @@ export const columnsOf = (chosen, largestFirst) =>
 /**
  * The share of each function in each column, sorted by descending spread. A share is null where it is not known: the
  * column has no profiles, or more functions than were listed.
- * @param {{total: number, rows: {name: string, self:
- * number, total: number}[], isCut: boolean}[]} columns
- * @param {'self' | 'total'} measure @returns {{name: string,
- * values: ?number[], shares: ?number[], spread: number}[]}
+ * @param {{total: number, rows: {name: string, self: number, total: number}[], isCut: boolean}[]} columns
+ * @param {'self' | 'total'} measure
+ * @returns {{name: string, values: ?number[], shares: ?number[], spread: number}[]}
  */
 export function sharesAcross(columns, measure) {
   const byName = columns.map(({ rows }) => new Map(rows.map((row) => [row.name, row[measure]])));

@@ -1,5 +1,6 @@
-// Releases, pods or the values of any other label side by side: a table with the share of each function in each, and their flame
-// graphs. Static parts are in templates/ingest/side_by_side.html.
+// Releases, pods or the values of any other label side by side: a table with the share of each function in each, and
+// their flame graphs. Static parts are in templates/ingest/side_by_side.html.
+import { MAX_COLUMNS, columnsOf, inOrder, labelsToCompare, narrowed, sharesAcross } from './shares_across.js';
 import { decode, functions, matcher } from '../../flame/flame_data.js';
 import { visible } from '../../flame/frame_name.js';
 import { element, headCell, refill } from '../../lib/dom.js';
@@ -8,32 +9,33 @@ import { Loader } from '../../lib/loader.js';
 import { failure, showNotices } from '../../lib/notices.js';
 import { getPartial } from '../../lib/requests.js';
 import { loadLabels } from '../../query/labels.js';
-import { MAX_COLUMNS, columnsOf, inOrder, labelsToCompare, narrowed, sharesAcross } from './shares_across.js';
 
 const ROWS = 15; // initial rows, and rows added per click
 const MAX_OFFERED = 50; // the largest values
 const MAX_FUNCTIONS = 10_000;
 
 export class SideBySide {
+  key = '';
+  shown = null;
+  graphs = [];
+  limit = ROWS;
+
   /**
-   * @param page `state`: its PageState, of which this view owns across, columns and measure;
-   *   `graphIn(host, onframe)` makes a flame graph; `onselect(name)`: a function was chosen; `difference(a, b)`: URL of a diff
+   * @param page `state`: its PageState, of which this view owns across, columns and measure; `graphIn(host, onframe)`
+   *   makes a flame graph; `onselect(name)`: a function was chosen; `difference(a, b)`: URL of a diff
    */
   constructor(host, page) {
     const part = (selector) => host.querySelector(selector);
-    Object.assign(this, { host, page, key: '', shown: null, graphs: [], limit: ROWS });
-    Object.assign(this, {
-      label: part('[name="across"]'),
-      measure: part('[name="measure"]'),
-      offered: part('.across-values'),
-      notices: part('[role="alert"]'),
-    });
-    Object.assign(this, {
-      result: part('.across-result'),
-      table: part('table'),
-      more: part('.more'),
-      figures: part('.across-graphs'),
-    });
+    this.host = host;
+    this.page = page;
+    this.label = part('[name="across"]');
+    this.measure = part('[name="measure"]');
+    this.offered = part('.across-values');
+    this.notices = part('[role="alert"]');
+    this.result = part('.across-result');
+    this.table = part('table');
+    this.more = part('.more');
+    this.figures = part('.across-graphs');
     this.loader = new Loader(this.result, { what: 'Merging profiles', skeleton: null });
     this.label.onchange = () => this.change({ across: this.label.value, columns: [] });
     this.measure.onchange = () => this.change({ measure: this.measure.value });

@@ -1,4 +1,6 @@
 // The pages about services. The server renders them; this script operates their controls and filters their rows.
+import { isReaderBusy, keepPlace } from './reading_place.js';
+import { drawCharts } from './service_charts.js';
 import { linkMenu } from '../../controls/menu_links.js';
 import { RangePicker } from '../../controls/range_picker.js';
 import { shares } from '../../controls/share.js';
@@ -8,8 +10,6 @@ import { nameQuery } from '../../lib/requests.js';
 import { serverNow } from '../../lib/server_clock.js';
 import { rangeError, resolve } from '../../lib/time_range.js';
 import { withParameters } from '../../lib/urls.js';
-import { isReaderBusy, keepPlace } from './reading_place.js';
-import { drawCharts } from './service_charts.js';
 
 const { from, until } = $('range').dataset;
 const isHome = document.body.dataset.page === 'home';
@@ -47,8 +47,9 @@ async function fetchPage(signal, changes) {
 
 /** Copy the verdicts of a service's endpoints from one document to another. */
 function copyVerdicts(source, target) {
+  /** @type {(page: ParentNode) => [string, PageElement][]} */
   const cellsOf = (page) =>
-    [...page.querySelectorAll('#endpoints td.remark')].map((cell) => [cell.parentNode.dataset.text, cell]);
+    [...page.querySelectorAll('#endpoints td.remark')].map((cell) => [cell.parentElement.dataset.text, cell]);
   const verdicts = new Map(cellsOf(source));
   for (const [name, cell] of cellsOf(target)) cell.replaceWith(verdicts.get(name)?.cloneNode(true) ?? cell);
 }
@@ -68,7 +69,8 @@ async function loadVerdicts(isSilent) {
 function activateContent(isRefresh) {
   const { query } = $('range').dataset;
   linkMenu({ ...range, ...(query && { query, type: '', code: given().code === 'all' ? '' : 'own' }) });
-  // A selected bump is compared with the time before it, unless the user has chosen another baseline that is no release.
+  // A selected bump is compared with the time before it, unless the user has chosen another baseline that is no
+  // release.
   drawCharts((chosen) =>
     location.assign(
       link({ ...chosen, baseline: given().baseline?.startsWith('@') ? given().baseline : '@before', release: '' }),
@@ -133,7 +135,8 @@ new RangePicker($('range'), $('range-panel'), { onrange: (chosen) => location.as
 activateContent(false);
 if ($('deferred')) loadDeferred();
 if ($('share')) shares($('share'), () => location.origin + link(shown));
-$('main').addEventListener('change', ({ target }) => {
+$('main').addEventListener('change', (event) => {
+  const target = /** @type {PageElement} */ (event.target);
   if (target.matches('.page-head select')) location.assign(`${link({ [target.name]: target.value })}#${target.id}`);
 });
 addEventListener('pagehide', () => $('deferred') && pageLoader.cancel());

@@ -32,7 +32,8 @@ class ServiceChart extends MetricStrip {
         .filter(([, value]) => value !== null);
       return { labels: {}, timestamps_ms: points.map(([time]) => time), values: points.map(([, value]) => value) };
     });
-    Object.assign(this, { figure, marks });
+    this.figure = figure;
+    this.marks = marks;
     figure.querySelectorAll('.key').forEach((key, line) => key.style.setProperty('--series', lineColour(line)));
     this.show({ series, from, until: from + lines[0].length * step, step, unit });
   }
@@ -88,7 +89,9 @@ class ServiceChart extends MetricStrip {
 
 let charts = [];
 
-/** Draw the page's charts, in place of any earlier ones. `onzoom({from, until})` gets the range that the user selects. */
+/**
+ * Draw the page's charts, in place of any earlier ones. `onzoom({from, until})` gets the range that the user selects.
+ */
 export function drawCharts(onzoom) {
   for (const chart of charts) chart.removal.abort();
   charts = [...document.querySelectorAll('[data-chart]')].map(

@@ -1,4 +1,16 @@
 // The metrics page: a PromQL expression as a chart and a table. Its state is in the URL.
+import { GraphChart } from './graph_chart.js';
+import {
+  PROCESS_LABELS,
+  profilesOf,
+  rangeParameters,
+  ruleFile,
+  splitAtError,
+  splitLabels,
+  tableRows,
+} from './graph_data.js';
+import * as promql from './promql_completion.js';
+import { offerRule } from './rule_dialog.js';
 import { metricParameters } from '../../charts/metric_strip.js';
 import { Completion } from '../../controls/completion.js';
 import { labelList } from '../../controls/label_list.js';
@@ -14,18 +26,6 @@ import { serverNow } from '../../lib/server_clock.js';
 import { PageState } from '../../lib/state.js';
 import { clock, dateTime, innerRange, rangeError, rangeText, resolve } from '../../lib/time_range.js';
 import { address, tenant, withParameters } from '../../lib/urls.js';
-import { GraphChart } from './graph_chart.js';
-import {
-  PROCESS_LABELS,
-  profilesOf,
-  rangeParameters,
-  ruleFile,
-  splitAtError,
-  splitLabels,
-  tableRows,
-} from './graph_data.js';
-import * as promql from './promql_completion.js';
-import { offerRule } from './rule_dialog.js';
 
 const API = '/prometheus/api/v1';
 const MAX_SERIES = 500; // per response
@@ -64,7 +64,7 @@ async function load() {
     wrong = rangeError(values, nowMs);
   range = resolve(values, nowMs);
   $('query-text').value = values.query;
-  $('query-text').ariaInvalid = false;
+  $('query-text').ariaInvalid = 'false';
   $('create-rule').disabled = true;
   $('syntax-error').hidden = true;
   picker.show(values);
@@ -102,7 +102,7 @@ function showSyntaxError(query, location) {
   showNotices([['bad', `Line ${line}, column ${column}: ${location.message}`]]);
   $('syntax-error').replaceChildren(before, element('mark', {}, wrong || ' '), after);
   $('syntax-error').hidden = false;
-  $('query-text').ariaInvalid = true;
+  $('query-text').ariaInvalid = 'true';
   $('query-text').setSelectionRange(before.length, before.length);
 }
 
@@ -184,7 +184,10 @@ async function runQuery(query) {
   return true;
 }
 
-/** Draw a response of /query_range. @returns notices about series that are not drawn */
+/**
+ * Draw a response of /query_range.
+ * @returns notices about series that are not drawn
+ */
 function showChart(response, step) {
   const { result } = response.data;
   const unit =

@@ -1,15 +1,18 @@
 // The chart of the metrics page with its legend, which shows the values at the pointer.
+import { seriesNames } from './graph_data.js';
 import { MetricStrip } from '../../charts/metric_strip.js';
 import { lineColour } from '../../charts/time_chart.js';
 import { element } from '../../lib/dom.js';
 import { quantity } from '../../lib/format.js';
-import { seriesNames } from './graph_data.js';
 
 export class GraphChart extends MetricStrip {
+  pinned = -1;
+  ticks = 4;
+
   /** `legend` is a list element. The other parameters are those of Timeline. */
   constructor(host, description, legend, callbacks) {
     super(host, description, callbacks);
-    Object.assign(this, { legend, pinned: -1, ticks: 4 });
+    this.legend = legend;
   }
 
   show(data) {
@@ -60,7 +63,7 @@ export class GraphChart extends MetricStrip {
   pin(line) {
     this.pinned = line;
     this.legend.querySelectorAll('button').forEach((button, index) => {
-      button.ariaPressed = index === line;
+      button.ariaPressed = String(index === line);
     });
     this.highlight(line);
   }

@@ -1,12 +1,14 @@
 // Calculations of the metrics page, as pure functions.
-import { formatSelector } from '../../lib/selector.js';
 import { masked } from './promql_completion.js';
+import { formatSelector } from '../../lib/selector.js';
 
 const SERVICE_LABELS = ['service_name', 'service', 'app', 'container', 'job']; // of metrics, the most specific first
 /** Labels that identify a process in both metrics and profiles. */
 export const PROCESS_LABELS = ['pod', 'instance'];
 
-/** Parameters of /query_range. The last step is the end of the range, so that the chart ends with the table's values. */
+/**
+ * Parameters of /query_range. The last step is the end of the range, so that the chart ends with the table's values.
+ */
 export function rangeParameters(query, { from, until }, step) {
   return {
     query,
@@ -73,10 +75,12 @@ export function splitAtError(query, { start, end }) {
 
 /**
  * The profiles that belong to a metric's series: the profiles of its process, or else of its service. `profiled` has
- * the label sets of the profiles. @returns {?{query: string, name: string}} null if none match
+ * the label sets of the profiles.
+ * @returns {?{query: string, name: string}} null if none match
  */
 export function profilesOf(labels, profiled) {
-  const named = SERVICE_LABELS.flatMap((name) => (labels[name] ? [labels[name], labels[name].split('/').at(-1)] : [])); // OTLP's job is namespace/service
+  // OTLP's job is namespace/service.
+  const named = SERVICE_LABELS.flatMap((name) => (labels[name] ? [labels[name], labels[name].split('/').at(-1)] : []));
   const service = named.find((name) => profiled.some((one) => one.service_name === name));
   const found = (pairs) => ({
     query: formatSelector(pairs.map(([name, value]) => ({ name, op: '=', value }))),

@@ -1,7 +1,8 @@
 // What can be completed at the caret of a PromQL expression: metric and function names, label names, label values.
 import { complete as completeMatcher, completionAt as matcherAt, quoted } from '../../lib/selector.js';
 
-const LITERAL = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)|#.*/g; // strings, possibly unterminated, and comments
+// Strings, possibly unterminated, and comments.
+const LITERAL = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)|#.*/g;
 const NAME = /[a-zA-Z_:][\w:]*/.source;
 const SELECTOR = new RegExp(`(${NAME})?\\s*\\{[^{}]*$`);
 const GROUPING = /\b(?:by|without|on|ignoring|group_left|group_right)\s*\([\w\s,]*$/i;
@@ -13,8 +14,8 @@ const AFTER_KEYWORD =
 export const masked = (text) => text.replace(LITERAL, (literal) => '"'.repeat(literal.length));
 
 /**
- * The completion context at `caret`: {kind, typed, from, until}. `kind` is 'metric', 'grouping' (a label in a list such as
- * `by (...)`), 'none', or inside braces one of the kinds of selector.js; the context then also has the `metric`.
+ * The completion context at `caret`: {kind, typed, from, until}. `kind` is 'metric', 'grouping' (a label in a list such
+ * as `by (...)`), 'none', or inside braces one of the kinds of selector.js; the context then also has the `metric`.
  */
 export function completionAt(text, caret) {
   const before = masked(text.slice(0, caret));

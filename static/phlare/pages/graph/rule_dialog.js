@@ -42,7 +42,8 @@ export function offerRule(button, draft) {
     $('rule').showModal();
   });
   $('rule-cancel').addEventListener('click', () => $('rule').close());
-  $('rule-form').addEventListener('input', () => showNotices([], $('rule-notices'))); // "Replace" referred to the previous text
+  // "Replace" referred to the previous text.
+  $('rule-form').addEventListener('input', () => showNotices([], $('rule-notices')));
   $('rule-form').addEventListener('submit', (event) => {
     event.preventDefault();
     save(false);

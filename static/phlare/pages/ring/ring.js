@@ -1,11 +1,4 @@
 // The ring page, refreshed every two seconds while it is visible.
-import { $, cell, element, setText } from '../../lib/dom.js';
-import { age, counted, percent, quantity, rate } from '../../lib/format.js';
-import { Poller, showFigures } from '../../lib/poller.js';
-import { getJson } from '../../lib/requests.js';
-import { PageState } from '../../lib/state.js';
-import { dateTime } from '../../lib/time_range.js';
-import { healthNotices, showHealth } from '../../shell/health.js';
 import { mayAct, showShutDown } from './ring_actions.js';
 import { Member } from './ring_cards.js';
 import { Donut, describeRing } from './ring_donut.js';
@@ -13,6 +6,13 @@ import { turnOf } from './ring_geometry.js';
 import { Lookup } from './ring_lookup.js';
 import { showPushes } from './ring_outcomes.js';
 import { QueueHistory } from './ring_queues.js';
+import { $, cell, element, setText } from '../../lib/dom.js';
+import { age, counted, percent, quantity, rate } from '../../lib/format.js';
+import { Poller, showFigures } from '../../lib/poller.js';
+import { getJson } from '../../lib/requests.js';
+import { PageState } from '../../lib/state.js';
+import { dateTime } from '../../lib/time_range.js';
+import { healthNotices, showHealth } from '../../shell/health.js';
 
 const PERIOD_SECONDS = 2;
 const LATE_SECONDS = 6; // without a response, after which the age of heartbeats stops growing
@@ -54,7 +54,9 @@ function scene() {
   };
 }
 
-/** Add the ingesters without a ring entry, which queries may need. They come last, because tokens refer to positions. */
+/**
+ * Add the ingesters without a ring entry, which queries may need. They come last, because tokens refer to positions.
+ */
 function withAbsent({ instances, absent = [], zones, ...rest }) {
   const unknown = {
     shown_state: 'ABSENT',
@@ -187,11 +189,12 @@ function layOut() {
     $('members').replaceChildren(
       ...(ring.instances.length ? groupsOf(group) : [$('no-members').content.cloneNode(true)]),
     );
-    for (const button of $('views').querySelectorAll('button')) button.ariaPressed = button.dataset.view === view;
-    $('by-zone').ariaPressed = group === 'zone';
+    for (const button of $('views').querySelectorAll('button'))
+      button.ariaPressed = String(button.dataset.view === view);
+    $('by-zone').ariaPressed = String(group === 'zone');
   }
   $('tokens-panel').hidden = !state.values.tokens;
-  $('show-tokens').ariaPressed = Boolean(state.values.tokens);
+  $('show-tokens').ariaPressed = String(Boolean(state.values.tokens));
   const now = scene();
   for (const one of ring.instances) parts.get(one.id).update(one, now);
   for (const [zone, node] of zoneCounts()) setText(node, zone);

@@ -1,5 +1,5 @@
-// Actions on ingesters: buttons, confirmation dialog, request, and result. The page has the template of the buttons, with
-// their texts and requests, only for users who may use them.
+// Actions on ingesters: buttons, confirmation dialog, request, and result. The page has the template of the buttons,
+// with their texts and requests, only for users who may use them.
 import { $ } from '../../lib/dom.js';
 import { quantity } from '../../lib/format.js';
 import { act, failure, showNotices } from '../../lib/notices.js';

@@ -1,11 +1,11 @@
-// Cards or table rows of ingesters, from templates whose data-text attributes name the content. They are updated in place,
-// so that focus, selection and scroll position are preserved.
-import { $, setText } from '../../lib/dom.js';
-import { age, ago, counted, percent, quantity, rate } from '../../lib/format.js';
+// Cards or table rows of ingesters, from templates whose data-text attributes name the content. They are updated in
+// place, so that focus, selection and scroll position are preserved.
 import { ActionBar } from './ring_actions.js';
 import { shadeOf } from './ring_donut.js';
 import { latencyLine, latencyText } from './ring_outcomes.js';
 import { corners, describeQueue } from './ring_queues.js';
+import { $, setText } from '../../lib/dom.js';
+import { age, ago, counted, percent, quantity, rate } from '../../lib/format.js';
 
 const known = (value, show) => (value == null ? 'unknown' : show(value));
 const bytes = (value) => quantity(value, 'bytes');
@@ -109,11 +109,11 @@ export class Member {
     const { id, tokens, status } = one;
     const latency = latencyLine(one, pushes);
     const latencySvg = this.node.querySelector('.latency');
-    latencySvg.firstChild.setAttribute('points', corners(latency.points, now * 1000));
+    latencySvg.firstElementChild.setAttribute('points', corners(latency.points, now * 1000));
     latencySvg.ariaLabel = latency.description;
     const points = queues.of(id);
     const line = this.node.querySelector('svg');
-    line.firstChild.setAttribute('points', corners(points, Date.now()));
+    line.firstElementChild.setAttribute('points', corners(points, Date.now()));
     line.ariaLabel = describeQueue(points, Date.now());
     this.node.querySelector('.share').hidden = !tokens;
     Object.assign(this.node.querySelector('progress'), {

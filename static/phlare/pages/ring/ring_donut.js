@@ -1,6 +1,6 @@
 // The two rings: token arcs outside, each ingester's share of its zone inside. Colour means state.
-import { percent } from '../../lib/format.js';
 import { bands, circleOf, ownerAt, runs, tokenAt, turnOf } from './ring_geometry.js';
+import { percent } from '../../lib/format.js';
 
 const OUTER = 0.96; // radii as fractions of half the width
 const OUTER_WIDTH = 0.27;
@@ -29,10 +29,18 @@ export function shadeOf({ id, shown_state: state }) {
   return STATE_COLOURS[state] === '--bad' ? 1 : shades.get(id);
 }
 
-/** Draws a ring on a canvas. `onpoint(text)` is called with a description of what is under the pointer, or an empty text. */
+/**
+ * Draws a ring on a canvas. `onpoint(text)` is called with a description of what is under the pointer, or an empty
+ * text.
+ */
 export class Donut {
+  key = '';
+  ring = null;
+  highlighted = null;
+
   constructor(canvas, onpoint) {
-    Object.assign(this, { canvas, circle: circleOf([]), key: '', ring: null, highlighted: null });
+    this.canvas = canvas;
+    this.circle = circleOf([]);
     new ResizeObserver(() => this.paint()).observe(canvas);
     canvas.addEventListener('pointermove', (event) => onpoint(this.describe(event)));
     canvas.addEventListener('pointerleave', () => onpoint(''));
@@ -55,7 +63,9 @@ export class Donut {
       highlighted && [...highlighted],
     ]);
     if (key === this.key) return;
-    Object.assign(this, { key, ring, highlighted });
+    this.key = key;
+    this.ring = ring;
+    this.highlighted = highlighted;
     this.paint();
   }
 

@@ -3,8 +3,8 @@
 export const RING_SIZE = 2 ** 32;
 
 /**
- * The tokens of a ring in order. `lists[i]` are the tokens of instance i.
- * Returns {tokens: Float64Array[T] ascending, owners: Uint16Array[T]}; a duplicate token is listed twice, once with an empty arc.
+ * The tokens of a ring in order. `lists[i]` are the tokens of instance i. Returns {tokens: Float64Array[T] ascending,
+ * owners: Uint16Array[T]}; a duplicate token is listed twice, once with an empty arc.
  */
 export function circleOf(lists) {
   const pairs = lists

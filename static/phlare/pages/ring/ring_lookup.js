@@ -13,15 +13,14 @@ const names = (list) => (list.length ? list.join(', ') : 'none');
 
 /** The search form below the ring. `onchange()` is called when the result changes. */
 export class Lookup {
+  shard = null;
+  owners = null;
+  key = '';
+
   constructor(state, onchange) {
-    Object.assign(this, {
-      state,
-      onchange,
-      shard: null,
-      owners: null,
-      key: '',
-      loader: new Loader($('lookup-result')),
-    });
+    this.state = state;
+    this.onchange = onchange;
+    this.loader = new Loader($('lookup-result'));
     $('lookup').addEventListener('submit', (event) => {
       event.preventDefault();
       this.take();
@@ -73,7 +72,8 @@ export class Lookup {
   }
 
   found(shard, owners, notices) {
-    Object.assign(this, { shard, owners });
+    this.shard = shard;
+    this.owners = owners;
     showNotices(
       owners?.why_not ? [['bad', `Pushes to this series are currently rejected: ${owners.why_not}`]] : notices,
       $('lookup-notices'),
@@ -122,7 +122,7 @@ function ownerTerms({ token, instances, absent, max_errors: errors, why_not: rej
 
 const shardTerms = ({ tenant: whose, size, members, reasons }) => [
   [
-    $('lookup-tenant').parentNode.hidden ? 'Shard' : `Shard of ${whose}`,
+    $('lookup-tenant').parentElement.hidden ? 'Shard' : `Shard of ${whose}`,
     size > 0 ? `${counted(members.length, 'ingester')}: ${names(members)}` : 'all ingesters',
   ],
   ['Reason', reasons.join(' ')],

@@ -17,15 +17,15 @@ export function showOwnMetrics(tenant) {
       onselect() {},
       onzoom() {},
       onpoint(index) {
-        caption.lastChild.textContent = index < 0 ? '' : this.pointText(index);
+        caption.lastElementChild.textContent = index < 0 ? '' : chart.pointText(index);
       },
     });
-    return { chart, ...host.dataset };
+    return { chart, unit: host.dataset.unit, expression: host.dataset.expression };
   });
 
   async function load() {
     const until = serverNow(),
-      range = { from: until - $('own-range').value * UNITS.h, until };
+      range = { from: until - Number($('own-range').value) * UNITS.h, until };
     const base = metricParameters('', range);
     const responses = charts.map(async ({ chart, unit, expression }) => {
       const query = expression.replaceAll('$step', `${Math.max(MIN_RATE_S, base.step)}s`);
@@ -35,7 +35,7 @@ export function showOwnMetrics(tenant) {
       });
       chart.show({ response, ...range, step: 1000 * base.step, unit });
     });
-    const failed = (await Promise.allSettled(responses)).find(({ status }) => status === 'rejected');
+    const failed = (await Promise.allSettled(responses)).find((result) => result.status === 'rejected');
     showNotices(failed ? [failure('Could not load the metrics', failed.reason, load)] : [], $('own-notices'));
   }
   $('own-range').addEventListener('change', load);

@@ -1,11 +1,11 @@
 // The status page: health of all components, and the configuration.
+import { showOwnMetrics } from './own_metrics.js';
 import { $, badge, cell, element, headCell, numberCell } from '../../lib/dom.js';
 import { age } from '../../lib/format.js';
 import { Poller, showFigures } from '../../lib/poller.js';
 import { getJson } from '../../lib/requests.js';
 import { PageState } from '../../lib/state.js';
 import { healthNotices, showHealth } from '../../shell/health.js';
-import { showOwnMetrics } from './own_metrics.js';
 
 const PERIOD_SECONDS = 5;
 const state = new PageState({ find: '', set: '' }, () => {

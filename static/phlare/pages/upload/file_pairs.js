@@ -4,7 +4,9 @@ import { typeTitle } from '../../query/profile_types.js';
 /** The sample type and unit of a profile type, without its name. */
 const kindOf = (id) => id.split(':').slice(1, 3).join(':');
 
-/** The tab label: the name of the profile type, plus the labels that distinguish the profile from others with that name. */
+/**
+ * The tab label: the name of the profile type, plus the labels that distinguish the profile from others with that name.
+ */
 function labelOf(profile, all) {
   const label = typeTitle(profile.profile_type);
   const alike = all.filter((one) => typeTitle(one.profile_type) === label);

@@ -8,6 +8,9 @@ import { sendJson } from '../../lib/requests.js';
 
 const THREADS = 8; // initial threads, and threads added per click
 const TICK_ROOM = 90; // pixels
+/**
+ * @type {[number, string][]}
+ */
 const UNITS = [
   [1e9, 's'],
   [1e6, 'ms'],
@@ -42,7 +45,10 @@ export function caveats({ threads, has_pauses: hasPauses, left_out_threads: othe
   ].filter(Boolean);
 }
 
-/** The class of a thread's chart. A function can have many adjacent bars, so a zoom is a time range, not a path. */
+/**
+ * The class of a thread's chart. A function can have many adjacent bars, so a zoom is a time range, not a path.
+ * @param {typeof import('../../flame/flame.js').FlameGraph} FlameGraph
+ */
 const chartClass = (FlameGraph, view) =>
   class extends FlameGraph {
     zoom(node) {
@@ -59,6 +65,7 @@ const chartClass = (FlameGraph, view) =>
 
     undo() {
       this.zoom(0);
+      return false;
     }
 
     /** Transforms are disabled: merged calls would have no position in time. */
@@ -72,20 +79,24 @@ const chartClass = (FlameGraph, view) =>
   };
 
 export class TimeOrder {
+  charts = [];
+  response = null;
+  text = '';
+
   /**
    * @param FlameGraph the class, passed in because the page has already loaded it
-   * @param {Function} onmenu passed on to FlameGraph
+   * @param {(action: string, frame: any) => void} onmenu passed on to FlameGraph
    */
   constructor(host, FlameGraph, onmenu) {
     const part = (selector) => host.querySelector(selector);
-    Object.assign(this, { host, onmenu, Chart: chartClass(FlameGraph, this), charts: [], response: null, text: '' });
-    Object.assign(this, {
-      axis: part('.time-axis'),
-      list: part('.threads'),
-      description: part('output'),
-      more: part('.more'),
-      notices: part('[role="alert"]'),
-    });
+    this.host = host;
+    this.onmenu = onmenu;
+    this.Chart = chartClass(FlameGraph, this);
+    this.axis = part('.time-axis');
+    this.list = part('.threads');
+    this.description = part('output');
+    this.more = part('.more');
+    this.notices = part('[role="alert"]');
     this.more.onclick = () => this.drawThreads(this.list.childElementCount + THREADS);
     new ResizeObserver(() => this.drawAxis()).observe(this.axis);
   }
@@ -95,7 +106,8 @@ export class TimeOrder {
     if (file === this.file) return;
     this.running?.abort();
     const { signal } = (this.running = new AbortController());
-    Object.assign(this, { file, response: null });
+    this.file = file;
+    this.response = null;
     this.drawThreads(0);
     this.axis.replaceChildren();
     showNotices([['info', 'Reading timestamps…']], this.notices);
@@ -109,7 +121,8 @@ export class TimeOrder {
         caveats(this.response).map((text) => ['info', text]),
         this.notices,
       );
-      Object.assign(this, { from: 0, until: this.response.duration_ns });
+      this.from = 0;
+      this.until = this.response.duration_ns;
       this.drawThreads(THREADS);
     } catch (error) {
       if (!signal.aborted)

@@ -1,5 +1,6 @@
 // The upload page: shows one file or compares two. The server stores a file only when it is saved to a service.
 // Two files are compared in the browser, so the server stores neither.
+import { firstTab, pairsOf, serviceNameOf, tabsOf } from './file_pairs.js';
 import { step } from '../../controls/menu.js';
 import { functionRows, joined } from '../../flame/diff_data.js';
 import { FlameGraph } from '../../flame/flame.js';
@@ -19,7 +20,6 @@ import { queryOf } from '../../query/query_data.js';
 import { DiffView, VIEW_DEFAULTS, searchBySlash } from '../../views/diff_view.js';
 import { FunctionPanel } from '../../views/function_panel.js';
 import { FunctionTable } from '../../views/function_table.js';
-import { firstTab, pairsOf, serviceNameOf, tabsOf } from './file_pairs.js';
 
 const MAX_NODES = 65536;
 const MAX_FILES = 2;
@@ -236,7 +236,7 @@ function showOne({ graph, unit }) {
 async function showOrder(file, hasTimes) {
   const order = hasTimes && state.values.order === 'time' ? 'time' : '';
   $('orders').hidden = !hasTimes;
-  for (const button of $('orders').children) button.ariaPressed = button.value === order;
+  for (const button of $('orders').children) button.ariaPressed = String(button.value === order);
   $('single').dataset.order = order;
   $('time-order').hidden = !order;
   times = null;
@@ -254,7 +254,7 @@ async function showOrder(file, hasTimes) {
 }
 
 function showPair({ graphs, unit }) {
-  const graph = joined(...graphs.map(decode));
+  const graph = joined(decode(graphs[0]), decode(graphs[1]));
   compare.set(Object.fromEntries(Object.keys(VIEW_DEFAULTS).map((name) => [name, state.values[name]])));
   compare.show({ graph, unit, sides: graphs.map(sideOf), rows: functionRows(functions(graph)) });
 }
@@ -300,7 +300,8 @@ function openSaveDialog(one) {
 async function save(one, service, now) {
   try {
     const parameters = { ...hints(), service_name: service, time: now ? 'now' : '' };
-    one.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-'); // the key deduplicates a retry after an error
+    // The key deduplicates a retry after an error.
+    one.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-');
     const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': one.uploadKey };
     const response = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
     const stored = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
@@ -371,7 +372,7 @@ for (const kind of ['dragenter', 'dragover'])
     $('drop').classList.add('over');
   });
 for (const kind of ['dragleave', 'drop'])
-  addEventListener(kind, (event) => {
+  addEventListener(kind, (/** @type {DragEvent} */ event) => {
     event.preventDefault();
     if (kind === 'drop' || !event.relatedTarget) $('drop').classList.remove('over');
   });
