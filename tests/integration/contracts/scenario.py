@@ -201,7 +201,7 @@ def _commands(times: Timetable) -> Iterator[Step]:
     yield command("phlare findings --from now-12h --json", mentions=('"incidents"',))
     yield command("phlareweb ring can-stop ingester-0", output="any")
     yield request("/api/v1/ring", mentions=('"stop_risk"',))
-    yield request("/api/v1/status", mentions=('"components"', '"causes"'))
+    yield request("/api/v1/status", mentions=('"components"', '"causes"', '"duties"'))
     yield command(f"phlare export '{_SEARCH}' --format collapsed -o - {stored}")
     yield command(f"phlare diff '{_SEARCH}' --against '{_STORED}' --limit 3 --json {stored}")
     yield command("phlare push stacks.folded --service pushed -l a=b --type cpu --sample-rate 100", output="any")
