@@ -7,8 +7,9 @@ only once per series and window.
 
 A series that the limit has no room for may use a *reserve* of the same size, so that one service cannot starve the
 others. It is admitted if its service then has no more series than the reserve has free slots. The largest services are
-therefore rejected first, and none can exhaust the reserve. The reserve never changes what the limit itself admits, and
-a tenant has at most twice its limit.
+therefore rejected first, and none can exhaust the reserve. For a service without active series, the series that all
+small services have lately added to the reserve count instead of its own, so ids in service names cannot exhaust the
+reserve either. The reserve never changes what the limit itself admits, and a tenant has at most twice its limit.
 
 The count is exact with two exceptions, both in the sender's favour: everything is accepted while the registry is
 unavailable, and two series with the same 64-bit hash count as one.
@@ -47,6 +48,8 @@ OTHER_SERVICES = "(other services)"
 #: All series of metrics count as one service.
 METRICS = "(metrics)"
 MAX_LISTED_SERVICES = 5
+#: A service is *small* while it has less than this share of the limit.
+SMALL_SHARE = 0.05
 #: Rejections reuse a tenant's list of largest services for this long.
 USAGE_TTL_SECONDS = 5.0
 _MAX_SERVICE_CHARS = 100
@@ -217,11 +220,20 @@ class SeriesLimiter:
 
 def _too_many(active: int, limit: int, service: str, usages: Sequence[ServiceUsage]) -> Rejection:
     """Return the rejection of a series of ``service``. It describes the largest service, and also this one."""
-    described = [*usages[:1], *(usage for usage in usages[1:] if usage.service_name == service)]
+    if usages and usages[0].series < SMALL_SHARE * limit:
+        causes = [
+            f"They belong to many services with at most {usages[0].series} each; check {LABEL_SERVICE_NAME} for ids.",
+            "New services are rejected first; existing series are still accepted.",
+        ]
+    else:
+        described = [*usages[:1], *(usage for usage in usages[1:] if usage.service_name == service)]
+        causes = [
+            *map(_describe, described),
+            "New series of the largest services are rejected; existing ones are still accepted.",
+        ]
     sentences = [
         f"Series limit reached: {active} of {limit} active (max_global_series_per_tenant).",
-        *map(_describe, described),
-        "New series of the largest services are rejected; existing ones are still accepted.",
+        *causes,
         "Drop labels with many values or raise the limit.",
         f"A series stops counting after {2 * WINDOW_SECONDS // 60} idle minutes.",
     ]

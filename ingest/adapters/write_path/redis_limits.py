@@ -25,6 +25,7 @@ from ingest.distributor.series import (
     MAX_LISTED_SERVICES,
     MAX_SERVICES,
     OTHER_SERVICES,
+    SMALL_SHARE,
     WINDOW_SECONDS,
     GroupSeries,
     Registration,
@@ -40,9 +41,6 @@ _UNCHECKED = Counter(
 
 #: Maximum members per script call. The script blocks Redis for about a microsecond per member.
 MAX_MEMBERS_PER_RUN = 2000
-#: A service's label values are counted once it has this share of the series limit, which bounds their memory. A label
-#: is named from twice that share, when at least half of the service's series have been counted.
-_LARGE_SHARE = 0.05
 #: Maximum number of labels per service whose values are counted, at up to 12 KiB each.
 _MAX_COUNTED_LABELS = 32
 
@@ -132,12 +130,13 @@ class RedisLimits(TokenBucketStore, SeriesRegistry, HATracker):
 
     def _register_run(self, tenant: str, groups: Sequence[GroupSeries], limit: int) -> Registration:
         services = [_encode(group.service) for group in groups]
-        arguments: list[Any] = [self._window_ms, limit, MAX_SERVICES, OTHER_SERVICES]
+        arguments: list[Any] = [self._window_ms, limit, MAX_SERVICES, OTHER_SERVICES, SMALL_SHARE * limit]
         for service, group in zip(services, groups, strict=True):
             arguments += [service, len(group.members), *group.members]
         active, window, left_ms, rejected, sizes = self._register(keys=[series_key(tenant)], args=arguments)
+        # Counting the label values of small services too would take unbounded memory.
         labels_of_large: dict[bytes, set[tuple[str, str]]] = {
-            service: set() for service, size in sizes if size >= _LARGE_SHARE * limit
+            service: set() for service, size in sizes if size >= SMALL_SHARE * limit
         }
         for index in set(range(len(groups))).difference(rejected):
             if services[index] in labels_of_large:
@@ -160,7 +159,8 @@ class RedisLimits(TokenBucketStore, SeriesRegistry, HATracker):
             usages = []
             for service, size in self._service_sizes(tenant, window).most_common(MAX_LISTED_SERVICES):
                 keys = [_labels_key(tenant, number, service) for number in (window, window - 1)]
-                label = self._widest_label(keys=keys) if size >= 2 * _LARGE_SHARE * limit else None
+                # At twice that size, the values of at least half of the service's series have been counted.
+                label = self._widest_label(keys=keys) if size >= 2 * SMALL_SHARE * limit else None
                 usages.append(ServiceUsage(service.decode(), size, label and label.decode()))
         except redis.RedisError as error:
             log.debug("limit_not_asked", limit="series", error=str(error))

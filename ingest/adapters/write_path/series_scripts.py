@@ -11,6 +11,7 @@ the first pool, and know nothing of the other keys. Below the tenant's key:
   that are ``fresh``, which means in this window only;
 - ``WINDOW:N`` and ``reserve:WINDOW:N``: a pool's sets;
 - ``services:WINDOW`` and ``fresh:WINDOW``: each service's ``count`` and ``fresh``, and under "" the whole tenant's;
+- ``small:WINDOW``: the number of series that small services have added to the reserve;
 - ``labels:WINDOW:SERVICE``: the label names of a large service, and below that key a HyperLogLog of each one's values.
 """
 
@@ -18,13 +19,15 @@ from __future__ import annotations
 
 from typing import Final
 
-# KEYS: the tenant's key. ARGV: window length in ms, limit, maximum of services, the name for further services, then
-# for each group its service, its member count and its members. Returns the number of active series, the window, its
-# remaining ms, the indexes of the rejected groups, and the name and active series of each service in the call.
+# KEYS: the tenant's key. ARGV: window length in ms, limit, maximum of services, the name for further services, the
+# number of series below which a service is small, then for each group its service, its member count and its members.
+# Returns the number of active series, the window, its remaining ms, the indexes of the rejected groups, and the name
+# and active series of each service in the call.
 REGISTER: Final = """
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local length, limit, max_services, other_services = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3]), ARGV[4]
+local small_series = tonumber(ARGV[5])
 local window = math.floor(now / length)
 local current, previous = string.format('%.0f', window), string.format('%.0f', window - 1)
 
@@ -107,8 +110,17 @@ local function load_service(name)
 end
 
 local main, reserve, tenant = load_pool(KEYS[1]), load_pool(KEYS[1] .. ':reserve'), load_service('')
+local small_key = KEYS[1] .. ':small:' .. current
+
+-- The series for which the reserve must have room before it admits one of this service.
+local function share_of(service)
+  if active(service) > 0 then return active(service) end
+  local counts = redis.call('MGET', small_key, KEYS[1] .. ':small:' .. previous)
+  return tonumber(counts[1] or 0) + tonumber(counts[2] or 0)
+end
+
 local rejected = {}
-local at, group = 5, 0
+local at, group = 6, 0
 while at <= #ARGV do
   local service, members = load_service(ARGV[at]), tonumber(ARGV[at + 1])
   local to_main, to_reserve = {members = {}, fresh = 0}, {members = {}, fresh = 0}
@@ -123,8 +135,13 @@ while at <= #ARGV do
   local is_accepted = true
   if to_main.fresh == 0 or active(main) + to_main.fresh <= limit then
     store(main, to_main)
-  elseif to_reserve.fresh == 0 or active(service) + to_service.fresh <= limit - active(reserve) - to_reserve.fresh then
+  elseif to_reserve.fresh == 0
+      or share_of(service) + to_service.fresh <= limit - active(reserve) - to_reserve.fresh then
     store(reserve, to_reserve)
+    if to_reserve.fresh > 0 and active(service) < small_series then
+      redis.call('INCRBY', small_key, to_reserve.fresh)
+      redis.call('PEXPIRE', small_key, 3 * length)
+    end
   else
     is_accepted = false
     rejected[#rejected + 1] = group

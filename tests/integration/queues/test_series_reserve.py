@@ -13,7 +13,8 @@ import xxhash
 from ingest.adapters.redis.keys import series_key
 from ingest.adapters.write_path import redis_limits, series_scripts
 from ingest.adapters.write_path.redis_limits import RedisLimits
-from ingest.distributor.series import OTHER_SERVICES, WINDOW_SECONDS, GroupSeries, ServiceUsage
+from ingest.distributor.series import OTHER_SERVICES, WINDOW_SECONDS, GroupSeries, SeriesLimiter, ServiceUsage
+from ingest.profiles.limits import Limits
 from tests.support.writing.buckets import Clock, MemoryRegistry
 
 pytestmark = pytest.mark.integration
@@ -145,3 +146,19 @@ def test_ids_in_service_names_count_as_one_service(registry: Registry, monkeypat
         assert largest.service_name == OTHER_SERVICES
         registry.advance(1)
     assert max(map(registry.client.hlen, registry.client.keys(f"{series_key(TENANT)}:services:*"))) <= 2 * 5 + 3
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("pods_per_job", [1, 3, 9])
+def test_a_service_deploys_beside_many_small_ones_and_is_not_blamed(registry: Registry, pods_per_job: int) -> None:
+    limit = 400
+    limiter, limits = SeriesLimiter(registry.shared, registry.clock), Limits(max_global_series_per_tenant=limit)
+    assert registry.accepted(pods("checkout", 5, 0), limit) == 5
+    for window in range(3):
+        jobs = [series for job in range(900 // pods_per_job) for series in pods(f"job-{window}-{job}", pods_per_job)]
+        rejections = limiter.admit(TENANT, jobs, limits)
+        assert registry.accepted(pods("checkout", 5, window + 1), limit) == 5
+        [message] = {rejection.message for rejection in rejections.values()}
+        assert "check service_name for ids" in message
+        assert "checkout" not in message
+        registry.advance(1)

@@ -7,7 +7,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from ingest.distributor.rates import Lease
-from ingest.distributor.series import MAX_LISTED_SERVICES, WINDOW_SECONDS, GroupSeries, Registration, ServiceUsage
+from ingest.distributor.series import (
+    MAX_LISTED_SERVICES,
+    SMALL_SHARE,
+    WINDOW_SECONDS,
+    GroupSeries,
+    Registration,
+    ServiceUsage,
+)
 
 
 @dataclass
@@ -53,6 +60,7 @@ class MemoryRegistry:
     last_window: dict[tuple[str, int], int] = field(default_factory=dict)
     last_window_in_reserve: dict[tuple[str, int], int] = field(default_factory=dict)
     groups: dict[int, GroupSeries] = field(default_factory=dict)  #: a group of each series
+    added_by_small: Counter[tuple[str, int]] = field(default_factory=Counter)  #: to the reserve, by tenant and window
 
     def active(self, tenant: str) -> int:
         return len(self._all_series(tenant))
@@ -81,11 +89,14 @@ class MemoryRegistry:
     def _admit(self, tenant: str, group: GroupSeries, limit: int) -> bool:
         members = set(group.members)
         main, reserve = self._series(tenant, self.last_window), self._series(tenant, self.last_window_in_reserve)
-        size_after = self.sizes(tenant)[group.service] + len(members - main - reserve)
+        size = self.sizes(tenant)[group.service]
+        share = size or self.added_by_small[tenant, self._window] + self.added_by_small[tenant, self._window - 1]
         if members <= main or len(main | members) <= limit:
             pool = self.last_window
-        elif members <= reserve or size_after <= limit - len(reserve | members):
+        elif members <= reserve or share + len(members - main - reserve) <= limit - len(reserve | members):
             pool = self.last_window_in_reserve
+            if size < SMALL_SHARE * limit:
+                self.added_by_small[tenant, self._window] += len(members - reserve)
         else:
             return False
         pool.update({(tenant, member): self._window for member in members})
