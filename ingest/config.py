@@ -108,6 +108,18 @@ class IngestConfig:
     query_deadline_seconds: float = 30.0
     """How long a query waits for its sources. Sources that respond later are reported as missing."""
 
+    query_threads: int = 8
+    """Queries that a web process runs at once. A tenant or client with none running gets one of 12 further threads."""
+
+    query_queue_length: int = 256
+    """Queries of one tenant that may wait in a web process. Further ones are rejected with status 429."""
+
+    query_memory_bytes: int = 512 << 20
+    """Estimated memory that the large queries of one process may use together. Further ones wait."""
+
+    slow_query_seconds: float = 5.0
+    """A query that runs for longer than this is logged. Its time in the queue does not count."""
+
     query_max_blocks: int = 5_000
     """Maximum number of blocks that a query may read from the bucket. Larger queries are rejected.
 

@@ -142,6 +142,10 @@ INGEST = IngestConfig(
     query_deadline_seconds=env.env_duration(
         "PHLARE_QUERY_DEADLINE_SECONDS", _ingest.query_deadline_seconds, minimum=0.1
     ),
+    query_threads=env.env_int("PHLARE_QUERY_THREADS", _ingest.query_threads, unit="threads", minimum=1, maximum=512),
+    query_queue_length=env.env_int("PHLARE_QUERY_QUEUE_LENGTH", _ingest.query_queue_length, unit="queries", minimum=1),
+    query_memory_bytes=env.env_bytes("PHLARE_QUERY_MEMORY_BYTES", _ingest.query_memory_bytes, minimum=1 << 20),
+    slow_query_seconds=env.env_duration("PHLARE_SLOW_QUERY_SECONDS", _ingest.slow_query_seconds),
     query_max_blocks=env.env_int("PHLARE_QUERY_MAX_BLOCKS", _ingest.query_max_blocks, unit="blocks", minimum=1),
     core_hour_price=env.env_price("PHLARE_CORE_HOUR_PRICE"),
     currency=env.env_text("PHLARE_CURRENCY"),
@@ -216,6 +220,7 @@ _database = service_urls.database(
 if isinstance(_database, Problem):
     env.problems.append(_database)
     _database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
+_database["STATEMENT_TIMEOUTS"] = service_urls.statement_timeouts(ROLE, INGEST.query_deadline_seconds)
 DATABASES = {"default": _database}
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 

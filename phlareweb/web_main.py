@@ -14,6 +14,7 @@ import resource
 import signal
 import sys
 import tempfile
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -26,8 +27,8 @@ from granian.http import HTTP1Settings
 from granian.server import Server
 
 from phlareweb.config.env import Environment
-from phlareweb.config.web_server import BACKLOG, MAX_CONNECTIONS, OTHER_FILES, connections_within, web_server
-from phlareweb.gateway.application import load_gateway
+from phlareweb.config.web_server import BACKLOG, MAX_CONNECTIONS, OTHER_FILES, WebServer, connections_within, web_server
+from phlareweb.gateway import event_loop  # noqa: F401 (registers the workers' event loop)
 
 #: The grace period for in-flight requests at shutdown.
 KILL_SECONDS = 12
@@ -83,9 +84,20 @@ def _serve(arguments: argparse.Namespace) -> None:
         after_in_child=partial(_reset_worker_signals, os.getpid()),
     )
     try:
-        server.serve(target_loader=partial(load_gateway, _WSGI_MODULE, chosen), wrap_loader=False)
+        server.serve(target_loader=partial(_load_gateway, chosen), wrap_loader=False)
     except FatalError:
         sys.exit(1)
+
+
+def _load_gateway(settings: WebServer) -> Callable[..., object]:
+    """Return a worker's application. The imports are here, because only the workers set up Django."""
+    from phlareweb.wsgi import application
+
+    # isort: split
+    from ingest.wiring.queries import ADMISSION
+    from phlareweb.gateway.application import Gateway
+
+    return Gateway(application, settings, ADMISSION)
 
 
 def _reset_worker_signals(parent: int) -> None:

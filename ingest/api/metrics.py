@@ -18,10 +18,11 @@ from ingest.application.own_metrics import collected
 from ingest.distributor.types import Outcome, PushResult
 from ingest.operations.duties import DutyState
 from ingest.profiles.pprof.language import Language
-from ingest.profiles.reasons import Reason
+from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason
 from ingest.profiles.suspects import Suspect
 from ingest.profiles.tenant_limits.limit_report import in_unit
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitKind
+from ingest.scheduling.cancellation import is_cancelled
 from ingest.wiring.outcomes import record_request, record_shed_push
 from ingest.wiring.tenants import get_tenant_settings
 
@@ -58,6 +59,8 @@ def observe_request(method: str, route: str, status: int, seconds: float, scope:
 
     With the ``scope`` of a push or a query, its outcome also counts for the server's health.
     """
+    if status == HTTPStatus.SERVICE_UNAVAILABLE and is_cancelled():
+        status = HTTP_STATUS[ConnectCode.CANCELED]  # no failure of the server, which would fire an alert
     _request_seconds(method, route, status).observe(seconds)
     record_request(scope, status, seconds)
 

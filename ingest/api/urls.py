@@ -44,6 +44,7 @@ from ingest.api.rest.push import PushView
 from ingest.api.rest.receivers import ReceiversView, ReceiverTestView, ReceiverView
 from ingest.api.rest.releases import ReleasesView
 from ingest.api.rest.reports import ComparisonFileView, ReportView
+from ingest.api.rest.running_queries import RunningQueriesView, RunningQueryView
 from ingest.api.rest.silences import SilencesView, SilenceView
 from ingest.api.rest.unknown import UnknownView
 from ingest.api.rest.upload import InspectFunctionView, InspectView, TimeOrderView, UploadView
@@ -187,6 +188,8 @@ urlpatterns = [
     *_ACCESS,
     path("api/v1/health", status.HealthView.as_view(), name="health"),
     path("api/v1/status", status.StatusView.as_view(), name="status-document"),
+    path("api/v1/status/queries", RunningQueriesView.as_view()),
+    path("api/v1/status/queries/<uuid:query>", RunningQueryView.as_view()),
     path("api/v1/status/config", configuration.ConfigurationView.as_view(), name="configuration"),
     path("api/v1/status/config/diff", configuration.ConfigurationDiffView.as_view(), name="configuration-diff"),
     path(

@@ -16,6 +16,7 @@ from ingest.adapters.catalogue.storages_bucket import check_block_storage
 from ingest.adapters.cluster.health_probes import HealthLogLeader, HealthProbe
 from ingest.adapters.cluster.ingester_status import PeriodicWork, listen
 from ingest.adapters.cluster.outcome_buckets import read_buckets, share_outcomes
+from ingest.adapters.cluster.query_reports import read_reports
 from ingest.adapters.cluster.service_checks import check_database, read_storage_facts
 from ingest.adapters.tenants import tenant_records
 from ingest.adapters.tenants.tenant_records import SHARD_SIZE
@@ -23,6 +24,7 @@ from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.adapters.write_path.redis_memory import RedisMemory
 from ingest.adapters.write_path.redis_shards import RedisShardMonitor, with_queue_redises
 from ingest.application.access import access_problems
+from ingest.application.running_queries import exchange_reports
 from ingest.clock import unix_ms
 from ingest.jit import compilation
 from ingest.operations.duties import DutyStatus, tick_patience_seconds
@@ -32,6 +34,7 @@ from ingest.operations.health_status import HealthState, HealthStatus, faulty_su
 from ingest.operations.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
 from ingest.operations.outages import Outages
 from ingest.operations.outcomes import HEALTH_BUCKETS, RecentOutcomes, judge_outcomes
+from ingest.operations.query_load import QueryLoad
 from ingest.operations.storage_monitor import StorageMonitor
 from ingest.operations.watch import PERIOD_SECONDS, HealthWatch
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -131,6 +134,7 @@ def _collect_facts() -> HealthFacts:
         is_young=uptime_seconds() < START_SECONDS,
         storage=storage.facts(),
         hides_tenants=settings.ACCESS_ENABLED,
+        query_queues=() if Service.REDIS in found.away else exchange_reports().queues,
     )
     return replace(facts, outcomes=_share_outcomes(facts))
 
@@ -181,6 +185,7 @@ def collect_once() -> HealthFacts:
     ring, ring_ms, is_full = Snapshot(RingDesc(), config.rules), unix_ms(), False
     reports: Mapping[str, IngesterReport] = {}
     duties: tuple[DutyStatus, ...] = ()
+    query_load = QueryLoad()
     several, roster, outcomes = None, NO_ROSTER, RecentOutcomes()
     try:
         stored = RedisRingStore(client, config.name).load()
@@ -193,6 +198,7 @@ def collect_once() -> HealthFacts:
             statuses, unix_ms()
         )
         duties = statuses.duties(outages)
+        query_load = read_reports(client)
         if settings.QUEUE_REDIS_URLS:
             several = RedisShardMonitor(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
             several.poll()
@@ -214,6 +220,7 @@ def collect_once() -> HealthFacts:
         roster=roster,
         outcomes=outcomes,
         duties=duties,
+        query_queues=query_load.queues,
     )
     return with_queue_redises(facts, several, settings.INGEST.max_queue_messages)
 

@@ -9,7 +9,7 @@ from uuid import UUID
 from ingest.adapters.read_path.cancellation import CancelledQueries
 from ingest.adapters.read_path.query_progress import QueryProgress
 from ingest.query_executor.progress import reporting_progress
-from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
+from ingest.scheduling.cancellation import reading_while
 from ingest.wiring import processes
 from ingest.wiring.singleton import singleton
 
@@ -30,14 +30,5 @@ def get_query_progress() -> QueryProgress:
 def running_query(query: UUID) -> Iterator[None]:
     """Assign this query id to the reads in the ``with`` block, so that they can be cancelled and report progress."""
     is_wanted = get_cancelled_queries().watch(query)
-    with processes.reading_while(is_wanted), reporting_progress(get_query_progress().count(query)):
+    with reading_while(is_wanted), reporting_progress(get_query_progress().count(query)):
         yield
-
-
-def is_cancelled() -> bool:
-    """Return whether the client has cancelled the query of the enclosing :func:`running_query`."""
-    try:
-        check_wanted()
-    except QueryCancelledError:
-        return True
-    return False

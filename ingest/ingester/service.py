@@ -6,10 +6,10 @@ import os
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from enum import StrEnum
+from functools import partial
 
 import structlog
 
@@ -23,15 +23,18 @@ from ingest.profiles.record.acks import AckCode
 from ingest.query_executor.executor import execute_read_ahead
 from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
+from ingest.scheduling.cancellation import check_wanted, reading_while
+from ingest.scheduling.errors import QueryCancelledError
+from ingest.scheduling.fair_executor import FairExecutor
+from ingest.scheduling.fair_scheduler import Capacity
 from ingest.storage.block.shipper import UploadStats
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import WalError
-from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted, reading_while
 
 log = structlog.get_logger(__name__)
 
-#: Concurrent reads. Kernels and Parquet decoding release the GIL; more threads would only contend.
-READ_THREADS = 2
+#: Concurrent reads. Kernels and Parquet decoding release the GIL; more regular slots would only contend.
+READ_CAPACITY = Capacity(slots=2, client_reserve=1, tenant_reserve=2)
 #: Interval between progress lines during a replay.
 _PROGRESS_SECONDS = 2.0
 #: How long a check of the WAL files waits for a running commit.
@@ -123,7 +126,7 @@ class Ingester:
         self._on_commit = on_commit
         self.committer = Committer(instance, store, self._committed, on_crash)
         self.maintenance = Maintenance(store, self.committer, bucket, register, maintenance, on_shipped)
-        self._readers = ThreadPoolExecutor(READ_THREADS, thread_name_prefix="read")
+        self._readers = FairExecutor(READ_CAPACITY, "read")
         self.phase = Phase.STARTING
         self._replayed_bytes = 0
         self._replay_total_bytes = 0
@@ -183,15 +186,17 @@ class Ingester:
     def read(
         self,
         request: ReadRequest,
-        reply: Callable[[ReadReply | str], None],
+        reply: Callable[[ReadReply | str, float], None],
         is_wanted: Callable[[], bool],
         lease_problem: Callable[[], str],
+        client: str = "",
     ) -> None:
         """Execute a request on a reader thread, unless ``lease_problem`` returns why this process must not.
 
-        ``reply`` is called with the result or an error message. If the query was cancelled, ``reply`` is not called.
+        Tenants take turns, and so do the clients of a tenant. ``reply`` is called with the result or an error message,
+        and the CPU seconds that it took. If the query was cancelled, ``reply`` is not called.
         """
-        self._readers.submit(self._read, request, reply, is_wanted, lease_problem)
+        self._readers.submit(request.tenant, client, partial(self._read, request, reply, is_wanted, lease_problem))
 
     def flush(self) -> bool:
         """Write and upload all heads. Return whether all steps succeeded."""
@@ -239,7 +244,7 @@ class Ingester:
     def close(self) -> None:
         """Stop all threads and close the WALs."""
         self.maintenance.close()
-        self._readers.shutdown(wait=True)
+        self._readers.shutdown()
         self.committer.drain()
         self._store.close()
         self._lock_of_directory.release(is_uploaded=self._is_open and not self._store.has_unshipped())
@@ -268,19 +273,20 @@ class Ingester:
     def _read(
         self,
         request: ReadRequest,
-        reply: Callable[[ReadReply | str], None],
+        reply: Callable[[ReadReply | str, float], None],
         is_wanted: Callable[[], bool],
         lease_problem: Callable[[], str],
     ) -> None:
+        started_cpu_seconds = time.thread_time()
         try:
             with reading_while(is_wanted):
                 result = lease_problem() or self._execute(request)
-            reply(result)
+            reply(result, time.thread_time() - started_cpu_seconds)
         except QueryCancelledError:
             return
         except Exception as error:  # the querier must be notified of any failure
             log.exception("read_failed", op=request.op, tenant=request.tenant)
-            reply(f"{type(error).__name__}: {error}")
+            reply(f"{type(error).__name__}: {error}", time.thread_time() - started_cpu_seconds)
         finally:
             self._store.trim_memory(request.tenant)
 

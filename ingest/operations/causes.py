@@ -87,7 +87,11 @@ _WANTED = frozenset({Condition.JOINING, Condition.LEAVING, Condition.READ_ONLY})
 
 _OF_SERVICES = {
     Service.REDIS: ("Redis does not respond.", "Start it, or correct PHLARE_REDIS_URL."),
-    Service.DATABASE: ("The database does not respond.", "Start it, or correct PHLARE_DATABASE_URL."),
+    Service.DATABASE: (
+        "The database does not respond.",
+        "If /status names a lock, wait for its session or end it. Otherwise start the database, or correct "
+        "PHLARE_DATABASE_URL.",
+    ),
     Service.BUCKET: (
         "The bucket cannot be used, so queries find only what ingesters still hold.",
         "See /status for the error, and check the settings PHLARE_S3_* or PHLARE_BUCKET_DIR.",
@@ -117,7 +121,10 @@ _OF_DUTIES = {
         "No worker has executed a read for {time}, so queries that need the bucket fail.",
         "Check that a worker consumes phlare.blocks, and that the bucket does not hang.",
     ),
-    Duty.RULES: ("Rules have not been evaluated for {time}, so no alert fires.", "See the workers' logs."),
+    Duty.RULES: (
+        "Rules have been due for {time} without being evaluated, so their alerts are late or do not fire.",
+        "See the lag of each group on /alerts, and the workers' logs.",
+    ),
     Duty.CHECKS: (
         "The checks for findings have not completed for {time}, so no incident is reported.",
         "See the workers' logs.",
@@ -161,11 +168,12 @@ _OF_REDISES = {
 _OF_FAILURES = {
     FailureReason.OVERLOAD: (
         "the web processes are overloaded",
-        "Add CPUs or web processes, or lower the tenants' ingestion rate limits.",
+        "Add CPUs or web processes, or lower the tenants' ingestion rate limits. See /status for heavy queries, which "
+        "use the same CPUs.",
     ),
     FailureReason.DEADLINE: (
         "they missed their deadline",
-        "Check the CPU load, and see /status and /ring for a slow component.",
+        "Check the CPU load, and see /status and /ring for heavy queries or a slow component.",
     ),
     FailureReason.UNAVAILABLE: (
         "a component was unavailable",
@@ -181,6 +189,20 @@ def failures_cause(requests: str, failures: Failures) -> HealthCause:
     kind = "overload" if failures.reason is FailureReason.OVERLOAD else f"failing-{requests}"
     text = f"Recent {requests} failed ({failures.failed} of {failures.total}), mostly because {reason}."
     return HealthCause(kind, text, advice)
+
+
+def query_overload_cause(facts: HealthFacts) -> HealthCause | None:
+    """Return the cause for queries that wait too long for a thread or are rejected, or None if there are none."""
+    overloaded = [queue for queue in facts.query_queues if queue.is_overloaded]
+    if not overloaded:
+        return None
+    text = f"Queries arrive faster than they finish: {sum(queue.queued for queue in overloaded)} are queued"
+    text += ", and some were rejected." if any(queue.has_rejections for queue in overloaded) else "."
+    return HealthCause(
+        "query-overload",
+        text + _tenants_affected((queue.tenant for queue in overloaded), facts.hides_tenants),
+        "See /status for the queries and their clients. Send fewer or cheaper queries, or add CPUs and web processes.",
+    )
 
 
 def causes_of(facts: HealthFacts, found: Mapping[str, Condition], lacks_copies: bool) -> Iterator[HealthCause]:

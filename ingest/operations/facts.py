@@ -9,6 +9,7 @@ from enum import StrEnum
 from ingest.operations.duties import DutyStatus
 from ingest.operations.identity import Mismatch
 from ingest.operations.outcomes import RecentOutcomes
+from ingest.operations.query_load import QueueLoad
 from ingest.storage.files.fs import unescape_component
 from ring.core.desc import MAIN_REDIS, Instance
 from ring.core.hashring import Snapshot
@@ -128,6 +129,7 @@ class HealthFacts:
     hides_tenants: bool = False  #: health needs no login, so with access control it must not name a tenant
     outcomes: RecentOutcomes = field(default_factory=RecentOutcomes)
     duties: tuple[DutyStatus, ...] = ()
+    query_queues: tuple[QueueLoad, ...] = ()  #: of all web processes, the longest first
 
     def is_reached(self, member: Instance) -> bool:
         """Return whether pushes can reach an ingester, that is, whether the Redis server with its queue is working."""

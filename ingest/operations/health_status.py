@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any
 
-from ingest.operations.causes import HealthCause, causes_of, failures_cause
+from ingest.operations.causes import HealthCause, causes_of, failures_cause, query_overload_cause
 from ingest.operations.duties import Duty
 from ingest.operations.facts import (
     CONGESTED,
@@ -190,6 +190,11 @@ def _judge(facts: HealthFacts) -> HealthStatus:
     if queries is Coverage.ALL and (failures := facts.outcomes.failing.get(QUERIES)):
         queries = Coverage.SOME
         causes += (failures_cause("queries", failures),)
+    # While a component fails, queries pile up as a consequence.
+    if _queries(facts, found) is Coverage.ALL and (overload := query_overload_cause(facts)):
+        causes += (overload,)
+        if any(queue.has_rejections for queue in facts.query_queues):
+            queries = Coverage.SOME
     if causes and all(cause.passes for cause in causes):
         state = HealthState.STARTING
     elif Coverage.NONE in (pushes, queries):

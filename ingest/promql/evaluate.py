@@ -52,6 +52,8 @@ from ingest.promql.syntax import (
     metric_name,
     milliseconds,
 )
+from ingest.scheduling.account import reserve_memory
+from ingest.scheduling.cancellation import check_wanted
 from ingest.time_units import MS_PER_SECOND
 
 Value = Vector | Scalar | str
@@ -84,11 +86,15 @@ class Settings:
     subquery_step_ms: int = 60_000  #: default step of subqueries
     max_values: int = 20_000_000  #: limit for series times steps in one vector
     max_seconds: float = 120.0  #: timeout for a query that is evaluated in parts; Prometheus' default
+    #: Takes the start and the end of a window in Unix milliseconds, and raises an error if the window is too long.
+    check_window: Callable[[int, int], object] = lambda _start_ms, _end_ms: None
 
 
 DEFAULTS: Final = Settings()
 #: A range with too many samples is retried in parts. The first part is this fraction (1/n) of the steps.
 _FIRST_PARTS: Final = 8
+#: Peak memory per series and step of a vector: its value and its window, and the temporary copies of an operation.
+_BYTES_PER_VALUE: Final = 48
 #: Name suffixes of counters. The rate of any other metric may be meaningless.
 _OF_COUNTERS: Final = ("_total", "_sum", "_count", "_bucket")
 
@@ -146,6 +152,7 @@ class Evaluator:
             size *= 2 if may_grow else 1
 
     def _check_time(self) -> None:
+        check_wanted()
         if self._seconds() > self._until:
             limit = self._settings.max_seconds
             raise QueryError(f"the query took longer than {limit:g} seconds; choose fewer series or a shorter range")
@@ -187,6 +194,7 @@ class Evaluator:
     # ------------------------------------------------------------------------------------------------ expressions
 
     def _at(self, node: Any, steps: I64) -> Value:
+        check_wanted()
         match node:
             case ast.NumberLiteral():
                 return np.full(len(steps), node.val)
@@ -294,6 +302,7 @@ class Evaluator:
         If ``are_times`` is true, the values are the samples' timestamps in seconds. ``source`` replaces the query's.
         """
         ends = self._moved(node, steps)
+        self._check_window(ends, 0)
         lookback_ms = self._settings.lookback_ms
         for series in self._pages(source or self._source, node, ends, lookback_ms):
             windows = windows_of(series, ends, lookback_ms, steps)
@@ -318,6 +327,7 @@ class Evaluator:
             raise QueryError(f"expected a range such as x[5m], got {node}")
         selector, length_ms = node.vector_selector, milliseconds(node.range)
         ends = self._moved(selector, steps)
+        self._check_window(ends, length_ms)
         for series in self._pages(self._source, selector, ends, length_ms, at_once=at_once):
             yield windows_of(series.without_stale(), ends, length_ms, steps)
 
@@ -346,6 +356,13 @@ class Evaluator:
                 "longer step"
             )
             raise QueryError(message)
+        reserve_memory(series * steps * _BYTES_PER_VALUE)
+
+    def _check_window(self, ends: I64, length_ms: int) -> None:
+        """Check how far a selector reads beyond the length of the query's range, through its window and subqueries."""
+        subqueries_ms = max(0, int(ends[-1] - ends[0]) - (self.when.end_ms - self.when.start_ms))
+        if window_ms := subqueries_ms + length_ms:
+            self._settings.check_window(int(ends[-1]) - window_ms, int(ends[-1]))
 
     def _subquery(self, node: ast.SubqueryExpr, steps: I64) -> Windows:
         ends = self._moved(node, steps)

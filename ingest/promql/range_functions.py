@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
 
 from ingest.promql import window_kernels as kernels
 from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Labels, QueryError, Scalar, Series, Vector
+from ingest.scheduling.cancellation import check_wanted
 from ingest.time_units import MS_PER_SECOND
+
+#: A kernel visits about this many samples between two checks for cancellation, which takes a fraction of a second.
+_SAMPLES_PER_BATCH: Final = 5_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +37,17 @@ class Windows:
         """Return which windows have samples."""
         return self.high > self.low
 
+    def batches(self) -> Iterator[slice]:
+        """Yield ranges of series for a kernel that visits every sample of every window. Raises QueryCancelledError."""
+        if len(self.values) * len(self.ends_ms) <= _SAMPLES_PER_BATCH:
+            yield slice(None)
+            return
+        batch_numbers = np.cumsum(self.high.sum(axis=1) - self.low.sum(axis=1)) // _SAMPLES_PER_BATCH
+        starts = np.flatnonzero(np.diff(batch_numbers, prepend=-1)).tolist()
+        for start, stop in pairwise([*starts, len(batch_numbers)]):
+            check_wanted()
+            yield slice(start, stop)
+
     def result(self, values: F64, present: Flags) -> Vector:
         """Wrap per-window values in a vector, with the metric names intact."""
         return Vector(self.labels, values, present)
@@ -49,7 +65,8 @@ def windows_of(series: Series, ends_ms: I64, length_ms: int, steps_ms: I64) -> W
 def reduced(windows: Windows, operation: int) -> F64:
     """Apply a kernel reduction to each window. Empty windows give 0."""
     result = np.zeros(windows.low.shape)
-    kernels.reduce_windows(operation, windows.values, windows.low, windows.high, result)
+    for rows in windows.batches():
+        kernels.reduce_windows(operation, windows.values, windows.low[rows], windows.high[rows], result[rows])
     return result
 
 
@@ -76,10 +93,11 @@ def _taking(place: Callable[[Windows], I64], *, times: bool = False) -> Callable
 def _increase(*, is_counter: bool, is_rate: bool) -> Callable[[Windows], Vector]:
     def increase(windows: Windows) -> Vector:
         values, present = np.zeros(windows.low.shape), np.zeros(windows.low.shape, np.bool_)
-        kernels.increases(
-            windows.times_ms, windows.values, windows.low, windows.high, windows.ends_ms, windows.length_ms, is_counter,
-            values, present,
-        )  # fmt: skip
+        for rows in windows.batches():
+            kernels.increases(
+                windows.times_ms, windows.values, windows.low[rows], windows.high[rows], windows.ends_ms,
+                windows.length_ms, is_counter, values[rows], present[rows],
+            )  # fmt: skip
         return windows.result(values / (windows.length_ms / MS_PER_SECOND) if is_rate else values, present)
 
     return increase
@@ -106,9 +124,9 @@ def _last_step(*, is_rate: bool) -> Callable[[Windows], Vector]:
 def _regression(windows: Windows, origins_ms: I64) -> tuple[F64, F64, Flags]:
     slopes, intercepts = np.zeros(windows.low.shape), np.zeros(windows.low.shape)
     present = np.zeros(windows.low.shape, np.bool_)
-    kernels.regressions(
-        windows.times_ms, windows.values, windows.low, windows.high, origins_ms, slopes, intercepts, present
-    )
+    for rows in windows.batches():
+        low, high, results = windows.low[rows], windows.high[rows], (slopes[rows], intercepts[rows], present[rows])
+        kernels.regressions(windows.times_ms, windows.values, low, high, origins_ms[rows], *results)
     return slopes, intercepts, present
 
 
@@ -156,7 +174,8 @@ OF_ONE_RANGE: Final[Mapping[str, Callable[[Windows], Vector]]] = {
 def quantile_over_time(part: Scalar, windows: Windows) -> Vector:
     """Return the quantile of each window."""
     values = np.zeros(windows.low.shape)
-    kernels.quantiles(windows.values, windows.low, windows.high, part, values)
+    for rows in windows.batches():
+        kernels.quantiles(windows.values, windows.low[rows], windows.high[rows], part, values[rows])
     return windows.result(values, windows.filled)
 
 
@@ -176,5 +195,7 @@ def double_exponential_smoothing(windows: Windows, factor: Scalar, trend: Scalar
         if not ((given >= 0) & (given <= 1)).all():
             raise QueryError(f"invalid {name} factor: it has to be between 0 and 1")
     values, present = np.zeros(windows.low.shape), np.zeros(windows.low.shape, np.bool_)
-    kernels.smoothed(windows.values, windows.low, windows.high, factor, trend, values, present)
+    for rows in windows.batches():
+        low, high = windows.low[rows], windows.high[rows]
+        kernels.smoothed(windows.values, low, high, factor, trend, values[rows], present[rows])
     return windows.result(values, present)

@@ -7,7 +7,10 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from dataclasses import dataclass, replace
+from functools import partial
+from operator import call
 from typing import Any, Final, Protocol, TypeVar
 
 import structlog
@@ -24,10 +27,11 @@ from ingest.profiles.stacks.columns import Labels
 from ingest.querier.history_estimate import HistoryEstimate
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.query_executor.progress import current
+from ingest.scheduling.account import call_and_charge
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
-from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.reader import HourSums, RollupQuery, read_function
 from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR, NS_PER_MS
@@ -282,7 +286,8 @@ class History:
 
         pool = ThreadPoolExecutor(_AT_ONCE, "history")
         try:
-            each = pool.map(read_rollup, [rollup for _, rollup in stored])
+            reads = [partial(copy_context().run, call_and_charge, partial(read_rollup, rollup)) for _, rollup in stored]
+            each = pool.map(call, reads)
             for (tenant, rollup), found in zip(stored, each, strict=True):
                 check_wanted()
                 progress.add(1)
@@ -290,8 +295,6 @@ class History:
                     missing.append(_hours_of(rollup.min_time_ns, rollup.max_time_ns))
                 else:
                     yield tenant, rollup, found
-        except QueryCancelledError as error:
-            raise UnavailableError("The client cancelled the query.") from error
         finally:
             pool.shutdown(cancel_futures=True)
 

@@ -29,6 +29,7 @@ from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.query_executor.messages import ALL_AT_ONCE, Page, ReadOp, ReadReply, distinct_labels, i64_column
 from ingest.query_executor.samples import MAX_SAMPLES, decoded, in_runs
+from ingest.scheduling.account import call_and_charge
 from ingest.storage.metrics.exemplars import EXEMPLAR, exemplar_of, of_exemplars
 from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.metrics.samples import METADATA, Samples, labels_of, merged_by_kind
@@ -209,7 +210,7 @@ def _read_ahead(fetch: Callable[[Page], list[ReadReply]], pages: Sequence[Page])
     coming: deque[Future[list[ReadReply]]] = deque()
     try:
         for page in pages:
-            coming.append(readers.submit(copy_context().run, fetch, page))
+            coming.append(readers.submit(copy_context().run, call_and_charge, partial(fetch, page)))
             if len(coming) > _PAGES_AHEAD:
                 yield coming.popleft().result()
         while coming:

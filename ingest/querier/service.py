@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Sequence
+from copy import copy
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -20,7 +21,7 @@ from ingest.profiles.flamegraph.tree_encoding import encode_tree
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SAMPLE_LABELS
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
-from ingest.profiles.labels.selector import matchers_to_json
+from ingest.profiles.labels.selector import matchers_to_json, selector_text
 from ingest.profiles.limits import Limits, strictest
 from ingest.profiles.pprof.encode import encode_pprof
 from ingest.profiles.processes import process_label_names
@@ -80,6 +81,7 @@ from ingest.query_executor.messages import (
 )
 from ingest.query_executor.samples import OF_SAMPLES
 from ingest.query_executor.series_limit import MAX_TRUNCATED
+from ingest.scheduling.account import note_query
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
 from ingest.time_units import NS_PER_MS
 
@@ -130,6 +132,7 @@ class Querier:
         self._limits_of = limits_of
         self._now_ms = now_ms
         self._rotation = itertools.count()
+        self._applies_length_limit = True
 
     def profile_types(
         self, tenants: tuple[str, ...], start_ms: int, end_ms: int
@@ -173,6 +176,16 @@ class Querier:
         return Querier(
             self._fanout.over(catalogue, deletions), self._limits_of, self._now_ms, comparer_of=self._comparer_of
         )
+
+    def with_any_length(self) -> Querier:
+        """Return a querier that does not apply ``max_query_length``.
+
+        That limit is about the range that a user requests. This querier is for callers that have checked that range and
+        add margins to it, and for the server's own reads of fixed ranges.
+        """
+        unlimited = copy(self)
+        unlimited._applies_length_limit = False
+        return unlimited
 
     def bounds(self, sel: Selection) -> tuple[int, int]:
         """Return the part of the selection's time range that the tenant limits allow, with both ends inclusive.
@@ -518,6 +531,7 @@ class Querier:
     def _read(
         self, sel: Selection, request: ReadRequest, read: Callable[[ReadRequest], FanoutResult], may_use_sums: bool
     ) -> FanoutResult:
+        note_query(lambda: f"{selector_text(sel.conditions)} from {_utc(sel.start_ms)} until {_utc(sel.end_ms)}")
         request = self._limited(sel, request)
         if self._sums is not None and may_use_sums:
             read = partial(self._sums.read, read_profiles=read)
@@ -582,7 +596,7 @@ class Querier:
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
         start_ms = max(start_ms, oldest_ms)
         longest_ms = limits.max_query_length_ns // NS_PER_MS
-        if longest_ms and end_ms - start_ms > longest_ms:
+        if self._applies_length_limit and longest_ms and end_ms - start_ms > longest_ms:
             message = f"The range is {end_ms - start_ms} ms long; the limit max_query_length is {longest_ms} ms."
             raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, message))
         return start_ms, end_ms

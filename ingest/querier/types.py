@@ -20,6 +20,7 @@ from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import Labels
 from ingest.profiles.stacks.frame_options import EVERY_FRAME, FrameOptions
+from ingest.scheduling.errors import UnavailableError as UnavailableError  # noqa: PLC0414 (exported)
 
 T = TypeVar("T")
 
@@ -186,10 +187,6 @@ class QueryRejectedError(Exception):
     def __init__(self, rejection: Rejection) -> None:
         super().__init__(rejection.message)
         self.rejection = rejection
-
-
-class UnavailableError(Exception):
-    """The query cannot run now, for example because the ring or a store is unavailable. Retrying may help."""
 
 
 _gaps: ContextVar[list[SourceReport] | None] = ContextVar("gaps", default=None)

@@ -31,9 +31,9 @@ from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import joined
 from ingest.query_executor.sums import execute_on_sums
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.block.reader import Block
 from ingest.storage.metrics.block import SampleBlock
-from ingest.storage.parts.cancellation import check_wanted
 
 #: Operations whose results are small but expensive to compute. Per-step function sums are not cached, because the step
 #: boundaries shift with the current time.

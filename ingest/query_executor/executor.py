@@ -51,8 +51,8 @@ from ingest.query_executor.selection import MatchingRows
 from ingest.query_executor.series_limit import TooManySeriesError, check_series
 from ingest.query_executor.time_weights import IntegralTimeline, TimedRows, timed_rows, timestamps_of
 from ingest.query_executor.timeline import Timeline, add_points, add_to_heatmap, steps_of, values_of
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.files.errors import StorageError
-from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.costs import costs_of_rows, encode_costs
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.group_sums import GroupSums

@@ -11,7 +11,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.query_executor.messages import LabelCardinality, ReadOp, ReadReply, ReadRequest, encode_labels
 from ingest.query_executor.series_limit import check_series, check_values
-from ingest.storage.parts.cancellation import check_wanted
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.parts.grouping import sum_by
 from ingest.storage.parts.part import Part
 from ingest.storage.parts.series_table import Series, group_rows_by, group_series

@@ -25,10 +25,10 @@ from ingest.query_executor.messages import (
     i64_bytes,
     i64_column,
 )
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.files.errors import StorageError
 from ingest.storage.metrics.order import SeriesRange, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
-from ingest.storage.parts.cancellation import check_wanted
 from ingest.time_units import NS_PER_MS
 
 OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})

@@ -31,7 +31,7 @@ from ingest.query_executor.messages import (
 )
 from ingest.query_executor.series_limit import check_series
 from ingest.query_executor.timeline import steps_of
-from ingest.storage.parts.cancellation import check_wanted
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.parts.grouping import group_rows
 from ingest.storage.parts.part import Rows, RowSource
 from ingest.storage.parts.series_table import group_rows_by

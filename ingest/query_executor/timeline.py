@@ -21,7 +21,7 @@ from ingest.query_executor.messages import (
     i64_bytes,
     u64_bytes,
 )
-from ingest.storage.parts.cancellation import check_wanted
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.parts.group_sums import GroupSums
 from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.part import Rows, RowSource

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 import uuid
+from functools import partial
 
 from ingest.adapters.catalogue.orm_metrics import OrmMetrics
 from ingest.adapters.read_path.write_times import NOTES_WRITES
@@ -15,6 +16,7 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.metrics.sent_samples import SentHistograms, SentSamples
 from ingest.profiles.labels.selector import names_metrics
+from ingest.promql.evaluate import Settings
 from ingest.promql.series import Series
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.results_cache import DataVersion, ResultsCache, Stored
@@ -33,10 +35,26 @@ def _get_metrics_querier() -> Querier:
 
 
 def get_metrics(tenants: tuple[str, ...]) -> AllMetrics:
-    """Return a source of these tenants' stored metrics and profile metrics. The source is meant for one request."""
-    process_state = ProcessStateMetrics(ProcessStateReader(processes.get_querier()), get_duration_history())
-    profiles = ProfileMetrics(processes.get_querier(), processes.get_history(), tenants, process_state)
-    return AllMetrics(profiles, StoredSamples(_get_metrics_querier, tenants))
+    """Return a source of these tenants' stored metrics and profile metrics. The source is meant for one request.
+
+    It reads margins around the requested range, so the caller must check that range with :func:`check_length`.
+    """
+    querier = processes.get_querier().with_any_length()
+    process_state = ProcessStateMetrics(ProcessStateReader(querier), get_duration_history())
+    profiles = ProfileMetrics(querier, processes.get_history(), tenants, process_state)
+    return AllMetrics(profiles, StoredSamples(lambda: _get_metrics_querier().with_any_length(), tenants))
+
+
+def check_length(tenants: tuple[str, ...], start_ms: int, end_ms: int) -> None:
+    """Raise QueryRejectedError if a range exceeds the tenants' ``max_query_length``."""
+    has_limit = any(processes.get_limits(tenant).max_query_length_ns for tenant in tenants)
+    if has_limit and max(1, start_ms) < end_ms:
+        processes.get_querier().bounds(Selection(tenants, (), None, max(1, start_ms), end_ms))
+
+
+def get_promql_settings(tenants: tuple[str, ...]) -> Settings:
+    """Return the settings for evaluating these tenants' expressions."""
+    return Settings(check_window=partial(check_length, tenants))
 
 
 @singleton

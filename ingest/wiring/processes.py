@@ -59,7 +59,6 @@ from ingest.querier.history import History
 from ingest.querier.ports import MinimizedReads
 from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
-from ingest.storage.parts.cancellation import reading_while as _reading_while
 from ingest.wiring import tenants
 from ingest.wiring.outcomes import AckRecorder
 from ingest.wiring.singleton import singleton
@@ -322,10 +321,6 @@ def get_history() -> History:
 def get_releases() -> Releases:
     """Return the service that finds releases."""
     return Releases(get_querier(), get_history())
-
-
-#: Cancels the current thread's queries when its client disconnects.
-reading_while = _reading_while
 
 
 def get_readers() -> RingReaders:

@@ -22,6 +22,10 @@ SQLITE_BUSY_TIMEOUT_SECONDS = 20
 SILENCE_SECONDS = 20
 #: The idle time before the first TCP keepalive probe, and the interval between probes.
 PROBE_SECONDS = 5
+#: Shorter than the wait for a connection of the pool, so that the error names the lock and not the pool.
+_LOCK_TIMEOUT_SECONDS = 8.0
+#: The statement timeout also applies to pages and sign-ins, which a very short query deadline must not break.
+_MIN_STATEMENT_TIMEOUT_SECONDS = 10.0
 #: The connect timeout for PostgreSQL.
 _POSTGRESQL_CONNECT_SECONDS = 5
 
@@ -73,6 +77,20 @@ def database(url: str, default_file: Path, variable: str, max_connections: int =
         "DISABLE_SERVER_SIDE_CURSORS": True,
         "OPTIONS": options,
     }
+
+
+def statement_timeouts(role: str, query_deadline_seconds: float) -> dict[str, float]:
+    """Return PostgreSQL's timeouts for the statements of a process with this ``PHLARE_ROLE``, in seconds.
+
+    A server does not wait long for a lock, such as a migration's, because its threads would use up its connections.
+    Only a web process limits the whole statement: the jobs of workers may need longer. Commands have no timeouts.
+    """
+    if not role:
+        return {}
+    timeouts = {"lock_timeout": _LOCK_TIMEOUT_SECONDS}
+    if role == "web":
+        timeouts["statement_timeout"] = max(query_deadline_seconds, _MIN_STATEMENT_TIMEOUT_SECONDS)
+    return timeouts
 
 
 def _url_per_host(url: str) -> list[str]:

@@ -10,44 +10,56 @@ endpoint allows, and calls the application again. A view must therefore have no 
 
 This way the gateway needs no table of routes and their limits.
 
-During an overload, requests queue for a thread. A push that has waited too long is rejected unread. That bounds the
-wait of all requests, so the threads store only pushes whose clients are still waiting.
+Pushes, probes and reads each have their own threads, and reads have their own buffers for bodies. During an overload,
+a push that has waited too long for a thread is rejected unread, so the threads store only pushes whose clients are
+still waiting. A read waits for its turn in :mod:`ingest.querier.admission`, and is stopped if its client leaves.
+
+This module can be imported only after Django is set up.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Generator
+from functools import partial
 from http import HTTPStatus
-from importlib import import_module
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
-from django.core.signals import request_finished
 from granian.rsgi import HTTPProtocol, Scope  # type: ignore[attr-defined]
 
-from ingest.profiles.budget import RequestBudget, check_response
+from ingest.api.access.queues import origin_of
+from ingest.api.metrics import observe_unread_request
+from ingest.api.request_classes import RequestClass, Route, route_of
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
+from ingest.querier.admission import CANCELLED_MESSAGE, Query, QueryAdmission, QueryOutcome
 from phlareweb.config.web_server import WebServer
+from phlareweb.gateway.disconnects import DisconnectWatch
 from phlareweb.gateway.environ import build_environ
 from phlareweb.gateway.event_loop import InlineEventLoop
 from phlareweb.gateway.request_body import BodyError, BodyReceiver, RequestBody
+from phlareweb.gateway.responses import (
+    BodyRequest,
+    WholeResponse,
+    WsgiApplication,
+    call_with_body,
+    call_without_body,
+    error_response,
+)
 from phlareweb.gateway.thread_pool import ThreadPool
 
-WsgiApplication = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
-#: Counts a request by method, route, status and seconds.
-RequestObserver = Callable[[str, str, int, float], None]
+#: One call of the application.
+Call = Callable[[], WholeResponse | BodyRequest]
+#: Makes a call on a suitable thread, on which the request's coroutine then continues.
+CallRunner = Callable[[Call], Awaitable[WholeResponse | BodyRequest]]
 
 #: The route under which the gateway's own rejections are counted.
 ROUTE: Final = "(gateway)"
 #: The longest wait of a push for a thread. Together with the push's deadline, it is below an agent's timeout of 10 s.
 MAX_QUEUE_SECONDS: Final = 4.0
-#: These need no I/O, and have their own threads, so that they also respond while all other requests are blocked.
-_PROBE_PATHS: Final = ("/ready", "/healthz", "/api/v1/health")
 _PROBE_THREADS: Final = 4
-_DEADLINE_CHECK_SECONDS: Final = 0.5
-_RETRY_AFTER_SECONDS: Final = 2
+#: Interval of the checks for stalled bodies and closed connections.
+_CHECK_SECONDS: Final = 0.5
 _BODY_ERRORS: Final = {
     HTTPStatus.BAD_REQUEST: (ConnectCode.INVALID_ARGUMENT, Reason.BAD_REQUEST),
     HTTPStatus.REQUEST_TIMEOUT: (ConnectCode.DEADLINE_EXCEEDED, Reason.DEADLINE),
@@ -56,131 +68,123 @@ _BODY_ERRORS: Final = {
 }
 
 
-class _BodyRequested(BaseException):
-    """Raised when the application reads a body that has not been received yet.
+class _AdmissionWait:
+    """``await`` submits a query, and continues once the query may run or never will. It is a minimal future."""
 
-    This exception bypasses the application's error handlers.
-    """
+    def __init__(self, admission: QueryAdmission, query: Query) -> None:
+        self._admission = admission
+        self._query = query
 
+    def __await__(self) -> Generator[_AdmissionWait, None, None]:
+        yield self
 
-class _PendingInput:
-    """A placeholder ``wsgi.input`` for a body that has not been received yet. Reading from it aborts the application
-    call.
-    """
-
-    def read(self, size: int = -1) -> NoReturn:
-        raise _BodyRequested
-
-    readline = read
+    def add_done_callback(self, resume: Callable[[], None], context: object = None) -> None:
+        self._admission.submit(self._query, resume)
 
 
 class Gateway:
     """The RSGI application of a web process."""
 
-    def __init__(
-        self, application: WsgiApplication, settings: WebServer, observe: RequestObserver, push_paths: tuple[str, ...]
-    ) -> None:
-        self._push_paths = push_paths
+    def __init__(self, application: WsgiApplication, settings: WebServer, admission: QueryAdmission) -> None:
         self._application = application
-        self._observe = observe
-        self._threads = ThreadPool(settings.threads)
-        self._probe_threads = ThreadPool(_PROBE_THREADS)
-        self._receiver = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
+        self._admission = admission
+        self._push_threads = ThreadPool(settings.threads, "push")
+        self._probe_threads = ThreadPool(_PROBE_THREADS, "probe")
+        self._read_threads = ThreadPool(admission.capacity.max_running, "query")
+        self._push_bodies = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
+        self._read_bodies = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
+        self._disconnects = DisconnectWatch()
 
     def __rsgi_init__(self, loop: asyncio.AbstractEventLoop) -> None:
         if not isinstance(loop, InlineEventLoop):
             raise TypeError("The gateway needs its own event loop: start it with python -m phlareweb.web_main.")
-        self._check_deadlines(loop)
+        self._check_requests(loop)
 
     async def __call__(self, scope: Scope, protocol: HTTPProtocol) -> None:
+        environ, route = build_environ(scope), route_of(scope.path)
+        match route.request_class:
+            case RequestClass.PUSH:
+                await self._serve(environ, protocol, self._push_bodies, self._run_push)
+            case RequestClass.UPLOAD:
+                await self._serve(environ, protocol, self._push_bodies, partial(_run_on, self._push_threads))
+            case RequestClass.PROBE:
+                await self._serve(environ, protocol, self._read_bodies, partial(_run_on, self._probe_threads))
+            case RequestClass.READ:
+                await self._serve_read(scope, environ, protocol, route)
+
+    async def _serve_read(self, scope: Scope, environ: dict[str, Any], protocol: HTTPProtocol, route: Route) -> None:
+        query = self._admission.open(origin_of(environ, route.pattern, route.is_of_tenant))
+        connection = scope.client if scope.http_version == "2" else query
+        abandon = partial(self._admission.stop, query, QueryOutcome.ABANDONED)
+        self._disconnects.add(connection, protocol, abandon)
+        try:
+            await self._serve(environ, protocol, self._read_bodies, partial(self._run_read, query))
+        finally:
+            self._disconnects.remove(connection, abandon)
+            self._admission.close(query)
+
+    async def _serve(
+        self, environ: dict[str, Any], protocol: HTTPProtocol, receiver: BodyReceiver, run: CallRunner
+    ) -> None:
         started = time.perf_counter()
-        environ = build_environ(scope)
         # With HTTP/2 or trailers, an empty chunk can also occur in a complete body.
-        empty_chunk_is_error = scope.http_version == "1.1" and "HTTP_TRAILER" not in environ
+        empty_chunk_is_error = environ["SERVER_PROTOCOL"] == "HTTP/1.1" and "HTTP_TRAILER" not in environ
         length = _announced_length(environ)
-        body = RequestBody(self._receiver, protocol, length, empty_chunk_is_error)
+        body = RequestBody(receiver, protocol, length, empty_chunk_is_error)
         try:
             await body.receive_if_small()
-            await self._move_to_thread(scope.path)
-            while not body.is_complete:
-                max_bytes = self._respond_without_body(environ, length or body.size_bytes, protocol)
-                if max_bytes is None:
-                    return
-                await body.receive(max_bytes)
-                await self._move_to_thread(scope.path)
-            body.release()
-            self._respond_with_body(environ, body, protocol)
+            while isinstance(result := await run(partial(self._call, environ, body, length)), BodyRequest):
+                if (length or body.size_bytes) > result.max_bytes:
+                    message = f"The body is larger than {result.max_bytes} bytes."
+                    raise BodyError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, message)
+                await body.receive(result.max_bytes)
+            protocol.response_bytes(*result)
         except BodyError as error:
-            _send_error(protocol, error.status, *_BODY_ERRORS[error.status], str(error))
-            self._observe(scope.method, ROUTE, error.status.value, time.perf_counter() - started)
+            protocol.response_bytes(*error_response(*_BODY_ERRORS[error.status], str(error), error.status.value))
+            observe_unread_request(environ["REQUEST_METHOD"], ROUTE, error.status.value, time.perf_counter() - started)
         finally:
             body.close()
 
-    async def _move_to_thread(self, path: str) -> None:
-        """Continue on a request thread. Raises BodyError if the request is a push that had to wait too long.
+    def _call(self, environ: dict[str, Any], body: RequestBody, length: int | None) -> WholeResponse | BodyRequest:
+        if not body.is_complete:
+            return call_without_body(self._application, environ, length or body.size_bytes)
+        body.release()
+        return call_with_body(self._application, environ, body.file, body.size_bytes)
 
-        ``path`` may begin with ``PHLARE_BASE_PATH``.
-        """
+    async def _run_push(self, call: Call) -> WholeResponse | BodyRequest:
+        """Raises BodyError if the push had to wait too long."""
         queued_seconds = time.monotonic()
-        await (self._probe_threads if path.endswith(_PROBE_PATHS) else self._threads)
-        if time.monotonic() - queued_seconds > MAX_QUEUE_SECONDS and path.endswith(self._push_paths):
+        await self._push_threads
+        if time.monotonic() - queued_seconds > MAX_QUEUE_SECONDS:
             raise BodyError(HTTPStatus.SERVICE_UNAVAILABLE, "The server is overloaded; nothing was stored. Try again.")
+        return call()
 
-    def _check_deadlines(self, loop: asyncio.AbstractEventLoop) -> None:
-        loop.call_later(_DEADLINE_CHECK_SECONDS, self._check_deadlines, loop)
-        self._receiver.abort_overdue()
+    async def _run_read(self, query: Query, call: Call) -> WholeResponse | BodyRequest:
+        await _AdmissionWait(self._admission, query)
+        if query.may_run:
+            await self._read_threads
+            result = self._admission.run(query, call)
+            # A cancelled read fails as unavailable, which clients would retry.
+            has_failed = isinstance(result, WholeResponse) and result.status == HTTPStatus.SERVICE_UNAVAILABLE
+            if query.is_wanted() or not has_failed:
+                return result
+        if query.outcome is QueryOutcome.REJECTED:
+            rejection = self._admission.rejection()
+            code, reason, message = CONNECT_CODE[rejection.reason], rejection.reason, rejection.message
+        else:  # a client that has left never reads this
+            code, reason, message = ConnectCode.CANCELED, Reason.QUERY_LIMIT, CANCELLED_MESSAGE
+        return error_response(code, reason, message, path=query.origin.route)
 
-    def _respond_without_body(self, environ: dict[str, Any], length: int, protocol: HTTPProtocol) -> int | None:
-        """Call the application before receiving the request body, which has at least ``length`` bytes.
-
-        Returns None if the application responded without reading the body. If the application needs the body, returns
-        the maximum body size that the endpoint accepts. Raises BodyError.
-        """
-        with RequestBudget() as budget:
-            try:
-                self._respond({**environ, "CONTENT_LENGTH": str(length), "wsgi.input": _PendingInput()}, protocol)
-                return None
-            except _BodyRequested:
-                request_finished.send(sender=type(self))  # releases this thread's database connection
-        if length > budget.max_body_bytes:
-            message = f"The body is larger than {budget.max_body_bytes} bytes."
-            raise BodyError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, message)
-        return budget.max_body_bytes
-
-    def _respond_with_body(self, environ: dict[str, Any], body: RequestBody, protocol: HTTPProtocol) -> None:
-        if body.size_bytes:
-            environ["CONTENT_LENGTH"] = str(body.size_bytes)
-        body.file.seek(0)
-        environ["wsgi.input"] = body.file
-        with RequestBudget(body.size_bytes):
-            self._respond(environ, protocol)
-
-    def _respond(self, environ: dict[str, Any], protocol: HTTPProtocol) -> None:
-        """Pass the whole response to the web server at once, so that a slow client does not occupy a request thread."""
-        head: list[Any] = []
-        parts = self._application(environ, lambda *arguments: head.extend(arguments))
-        try:
-            content = b"".join(parts)
-            if (rejection := check_response(len(content))) is None:
-                protocol.response_bytes(int(head[0][:3]), head[1], content)
-            else:
-                code = CONNECT_CODE[rejection.reason]
-                _send_error(protocol, HTTPStatus.BAD_REQUEST, code, rejection.reason, rejection.message)
-        finally:
-            if hasattr(parts, "close"):
-                parts.close()
+    def _check_requests(self, loop: asyncio.AbstractEventLoop) -> None:
+        loop.call_later(_CHECK_SECONDS, self._check_requests, loop)
+        self._push_bodies.abort_overdue()
+        self._read_bodies.abort_overdue()
+        self._disconnects.watch_open_requests()
 
 
-def load_gateway(module: str, settings: WebServer) -> Gateway:
-    """Import a module and return a gateway for its WSGI ``application``.
-
-    Each worker calls this function, because the import sets up Django.
-    """
-    application = import_module(module).application
-    from ingest.api.metrics import observe_unread_request
-    from ingest.api.push_application import PUSH_PATHS
-
-    return Gateway(application, settings, observe_unread_request, PUSH_PATHS)
+async def _run_on(threads: ThreadPool, call: Call) -> WholeResponse | BodyRequest:
+    await threads
+    return call()
 
 
 def _announced_length(environ: dict[str, Any]) -> int | None:
@@ -194,11 +198,3 @@ def _announced_length(environ: dict[str, Any]) -> int | None:
     if "CONTENT_LENGTH" in environ:
         return int(environ["CONTENT_LENGTH"])
     return None if environ["SERVER_PROTOCOL"] == "HTTP/2" else 0
-
-
-def _send_error(protocol: HTTPProtocol, status: HTTPStatus, code: ConnectCode, reason: Reason, message: str) -> None:
-    """Send an error response in a format that both REST and Connect clients understand."""
-    headers = [("Content-Type", "application/json"), ("Phlare-Reason", reason.value), ("Connection", "close")]
-    if status is HTTPStatus.SERVICE_UNAVAILABLE:
-        headers.append(("Retry-After", str(_RETRY_AFTER_SECONDS)))
-    protocol.response_str(status.value, headers, json.dumps({"code": code, "reason": reason, "message": message}))

@@ -4,8 +4,8 @@ Granian does its I/O in Rust and delivers all events to Python on one dedicated 
 each event to the loop's own thread. That adds three thread switches per request, which cost 0.3 ms of CPU time on an
 unsaturated server. Request coroutines therefore bypass the loop's thread, which only handles signals and timers.
 
-As a consequence, a request coroutine must be thread-safe. It may only await Granian's futures and a
-:class:`~phlareweb.gateway.thread_pool.ThreadPool`.
+As a consequence, a request coroutine must be thread-safe. It may only await Granian's futures, a
+:class:`~phlareweb.gateway.thread_pool.ThreadPool` and the admission of a query.
 
 This loop depends on how Granian schedules callbacks, so run ``test_request_budget.py`` after upgrading Granian.
 """
@@ -23,7 +23,7 @@ from granian.constants import Loops
 
 #: Request callbacks are scheduled with a context. Granian's shutdown callback, which must run on the loop's thread, has
 #: no context.
-_REQUEST_CONTEXT = Context()
+REQUEST_CONTEXT = Context()
 
 
 class InlineEventLoop(asyncio.SelectorEventLoop):
@@ -72,7 +72,7 @@ class _InlineTask:
                 awaited = self._coroutine.send(None)
         except StopIteration:
             return
-        awaited.add_done_callback(self.resume, context=_REQUEST_CONTEXT)
+        awaited.add_done_callback(self.resume, context=REQUEST_CONTEXT)
 
 
 @loops.register(Loops.auto)

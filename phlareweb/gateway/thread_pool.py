@@ -18,8 +18,9 @@ class ThreadPool:
     caches are warm. Surplus threads therefore stay idle after a burst, and exit after ``idle_seconds``.
     """
 
-    def __init__(self, size: int, idle_seconds: float = 30.0) -> None:
+    def __init__(self, size: int, name: str, idle_seconds: float = 30.0) -> None:
         self._size = size
+        self._name = name
         self._idle_seconds = idle_seconds
         self._lock = threading.Lock()
         self._threads = 0
@@ -43,7 +44,7 @@ class ThreadPool:
                 return
             self._threads += 1
         try:
-            threading.Thread(target=self._work, name="request", daemon=True).start()
+            threading.Thread(target=self._work, name=self._name, daemon=True).start()
         except RuntimeError:  # the system is out of threads or memory, so the task waits for an existing thread
             with self._lock:
                 self._threads -= 1

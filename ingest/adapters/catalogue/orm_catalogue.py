@@ -105,6 +105,7 @@ class OrmCatalogue(GuardedReader, Catalogue):
         with _reading():
             self._guard.check()
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
+        release_connection()  # this is a read's last statement, and a long computation may follow
         return [
             BlockRef(ulid, tenant, prefix, size_bytes, owner if level == 1 else "", series, samples)
             for ulid, prefix, size_bytes, owner, level, series, samples in rows

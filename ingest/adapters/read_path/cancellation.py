@@ -1,20 +1,22 @@
-"""Lets a page cancel the queries that it started.
+"""Cancels a query by its id, from any web process.
 
-The web server does not notify the application when a client disconnects, so the page sends a cancel request. The web
-process that receives this request records the cancellation in Redis. The process that runs the query polls Redis for
-the cancellation.
+The process that receives the cancel request records it in Redis, and the process that runs the query polls Redis.
+Administrators cancel queries this way. So do pages, because the web server reports only a closed connection, and a
+proxy that uses HTTP/2 resets a stream instead.
 """
 
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
+from typing import Any
 from uuid import UUID
 
 import redis
 
 from ingest.adapters.redis.keys import cancelled_key
 from ingest.querier.types import UnavailableError
-from ingest.storage.parts.cancellation import CancellationCheck
+from ingest.scheduling.cancellation import CancellationCheck
 
 #: How long a cancellation is stored. The process that runs the query polls several times per second.
 TTL_SECONDS = 60
@@ -34,6 +36,11 @@ class CancelledQueries:
             self._client.set(cancelled_key(query), b"", ex=TTL_SECONDS)
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
+
+    def among(self, queries: Sequence[UUID]) -> set[UUID]:
+        """Return those of the queries that are cancelled. Raises redis.RedisError."""
+        marks: Any = self._client.mget(map(cancelled_key, queries)) if queries else ()
+        return {query for query, mark in zip(queries, marks, strict=True) if mark is not None}
 
     def watch(self, query: UUID) -> CancellationCheck:
         """Return a cancellation check for the query. While Redis is unavailable, the query counts as not cancelled."""

@@ -12,6 +12,7 @@ from django.db import connection
 from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.read_path.priority import is_in_background
 from ingest.query_executor.progress import NO_PROGRESS, reporting_progress
+from ingest.scheduling.account import call_and_charge
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -41,6 +42,6 @@ def at_once(first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
 def _in_pool(read: Callable[[], T]) -> T:
     try:
         with reporting_progress(NO_PROGRESS):  # a counter follows one read at a time
-            return read()
+            return call_and_charge(read)
     finally:
         renew()  # as after a request: returns a pooled connection, and closes a broken one

@@ -31,7 +31,9 @@ from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply,
 from ingest.query_executor.progress import current
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import LIGHT, joined, sliced
-from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
+from ingest.scheduling.account import charge_cpu, current_client, reserve_memory
+from ingest.scheduling.cancellation import check_wanted
+from ingest.scheduling.errors import QueryCancelledError
 
 READ_BLOCKS_TASK = "ingest.read_blocks"
 
@@ -43,6 +45,7 @@ class WireReply(msgspec.Struct, array_like=True):
     error: str  #: empty on success
     body: bytes
     responder: str = ""  #: the id of the ingester that has executed the request
+    cpu_seconds: float = 0.0  #: of the thread that has executed the request
 
 
 #: How long a query waits for optional sources. This is long enough for a busy ingester to reply, but short enough that
@@ -50,6 +53,11 @@ class WireReply(msgspec.Struct, array_like=True):
 GRACE_SECONDS = 1.0
 #: Interval between checks whether the query's client is still connected.
 CANCEL_POLL_SECONDS = 0.5
+
+#: Memory that a query needs per byte of its replies, to decode and merge them and to encode its response.
+_MEMORY_PER_REPLY_BYTE = 8
+#: Separates the client from the rest of a request's name. Older versions treat the whole name as opaque.
+_CLIENT_SEPARATOR = "~"
 
 _decoder = msgspec.msgpack.Decoder(WireReply)
 
@@ -72,6 +80,7 @@ class _Round:
     unsent: list[Command] = field(default_factory=list)  #: sent together with the next wait for a reply
     blocks: dict[str, int] = field(default_factory=dict)  #: number of blocks that each slice reads, by label
     slice_series: SeriesCounter | None = None  #: set if there are slices
+    reply_bytes: int = 0  #: the size of the replies so far
 
     @property
     def ttl_seconds(self) -> int:
@@ -79,8 +88,8 @@ class _Round:
         return round(self.timeout_seconds) + 1
 
     def name(self, label: str) -> str:
-        """Register a request with this label and return its name."""
-        self.unanswered[label] = name = f"{self.query}.{len(self.labels)}"
+        """Register a request with this label and return its name, which :func:`client_of` can parse."""
+        self.unanswered[label] = name = f"{self.query}.{len(self.labels)}{_CLIENT_SEPARATOR}{current_client()}"
         self.labels.append(label)
         return name
 
@@ -172,10 +181,7 @@ class RedisSources(Sources, QuorumSources):
             fanout.unsent += apply_priority(fanout.connection)
             try:
                 yield fanout
-            except QueryCancelledError as error:
-                fanout.take_back()
-                raise UnavailableError("The client cancelled the query.") from error
-            except TooManySeriesError:
+            except (QueryCancelledError, TooManySeriesError):
                 fanout.take_back()
                 raise
             fanout.take_back()
@@ -183,6 +189,8 @@ class RedisSources(Sources, QuorumSources):
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
         finally:
             fanout.connection.release()
+        # Only now, because a wait for memory must not count against the deadline of the sources.
+        reserve_memory(_MEMORY_PER_REPLY_BYTE * fanout.reply_bytes)
 
     def _next_reply(self, fanout: _Round, wait_seconds: float) -> WireReply | None:
         """Send the queued commands and wait for a reply. Return None on timeout.
@@ -199,6 +207,8 @@ class RedisSources(Sources, QuorumSources):
             found = fanout.connection.execute(*unsent, ("BLPOP", reply_key(fanout.query), timeout))[-1]
             if found is not None:
                 reply = _decoder.decode(found[1])
+                fanout.reply_bytes += len(reply.body)
+                charge_cpu(reply.cpu_seconds)
                 if reply.source in fanout.stopped:
                     continue
                 fanout.unanswered.pop(reply.source, None)
@@ -275,6 +285,11 @@ def slice_message(query_slice: Slice) -> bytes:
     )
 
 
+def client_of(request_name: str) -> str:
+    """Return the client whose query a request belongs to. It is empty for background work, and for older queriers."""
+    return request_name.partition(_CLIENT_SEPARATOR)[2]
+
+
 def _source_of(label: str) -> str:
     return BUCKET if label.startswith(f"{BUCKET}/") else label
 
@@ -302,10 +317,11 @@ def send_reply(
     reply: ReadReply | str,
     request_name: str,
     responder: str = "",
+    cpu_seconds: float = 0.0,
 ) -> None:
     """Send a reply and delete its request. The reply expires if the querier does not read it."""
     error, body = (reply, b"") if isinstance(reply, str) else ("", encode_reply(reply))
-    wire = WireReply(source, error, body, responder)
+    wire = WireReply(source, error, body, responder, cpu_seconds)
     connection.execute(
         ("RPUSH", reply_to, msgspec.msgpack.encode(wire)),
         ("EXPIRE", reply_to, REPLY_TTL_SECONDS),

@@ -14,14 +14,15 @@ import structlog
 from ingest.adapters.catalogue.unreadable_blocks import note_unreadable
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.adapters.read_path.fair_queue import Slice, take_turn
-from ingest.adapters.read_path.redis_sources import send_reply, slice_message
+from ingest.adapters.read_path.redis_sources import client_of, send_reply, slice_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.ingester.service import Ingester
 from ingest.querier.ports import BUCKET
 from ingest.query_executor.blocks import execute_on_blocks
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_request
-from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledError, reading_while
+from ingest.scheduling.cancellation import CancellationCheck, reading_while
+from ingest.scheduling.errors import QueryCancelledError
 from ring.replica import Replica
 
 log = structlog.get_logger(__name__)
@@ -45,7 +46,7 @@ class IngesterWorker:
         if request is not None:
             reply = partial(_reply, self._replies, reply_to, source, request_name, responder=self._ingester.instance)
             is_wanted = _cancellation_check(self._client, request_name)
-            self._ingester.read(request, reply, is_wanted, self._replica.why_not_reading)
+            self._ingester.read(request, reply, is_wanted, self._replica.why_not_reading, client_of(request_name))
 
 
 class ReadOutcome(StrEnum):
@@ -89,6 +90,7 @@ class BlockWorker:
     def _execute(self, chosen: Slice, request: ReadRequest) -> None:
         outcome = ReadOutcome.ANSWERED
         unreachable: set[str] = set()
+        started_cpu_seconds = time.thread_time()
         try:
             damaged: list[str] = []
             with reading_while(_cancellation_check(self._client, chosen.request_name)):
@@ -104,7 +106,8 @@ class BlockWorker:
         except Exception as error:  # the querier must get a reply for any error
             log.exception("read_failed", op=request.op, tenant=request.tenant)
             result, outcome = f"{type(error).__name__}: {error}", ReadOutcome.FAILED
-        _reply(self._connection, chosen.reply_to, chosen.source, chosen.request_name, result)
+        cpu_seconds = time.thread_time() - started_cpu_seconds
+        _reply(self._connection, chosen.reply_to, chosen.source, chosen.request_name, result, cpu_seconds)
         self._on_read(outcome)
         if isinstance(result, ReadReply) and result.damaged:
             log.warning("blocks_unreadable", blocks=result.damaged)
@@ -141,9 +144,10 @@ def _reply(
     source: str,
     request_name: str,
     result: ReadReply | str,
+    cpu_seconds: float,
     responder: str = "",
 ) -> None:
     try:
-        send_reply(connection, reply_to, source, result, request_name, responder)
+        send_reply(connection, reply_to, source, result, request_name, responder, cpu_seconds)
     except redis.RedisError as error:
         log.warning("reply_not_sent", source=source, error=str(error))

@@ -16,6 +16,7 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:turns`` | list | tenants with slices queued for block workers, next one last | while there are any |
 | ``phlare:turns:<tenant>`` | sorted set | the tenant's query slices by round | until dequeued or expired |
 | ``phlare:given-up:<query>`` | string | empty; the query was cancelled | a minute |
+| ``phlare:query-reports`` | hash | each web process's running and queued queries | 15 seconds |
 | ``phlare:ingester:<id>`` | string | the ingester's latest status | a minute |
 | ``phlare:outcomes:<bucket>`` | hash | counts of pushes, queries and acks in ten seconds | five minutes |
 | ``phlare:rate:<tenant>`` | hash | token bucket of a tenant: bytes and time (us) | a minute after it is full |
@@ -64,6 +65,7 @@ TURNS_KEY = f"{_PREFIX}phlare:turns"
 FOREGROUND_KEY = f"{_PREFIX}phlare:foreground"
 TICK_KEY = f"{_PREFIX}phlare:tick"
 DUTIES_KEY = f"{_PREFIX}phlare:duties"
+QUERY_REPORTS_KEY = f"{_PREFIX}phlare:query-reports"
 RETENTION_KEY = f"{_PREFIX}phlare:retention"
 AUDIT_PREFIX = f"{_PREFIX}phlare:audit:"
 OVERDUE_KEY = f"{_PREFIX}phlare:overdue"

@@ -110,6 +110,14 @@ def token_of(request: Request) -> str:
     return ""
 
 
+def principal_of_loaded_token(text: str) -> Principal | None:
+    """Return the principal of a valid token, or None. Never waits, so it knows no API token before they are loaded."""
+    if not text or get_token_table.instance is None:
+        return None
+    principal = _by_token(text)
+    return principal if isinstance(principal, Principal) else None
+
+
 def is_secret(text: str, secret: str) -> bool:
     """Compare ``text`` with ``secret`` in constant time. An empty secret never matches."""
     return bool(secret) and constant_time_compare(text, secret)

@@ -19,6 +19,7 @@ from django.shortcuts import render
 from ingest.access.types import Principal
 from ingest.api.access.administrators import staff_rejection
 from ingest.api.access.credentials import audit_denial, is_secret, principal_of, token_of
+from ingest.api.access.queues import remember_user
 from ingest.api.http.rejections import rejection_response
 from ingest.profiles.reasons import Reason, Rejection, http_status
 
@@ -80,6 +81,7 @@ class AccessMiddleware:
             rejection, name = principal, ""
         else:
             request.principal = principal
+            remember_user(request.META, principal)
             rejection, name = (None if allowed is Audience.KNOWN else staff_rejection(principal)), principal.name
         if rejection is None:
             return None

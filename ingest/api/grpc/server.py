@@ -9,7 +9,8 @@ Messages are received on an event loop with a read timeout, so a stalled client 
 decompresses messages itself, because the gRPC library would decompress them without a size limit.
 
 The server uses ``grpc.aio``, because the synchronous server occupies a thread while it waits for a message. When all
-threads are busy, calls are queued rather than rejected, because exporters drop rejected data.
+threads are busy, pushes are queued rather than rejected, because exporters drop rejected data. All other calls are
+admitted together with the process's HTTP queries, and have their own threads.
 
 Messages compressed with deflate are rejected, because that format cannot be recognised from its content.
 """
@@ -20,7 +21,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeAlias
@@ -29,6 +30,8 @@ from urllib.parse import unquote
 import grpc
 from django.db import close_old_connections
 
+from ingest.access.types import Scope
+from ingest.api.access.queues import origin_of
 from ingest.api.grpc import status
 from ingest.api.grpc.framing import unpacked
 from ingest.api.grpc.health import HEALTH_PATH, check_health
@@ -39,6 +42,8 @@ from ingest.api.rpc.method import IncomingCall, RequestT, Rpc, as_connect_error,
 from ingest.api.sources import source_headers
 from ingest.profiles.budget import RequestBudget, check_response
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
+from ingest.querier.admission import CANCELLED_MESSAGE, Query, QueryAdmission, QueryOutcome
+from ingest.querier.types import UnavailableError
 
 #: Maximum concurrent calls per connection. Clients queue further calls themselves.
 _MAX_STREAMS = 128
@@ -52,7 +57,7 @@ _MAX_METADATA_BYTES = 16 << 10
 #: Bit set of the enabled compression algorithms. Deflate (bit 1) is not supported.
 _IDENTITY_AND_GZIP = 1 << 0 | 1 << 2
 
-#: Limit on the bytes of queued and running messages. Calls are rejected while it is exceeded.
+#: Limit on the bytes of queued and running messages, for pushes and for queries. Further calls are rejected.
 _MAX_PENDING_BYTES = 256 << 20
 
 #: Returns why calls are currently rejected, or None.
@@ -69,16 +74,23 @@ class _Request:
 
 
 class GrpcServer:
-    """Serves ``rpcs`` on ``threads`` threads, from :meth:`start` until :meth:`stop`."""
+    """Serves ``rpcs`` from :meth:`start` until :meth:`stop`. Pushes have ``threads`` threads."""
 
     def __init__(
-        self, rpcs: Sequence[Rpc[Any]], threads: int, read_timeout_seconds: float, why_closed: WhyClosed | None = None
+        self,
+        rpcs: Sequence[Rpc[Any]],
+        threads: int,
+        admission: QueryAdmission,
+        read_timeout_seconds: float,
+        why_closed: WhyClosed | None = None,
     ) -> None:
         self._rpcs = rpcs
         self._read_timeout_seconds = read_timeout_seconds
         self._why_closed = why_closed
-        self._pool = ThreadPoolExecutor(threads, thread_name_prefix="grpc")
-        self._pending_bytes = 0
+        self._admission = admission
+        self._push_threads = ThreadPoolExecutor(threads, thread_name_prefix="grpc-push")
+        self._read_threads = ThreadPoolExecutor(admission.capacity.max_running, thread_name_prefix="grpc-query")
+        self._pending_bytes = {True: 0, False: 0}  #: by whether the calls are pushes
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="grpc-loop", daemon=True)
         self._server: grpc.aio.Server | None = None
@@ -102,7 +114,8 @@ class GrpcServer:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
-        self._pool.shutdown(wait=False)
+        self._push_threads.shutdown(wait=False)
+        self._read_threads.shutdown(wait=False)
 
     def stop_with_process(self, grace_seconds: float) -> None:
         """Call :meth:`stop` once the main thread has ended."""
@@ -153,26 +166,65 @@ class GrpcServer:
             observe_request("POST", "/" + rpc.path, http_status, time.perf_counter() - started, rpc.scope)
 
     async def _dispatch(self, rpc: Rpc[RequestT], message: bytes, context: _Context) -> tuple[bytes, _Metadata]:
-        if self._pending_bytes > _MAX_PENDING_BYTES:
+        is_push = rpc.scope is Scope.PUSH
+        if self._pending_bytes[is_push] > _MAX_PENDING_BYTES:
             raise rejection_error(
                 Rejection(Reason.DEADLINE, "The server is processing too many gRPC messages. Try again later.")
             )
         remaining = context.time_remaining()
-        ended = threading.Event()
         incoming = IncomingCall(
             _Request(_headers(context)),
             len(message),
             partial(unpacked, message),
             Codec.PROTO,
             float("inf") if remaining is None else time.perf_counter() + remaining,
-            lambda: not ended.is_set(),
         )
-        self._pending_bytes += len(message)
+        self._pending_bytes[is_push] += len(message)
         try:
-            return await self._loop.run_in_executor(self._pool, self._perform, rpc, incoming)
+            if is_push:
+                return await self._loop.run_in_executor(self._push_threads, self._perform, rpc, incoming)
+            return await self._read(rpc, incoming)
         finally:
-            ended.set()  # also on client disconnect, when the library cancels this task
-            self._pending_bytes -= len(message)
+            self._pending_bytes[is_push] -= len(message)
+
+    async def _read(self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
+        """Wait for a query's turn and its result. The library cancels this task if the client leaves or times out."""
+        query = self._admission.open(origin_of(incoming.request.META, "/" + rpc.path, rpc.needs_tenant))
+        result: Future[tuple[bytes, _Metadata]] = Future()
+        result.set_running_or_notify_cancel()  # it must outlive this task, because the query holds its slot until then
+
+        def finish() -> None:
+            try:
+                result.set_result(self._run_admitted(query, rpc, incoming))
+            except Exception as error:
+                result.set_exception(error)
+            finally:
+                self._admission.close(query)
+
+        def resume() -> None:
+            if query.may_run:
+                self._read_threads.submit(finish)
+            else:
+                finish()
+
+        self._admission.submit(query, resume)
+        try:
+            return await asyncio.wrap_future(result)
+        except asyncio.CancelledError:
+            self._admission.stop(query, QueryOutcome.ABANDONED)
+            raise
+
+    def _run_admitted(self, query: Query, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
+        """Run a query that has left its queue, or raise the ConnectError that says why it must not run."""
+        if query.may_run:
+            try:
+                return self._admission.run(query, partial(self._perform, rpc, incoming))
+            except UnavailableError:
+                if query.is_wanted():
+                    raise
+        if query.outcome is QueryOutcome.REJECTED:
+            raise rejection_error(self._admission.rejection())
+        raise ConnectError(ConnectCode.CANCELED, CANCELLED_MESSAGE)
 
     def _perform(self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
         if self._why_closed is not None and (why := self._why_closed()) is not None:

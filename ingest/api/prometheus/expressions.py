@@ -22,9 +22,10 @@ from ingest.promql.series import QuerySyntaxError
 from ingest.promql.syntax import conditions, is_ordered, is_range, parse, selectors
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
+from ingest.scheduling.account import note_query
 from ingest.text.units import no_duration, parse_duration
 from ingest.time_units import MS_PER_DAY
-from ingest.wiring.metrics import get_results_cache
+from ingest.wiring.metrics import get_promql_settings, get_results_cache
 
 #: Maximum number of points per series, as in Prometheus.
 _MAX_STEPS = 11_000
@@ -56,6 +57,11 @@ class _ExpressionView(PrometheusView):
             return responses.failure(400, "bad_data", str(exc), location=found._asdict())
         return super().handle_exception(exc)
 
+    def evaluator(self, query: str, when: Range) -> Evaluator:
+        """Return the evaluator for the request, and note its expression for the operator."""
+        note_query(lambda: query)
+        return Evaluator(self.source(), when, get_promql_settings(self.tenants()))
+
     def result(self, request: Request, found: dict[str, Any], evaluator: Evaluator) -> HttpResponse:
         """Build the response: the result, truncated to ``limit`` series, with the evaluation's warnings and infos."""
         notes, cut = evaluator.notes, list[str]()
@@ -80,8 +86,9 @@ class InstantQueryView(_ExpressionView):
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at a single timestamp, by default now."""
         time_ms = self.time_parameter(request, "time", unix_ms())
-        expression = parse(self.given(request).get("query", ""))
-        evaluator = Evaluator(self.source(), Range(time_ms, time_ms))
+        query = self.given(request).get("query", "")
+        expression = parse(query)
+        evaluator = self.evaluator(query, Range(time_ms, time_ms))
         if is_range(expression):
             found = responses.instant(evaluator.samples(expression), time_ms)
         else:
@@ -122,7 +129,7 @@ class RangeQueryView(_ExpressionView):
             raise BadParameterError(f"more than {_MAX_STEPS} points per line; choose a longer step")
         when = Range(start_ms, end_ms, step_ms)
         query = self.given(request).get("query", "")
-        evaluator = Evaluator(self.source(), when)
+        evaluator = self.evaluator(query, when)
         tenant, *others = self.tenants()
         if others or self.accepts_gaps or "no-store" in request.META.get("HTTP_CACHE_CONTROL", ""):
             value, cached_steps = evaluator.evaluate(_drawable(query)), 0

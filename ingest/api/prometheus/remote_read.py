@@ -15,6 +15,7 @@ from ingest.metrics.remote_read import RemoteReadQuery, packed_response, read_re
 from ingest.metrics.remote_write import unpack_snappy
 from ingest.promql.series import Series, TooManySamplesError
 from ingest.querier.samples import StoredSamples
+from ingest.wiring.metrics import check_length
 
 #: Maximum request size. A request only contains selectors.
 _MAX_BYTES = 1 << 20
@@ -32,6 +33,8 @@ class ReadView(PrometheusView):
         body = read_body(request.META, _MAX_BYTES)
         message = accepted(unpack_snappy(accepted(body), _MAX_BYTES))
         wanted = accepted(read_request(message))
+        for query in wanted:
+            check_length(self.tenants(), query.start_ms, query.end_ms)
         found = _select(self.source().stored, wanted)
         written = packed_response(map(_written, found))
         return HttpResponse(written, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"})

@@ -17,10 +17,18 @@ from ingest.api.http.json_responses import json_response
 from ingest.metrics.histograms import COUNT, SUM, Histograms, offsets_of
 from ingest.promql.aggregate import number_text
 from ingest.promql.evaluate import Range, Value
-from ingest.promql.series import F64, Labels, Series, Vector
+from ingest.promql.series import F64, Flags, Labels, Series, Vector
+from ingest.scheduling.account import reserve_memory
+from ingest.scheduling.cancellation import check_wanted
 from ingest.time_units import MS_PER_SECOND
 
 _TEXTS = pa.large_binary()
+#: Peak memory per point of a range query's response: its value, and about 35 bytes of text in up to three copies.
+_BYTES_PER_POINT = 120
+#: Peak memory per raw sample of an instant query's response, whose texts are all formatted at once.
+_BYTES_PER_SAMPLE = 250
+#: Points that are formatted at once. Each is a Python object meanwhile, and the GIL is not released.
+_POINTS_PER_BATCH = 50_000
 
 #: The float points or histogram points of one series, already encoded as JSON.
 _Line = msgspec.Raw | None
@@ -61,6 +69,7 @@ def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -
     if isinstance(value, np.ndarray):
         return {"resultType": "scalar", "result": [time, number_text(value[0])]}
     if isinstance(value, Series):
+        reserve_memory(_BYTES_PER_SAMPLE * len(value.times_ms))
         return _matrix(value.labels, _lines(value.floats()), _histogram_lines(value))
     rows = np.flatnonzero(value.present[:, 0]).tolist()
     if not are_ordered:
@@ -83,22 +92,34 @@ def over_time(value: Value, when: Range) -> dict[str, Any]:
     if isinstance(value, np.ndarray):
         value = Vector([()], value[None, :], np.ones((1, len(times)), np.bool_))
     floats = value.floats()
-    numbers = _number_texts(floats.values[floats.present])
+    reserve_memory(_BYTES_PER_POINT * int(np.count_nonzero(value.present)))
     lines: list[_Line] = []
-    first = 0
-    for row, count in enumerate(floats.present.sum(axis=1).tolist()):
-        own = numbers[first : first + count]
-        if count == len(times):
-            lines.append(msgspec.Raw(whole_line % tuple(own)))
-        else:
-            lines.append(_pairs(compress(times, floats.present[row].tolist()), own) if count else None)
-        first += count
+    series_per_batch = max(1, _POINTS_PER_BATCH // len(times))
+    for first in range(0, len(floats.labels), series_per_batch):
+        check_wanted()
+        rows = slice(first, first + series_per_batch)
+        lines += _lines_at_steps(floats.values[rows], floats.present[rows], times, whole_line)
     if value.histograms is None:
         return _matrix(value.labels, lines, [None] * len(lines))
     cells = value.is_histogram
     offsets, times_ms = offsets_of(cells.sum(axis=1)), np.broadcast_to(when.steps, cells.shape)[cells]
     histograms = Series(value.labels, offsets, times_ms, value.values[cells], value.histograms_at(cells))
     return _matrix(value.labels, lines, _histogram_lines(histograms))
+
+
+def _lines_at_steps(values: F64, present: Flags, times: list[bytes], whole_line: bytes) -> list[_Line]:
+    """Encode the points of some series. ``times`` and ``whole_line`` are from :func:`_written_steps`."""
+    numbers = _number_texts(values[present])
+    lines: list[_Line] = []
+    first = 0
+    for row, count in enumerate(present.sum(axis=1).tolist()):
+        own = numbers[first : first + count]
+        if count == len(times):
+            lines.append(msgspec.Raw(whole_line % tuple(own)))
+        else:
+            lines.append(_pairs(compress(times, present[row].tolist()), own) if count else None)
+        first += count
+    return lines
 
 
 @lru_cache(16)  # the panels of a dashboard share one range

@@ -28,7 +28,7 @@ from ingest.querier.samples import AllMetrics
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.text.units import no_time, parse_time_ns
 from ingest.time_units import MS_PER_DAY, NS_PER_MS
-from ingest.wiring.metrics import get_metrics
+from ingest.wiring.metrics import check_length, get_metrics
 
 #: Very small timestamps, which other routes reject as likely mistakes. Grafana's data source test sends `4`.
 _FEW_SECONDS = re.compile(r"[0-9]{1,3}")
@@ -106,9 +106,15 @@ class PrometheusView(ApiView):
         return [group for text in chosen for group in selected(text)], *self.bounds(request)
 
     def bounds(self, request: Request, length_ms: int = MS_PER_DAY) -> tuple[int, int]:
-        """Return the range of the request in Unix milliseconds, by default the last day."""
+        """Return the range of the request in Unix milliseconds, by default the last day.
+
+        Raises QueryRejectedError if it is longer than the tenant's limit.
+        """
         now_ms = unix_ms()
-        return self.time_parameter(request, "start", now_ms - length_ms), self.time_parameter(request, "end", now_ms)
+        start_ms = self.time_parameter(request, "start", now_ms - length_ms)
+        end_ms = self.time_parameter(request, "end", now_ms)
+        check_length(self.tenants(), start_ms, end_ms)
+        return start_ms, end_ms
 
 
 def selected(text: str) -> Sequence[Sequence[Matcher]]:

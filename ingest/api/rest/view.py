@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from contextlib import AbstractContextManager, nullcontext
-from http import HTTPStatus
 from typing import Any
 from uuid import UUID
 
@@ -25,7 +24,7 @@ from ingest.api.rest.parameters import ApiRequest, unread_header, values_of
 from ingest.api.rest.schema import ApiSchema
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.sources import check_complete, source_document, source_headers
-from ingest.application.named_queries import is_cancelled, running_query
+from ingest.application.named_queries import running_query
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryResult
 
@@ -51,15 +50,14 @@ class ApiView(APIView):
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         """Serve a request and record its metrics."""
         started = time.perf_counter()
+        route = "/" + (request.resolver_match.route if request.resolver_match is not None else "")
+        scope = self.scope if self.counts_for_health else None
         with query_context(request):
             response = super().dispatch(request, *args, **kwargs)
-            was_cancelled = response.status_code == HTTPStatus.SERVICE_UNAVAILABLE and is_cancelled()
-        scope = self.scope if self.counts_for_health and not was_cancelled else None
+            observe_request(request.method or "", route, response.status_code, time.perf_counter() - started, scope)
         # A rejected request may have failed before all of its parameters were read.
         if self.request.unread and response.status_code < 400:
             response["Phlare-Unread-Parameters"] = unread_header(self.request.unread)
-        route = request.resolver_match.route if request.resolver_match is not None else ""
-        observe_request(request.method or "", "/" + route, response.status_code, time.perf_counter() - started, scope)
         return response
 
     def initialize_request(self, request: HttpRequest, *args: Any, **kwargs: Any) -> ApiRequest:

@@ -18,6 +18,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import ConnectCode, Reason, Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import QueryRejectedError, SourceReport, UnavailableError
+from ingest.scheduling.cancellation import reading_while
 from ingest.wiring import processes
 
 logger = logging.getLogger(__name__)
@@ -84,14 +85,13 @@ class IncomingCall(NamedTuple):
     read: Callable[[int, int], bytes | Rejection]
     codec: Codec
     deadline: float = float("inf")  #: on the ``perf_counter`` clock
-    is_connected: Callable[[], bool] = lambda: True  #: False once the client is known to have disconnected
 
 
 def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
     """Execute a call. Callers convert its exceptions with :func:`as_connect_error`.
 
-    A query is cancelled when its client disconnects or its deadline passes. For a push, the deadline is checked only
-    once, before the work begins.
+    A query is cancelled when its deadline passes. For a push, the deadline is checked only once, before the work
+    begins.
     """
     request = incoming.request
     tenants = tenants_of(request, rpc.scope) if rpc.needs_tenant else no_tenant(request)
@@ -110,7 +110,7 @@ def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
     if rpc.scope is Scope.PUSH:
         return rpc.handler(call, message)  # pushes are never cancelled midway
     added_headers = rpc.check(message, incoming.codec, body)
-    with processes.reading_while(lambda: time.perf_counter() < incoming.deadline and incoming.is_connected()):
+    with reading_while(lambda: time.perf_counter() < incoming.deadline):
         reply = rpc.handler(call, message)
     if reply.sources is not None:
         # The protocol has no field for partial results, and clients ignore headers, so callers must opt in.

@@ -13,9 +13,9 @@ import pyarrow as pa
 
 from ingest.profiles.coverage import ranges
 from ingest.profiles.stacks.columns import I64, U64, Labels
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.block.files import BlockFiles
 from ingest.storage.block.symbol_tables import column, whole
-from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.grouping import Integers, distinct
 from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.series_table import ColumnarSeries, LabelColumn

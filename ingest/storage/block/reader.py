@@ -23,6 +23,7 @@ from ingest.profiles.stacks.columns import (
     no_traces,
 )
 from ingest.profiles.stacks.symbols import merge_profiles
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.block import schema
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.files import BlockFiles, Fetch
@@ -36,7 +37,6 @@ from ingest.storage.block.series_columns import BlockSeries
 from ingest.storage.block.stack_totals import add_totals
 from ingest.storage.block.symbol_groups import PartialSymbols, SymbolFiles
 from ingest.storage.block.symbol_tables import column, decoded_bytes_of_files
-from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.node_sums import NodeSums

@@ -18,6 +18,7 @@ import pyarrow.parquet as pq
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.block.errors import BlockDamagedError, reading
 from ingest.storage.block.files import footer_checksum
 from ingest.storage.block.meta import (
@@ -36,7 +37,6 @@ from ingest.storage.metrics.block_series import CachedBlockSeries, MetricBlockSe
 from ingest.storage.metrics.columns import FLOAT_COLUMNS, HISTOGRAM_COLUMNS, LABELS, Columns
 from ingest.storage.metrics.order import ALL_SERIES, JOB_LABEL, SeriesRange, metric_and_job, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind
-from ingest.storage.parts.cancellation import check_wanted
 from ingest.time_units import NS_PER_MS
 
 SAMPLES: Final = "samples.parquet"

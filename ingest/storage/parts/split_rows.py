@@ -15,8 +15,8 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import I64, U32, StackProfile, Symbols, empty_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
+from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.files.errors import StorageError
-from ingest.storage.parts.cancellation import check_wanted
 from ingest.storage.parts.function_sums import merge_functions
 from ingest.storage.parts.grouping import distinct
 from ingest.storage.parts.labelled_series import LabelledSeries, possible_label_sets

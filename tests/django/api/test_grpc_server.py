@@ -14,6 +14,7 @@ import pytest
 from django.conf import settings
 from django.test import override_settings
 
+from ingest.access.types import Scope
 from ingest.api.grpc import server as grpc_server
 from ingest.api.grpc.server import GrpcServer
 from ingest.api.proto import health_pb2, push_pb2, querier_pb2, rpc_status_pb2
@@ -21,7 +22,10 @@ from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.api.services import RPCS
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.reasons import Reason
+from ingest.querier.admission import QueryAdmission
 from ingest.querier.types import MissingSource, SourceReport
+from ingest.scheduling.fair_scheduler import Capacity
+from ingest.scheduling.memory_pool import MemoryPool
 from tests.django.api.conftest import Site
 from tests.django.api.test_push_connect import PUSH, push_request
 from tests.support.cluster.cluster import free_port, wait_for
@@ -55,7 +59,9 @@ class Served:
 
 
 def start_server(rpcs: tuple[Rpc, ...], port: int, threads: int) -> GrpcServer:
-    server = GrpcServer(rpcs, threads, read_timeout_seconds=30)
+    capacity = Capacity(threads, client_reserve=0, tenant_reserve=0)
+    admission = QueryAdmission(capacity, MemoryPool(1 << 30), lambda _query, _seconds: None, time.monotonic)
+    server = GrpcServer(rpcs, threads, admission, read_timeout_seconds=30)
     server.start("127.0.0.1", port, MAX_MESSAGE_BYTES, 60.0)
     return server
 
@@ -208,7 +214,8 @@ def test_an_unexpected_error_reveals_no_details(serve: Callable[..., Served], ca
     assert "a secret" in caplog.text
 
 
-def test_a_call_that_expired_in_the_queue_is_not_processed(serve: Callable[..., Served]) -> None:
+@pytest.mark.parametrize("scope", [Scope.PUSH, Scope.QUERY])
+def test_a_call_that_expired_in_the_queue_is_not_processed(serve: Callable[..., Served], scope: Scope) -> None:
     release, reached, worked = threading.Event(), threading.Event(), []
 
     def hold(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
@@ -220,7 +227,10 @@ def test_a_call_that_expired_in_the_queue_is_not_processed(serve: Callable[..., 
         worked.append(call)
         raise ZeroDivisionError
 
-    one = serve((Rpc("a.B/Hold", push_pb2.PushRequest, hold), Rpc("a.B/Work", push_pb2.PushRequest, work)), threads=1)
+    handlers = {"a.B/Hold": hold, "a.B/Work": work}
+    one = serve(
+        [Rpc(path, push_pb2.PushRequest, handler, scope=scope) for path, handler in handlers.items()], threads=1
+    )
     first = one.channel.unary_unary("/a.B/Hold").future(b"", timeout=30)
     assert reached.wait(20)
     assert (
@@ -228,7 +238,7 @@ def test_a_call_that_expired_in_the_queue_is_not_processed(serve: Callable[..., 
         is grpc.StatusCode.DEADLINE_EXCEEDED
     )
     # The server's deadline begins when the call arrives, so it ends later than the client's.
-    wait_for(lambda: not one.server._pending_bytes, 15, "the server has dropped the call")
+    wait_for(lambda: not any(one.server._pending_bytes.values()), 15, "the server has dropped the call")
     release.set()
     first.exception(timeout=20)
     # The only thread is free again, so it has handled all earlier calls.

@@ -1,6 +1,4 @@
-"""A page cancels a query explicitly, because a closed connection is not detected. Other requests can read a query's
-progress.
-"""
+"""A page cancels a query by its id. Other requests can read a query's progress."""
 
 from __future__ import annotations
 
@@ -9,7 +7,8 @@ import pytest
 from ingest.adapters.read_path import query_progress
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.progress import current
-from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted
+from ingest.scheduling.cancellation import check_wanted
+from ingest.scheduling.errors import QueryCancelledError
 from tests.django.api.conftest import Site
 from tests.support.singletons import override
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 from django.contrib.auth.models import User
@@ -12,15 +13,19 @@ from django.test import Client
 from ingest.api.urls import urlpatterns
 from ingest.operations.types import ActionOutcome, ActionResult
 from tests.support.singletons import override
+from tests.support.site.fakes import MemoryCancelledQueries
 from tests.support.site.ring_admin import UNRESPONSIVE, RingAdminSetup, office
 
 pytestmark = pytest.mark.django_db
 
 TOKEN = "a token for tests"
 ONE = "/api/v1/ring/instances/a"
+QUERY = "00000000-0000-4000-8000-000000000000"
 ROUTES = [
     ("GET", "/api/v1/ring/audit"),
     ("GET", "/api/v1/audit"),
+    ("GET", "/api/v1/status/queries"),
+    ("DELETE", f"/api/v1/status/queries/{QUERY}"),
     ("GET", f"{ONE}/read-only"),
     ("POST", f"{ONE}/read-only"),
     ("DELETE", f"{ONE}/read-only"),
@@ -44,7 +49,8 @@ def scene(settings) -> Iterator[RingAdminSetup]:  # type: ignore[no-untyped-def]
     made = office(silent=UNRESPONSIVE)
     User.objects.create_user("ada", password="right", is_staff=True)
     User.objects.create_user("joe", password="right")
-    with override(ring_actions=made.actions):
+    empty_redis = SimpleNamespace(hgetall=lambda _key: {})
+    with override(ring_actions=made.actions, redis=empty_redis, cancelled_queries=MemoryCancelledQueries()):
         yield made
 
 
@@ -63,7 +69,10 @@ def untouched(scene: RingAdminSetup) -> bool:
 
 def test_every_administration_route_is_in_the_table() -> None:
     methods = {"get", "post", "put", "delete"}
-    listed = {(method, path.partition("?")[0].replace("/a/", "/<str:instance>/")) for method, path in ROUTES}
+    listed = {
+        (method, path.partition("?")[0].replace("/a/", "/<str:instance>/").replace(QUERY, "<uuid:query>"))
+        for method, path in ROUTES
+    }
     for pattern in urlpatterns:
         view = getattr(pattern.callback, "cls", None)
         if view is not None and any(base.__name__ == "AdministrationView" for base in view.__mro__):
@@ -101,7 +110,7 @@ def test_an_administrator_is_allowed(scene: RingAdminSetup, method: str, path: s
         client.login(username="ada", password="right")
     headers = {"basic": {"Authorization": basic("ada", "right")}, "token": {"Authorization": f"Bearer {TOKEN}"}}
     response = call(client, method, path, **headers.get(way, {}))
-    assert response.status_code in (200, 302)
+    assert response.status_code in (200, 204, 302)
     assert {line[0] for line in scene.audit.lines} <= {"admin token" if way == "token" else "ada"}
 
 
@@ -144,7 +153,7 @@ def test_a_session_needs_the_csrf_token_too(scene: RingAdminSetup, method: str, 
     assert untouched(scene)
     page = client.get("/ring").content.decode()
     token = page.partition('name="csrfmiddlewaretoken" value="')[2].partition('"')[0]
-    assert call(client, method, path, **{"X-CSRFToken": token}).status_code in (200, 302)
+    assert call(client, method, path, **{"X-CSRFToken": token}).status_code in (200, 204, 302)
 
 
 def test_a_token_needs_no_csrf_token(scene: RingAdminSetup) -> None:

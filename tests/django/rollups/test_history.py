@@ -10,9 +10,9 @@ from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.querier.history import HistoryPoint, Span
 from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.scheduling.cancellation import reading_while
 from ingest.storage.files import object_file
 from ingest.storage.files.errors import BucketError
-from ingest.storage.parts.cancellation import reading_while
 from ingest.storage.rollups.schema import CALLS_1H, FUNCTIONS_1H
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.django.rollups.conftest import START_MS, START_NS, TENANT, Scene, profile

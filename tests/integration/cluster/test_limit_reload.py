@@ -136,3 +136,22 @@ def test_a_lowered_query_range_limit_rejects_longer_queries(cluster: Cluster) ->
     tenant.set("max-query-length", "2h")
     all_respond(lambda: tenant.flamegraph(3), 400, "query_limit")
     assert tenant.flamegraph(1).status == 200
+
+
+def test_the_query_range_limit_applies_to_the_requested_range_and_not_to_margins(cluster: Cluster) -> None:
+    tenant, now = Tenant(cluster, "margins"), int(time.time())
+    tenant.set("max-query-length", "24h")
+    all_respond(lambda: tenant.flamegraph(25), 400, "query_limit")
+
+    def status(endpoint: str, hours: float = 24, **parameters: str) -> int:
+        query = urlencode({"start": now - round(3600 * hours), "end": now, "step": 600, **parameters})
+        return cluster.request("GET", f"/prometheus/api/v1/{endpoint}?{query}", None, {"X-Scope-OrgID": "margins"})[0]
+
+    within = ("profile_value", "up", "rate(up[5m])", "profile_finished_calls", "max_over_time(up[2h:1m])")
+    assert {query: status("query_range", query=query) for query in within} == dict.fromkeys(within, 200)
+    assert status("query", query="sum_over_time(profile_value[24h])") == 200
+    assert [status(listing) for listing in ("labels", "series", "metadata")] == [200] * 3
+
+    beyond = ("rate(up[25h])", "max_over_time(up[26h:10m])", "max_over_time(rate(up[13h])[13h:10m])")
+    assert {query: status("query", query=query) for query in beyond} == dict.fromkeys(beyond, 422)
+    assert [status("query_range", 24.1, query="up"), status("labels", 24.1)] == [422, 422]

@@ -16,7 +16,7 @@ from ingest.querier.ports import BUCKET
 from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest
 from ingest.query_executor.slices import SLICE_BYTES
-from ingest.storage.parts.cancellation import reading_while
+from ingest.scheduling.cancellation import reading_while
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.ingester_reads import client_of
 from tests.support.cluster.stored_blocks import OF_TENANTS, put_hours

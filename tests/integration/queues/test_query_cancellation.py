@@ -21,7 +21,7 @@ from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.query_executor.progress import reporting_progress
 from ingest.query_executor.slices import SLICE_BLOCKS
-from ingest.storage.parts.cancellation import reading_while
+from ingest.scheduling.cancellation import reading_while
 from tests.support.cluster.cluster import wait_for
 
 pytestmark = pytest.mark.integration

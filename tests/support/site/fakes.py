@@ -257,6 +257,9 @@ class MemoryQuerier:
     queries: list[tuple[object, ...]] = field(default_factory=list)
     both = staticmethod(in_turn)
 
+    def with_any_length(self) -> MemoryQuerier:
+        return self
+
     def costs(self, selection: Selection, choice: object) -> QueryResult[tuple[()]]:
         """Return no costs: tests of costs use the real querier."""
         return QueryResult((), self.sources, 0)

@@ -296,6 +296,8 @@ ROWS = [
     Row(f"{_INSTANCE}/forecast", "GET", Kind.STAFF),
     Row("api/v1/health", "GET", Kind.OPEN),
     Row("api/v1/status", "GET", Kind.STAFF),
+    Row("api/v1/status/queries", "GET", Kind.STAFF),
+    Row("api/v1/status/queries/<uuid:query>", "DELETE", Kind.STAFF),
     Row("api/v1/status/config", "GET", Kind.STAFF),
     Row("api/v1/status/config/diff", "GET", Kind.STAFF),
     Row("api/v1/status/config/default", "GET", Kind.STAFF),

@@ -77,7 +77,7 @@ def main(directory: Path) -> None:
         replies: list[ReadReply | str] = []
         arrived = threading.Event()
 
-        def take(reply: ReadReply | str) -> None:
+        def take(reply: ReadReply | str, _cpu_seconds: float) -> None:
             replies.append(reply)
             arrived.set()
 

@@ -190,6 +190,6 @@ def test_a_block_that_is_evicted_during_a_read_is_gone_and_not_damaged(scene, mo
 
     monkeypatch.setattr(block, "select_series", without_files)
     request = ReadRequest(ReadOp.MERGE, TENANT, "[]", 0, 2**62, parts=[PartSelection(block.part_id)])
-    scene.ingester.read(request, replies.put, lambda: True, lambda: "")
+    scene.ingester.read(request, lambda reply, _cpu_seconds: replies.put(reply), lambda: True, lambda: "")
     reply = replies.get(timeout=30)
     assert (reply.gone, len(reply.damaged)) == (([block.part_id], 0) if is_evicted else ([], 1))

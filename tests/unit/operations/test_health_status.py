@@ -20,6 +20,7 @@ from ingest.operations.facts import (
     StorageFacts,
 )
 from ingest.operations.health_status import HealthState, judge, judge_without
+from ingest.operations.query_load import QueueLoad
 from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
 from ring.core.replication import RingRejection
@@ -291,3 +292,25 @@ def test_with_access_control_no_tenant_is_named(hides_tenants: bool, affected: s
 
     assert [cause.text.endswith(f"This affects {affected}.") for cause in verdict.causes] == [True] * 3
     assert ("acme" in json.dumps(verdict.as_json())) is not hides_tenants
+
+
+@pytest.mark.parametrize(
+    ("queue", "state", "queries"),
+    [
+        (QueueLoad("analytics", 8, 30, 9.0), HealthState.OK, ALL),
+        (QueueLoad("analytics", 8, 30, 11.0), HealthState.DEGRADED, ALL),
+        (QueueLoad("analytics", 8, 256, 1.0, has_rejections=True), HealthState.DEGRADED, SOME),
+    ],
+)
+def test_queries_that_wait_long_or_are_rejected_are_an_overload(
+    queue: QueueLoad, state: HealthState, queries: Coverage
+) -> None:
+    status = judge(facts(query_queues=(queue, QueueLoad("shop", 1))))
+    assert (status.state, status.pushes, status.queries) == (state, ALL, queries)
+    assert all(cause.text.endswith("the tenant analytics.") for cause in status.causes)
+    assert "analytics" not in " ".join(judge(facts(query_queues=(queue,), hides_tenants=True)).lines)
+
+
+def test_queries_that_wait_for_a_missing_worker_are_not_blamed() -> None:
+    status = judge(facts(query_queues=(QueueLoad("analytics", 8, 30, 60.0),), away={Service.WORKER: None}))
+    assert [cause.kind for cause in status.causes] == ["worker"]

@@ -128,7 +128,7 @@ def test_a_large_body_moves_to_disk_unchanged() -> None:
 
 
 def test_a_pool_runs_tasks_in_order_and_its_idle_thread_exits() -> None:
-    pool, gate = ThreadPool(1, idle_seconds=0.01), threading.Event()
+    pool, gate = ThreadPool(1, "test", idle_seconds=0.01), threading.Event()
     done: SimpleQueue[tuple[int, threading.Thread]] = SimpleQueue()
 
     def task(number: int) -> None:

@@ -35,12 +35,13 @@ from ingest.query_executor.messages import (
     u64_bytes,
 )
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
+from ingest.scheduling.cancellation import reading_while
+from ingest.scheduling.errors import QueryCancelledError
 from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
 from ingest.storage.head.head import Head
 from ingest.storage.merge.bounds import BOUNDS
 from ingest.storage.merge.compact import compact
-from ingest.storage.parts.cancellation import QueryCancelledError, reading_while
 from ingest.storage.parts.labelled_series import LabelledSeries
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.support.profiles.pprof_model import ANY_TIME

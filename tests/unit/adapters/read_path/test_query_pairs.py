@@ -5,11 +5,12 @@ from __future__ import annotations
 import threading
 
 import pytest
-from django.db import connection
+from django.db import connections
 
 from ingest.adapters.read_path.priority import in_background
 from ingest.adapters.read_path.query_pairs import MAX_THREADS, at_once
-from ingest.storage.parts.cancellation import QueryCancelledError, check_wanted, reading_while
+from ingest.scheduling.cancellation import check_wanted, reading_while
+from ingest.scheduling.errors import QueryCancelledError
 
 
 def test_both_reads_run_at_the_same_time_and_keep_their_order() -> None:
@@ -45,5 +46,5 @@ def test_background_checks_and_transactions_stay_on_their_thread(monkeypatch: py
     own = (threading.get_ident(),) * 2
     with in_background(1):
         assert at_once(threading.get_ident, threading.get_ident) == own
-    monkeypatch.setattr(connection, "in_atomic_block", True)
+    monkeypatch.setattr(connections["default"], "in_atomic_block", True)
     assert at_once(threading.get_ident, threading.get_ident) == own

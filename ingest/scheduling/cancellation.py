@@ -10,9 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-
-class QueryCancelledError(Exception):
-    """The query was cancelled, because no client is waiting for its result."""
+from ingest.scheduling.errors import QueryCancelledError
 
 
 def _always() -> bool:
@@ -24,8 +22,12 @@ _is_wanted: ContextVar[Callable[[], bool]] = ContextVar("is_wanted", default=_al
 
 @contextmanager
 def reading_while(is_wanted: Callable[[], bool]) -> Iterator[None]:
-    """Make this thread's reads raise QueryCancelledError soon after ``is_wanted`` returns False."""
-    token = _is_wanted.set(is_wanted)
+    """Make this thread's reads raise QueryCancelledError soon after ``is_wanted`` returns False.
+
+    The conditions of enclosing ``with`` blocks still apply.
+    """
+    outer = _is_wanted.get()
+    token = _is_wanted.set(is_wanted if outer is _always else lambda: outer() and is_wanted())
     try:
         yield
     finally:
@@ -52,7 +54,12 @@ class CancellationCheck:
         return self._is_wanted
 
 
+def is_cancelled() -> bool:
+    """Return whether the current query was cancelled."""
+    return not _is_wanted.get()()
+
+
 def check_wanted() -> None:
     """Raise QueryCancelledError if the current query was cancelled. Call this between blocks and row groups."""
-    if not _is_wanted.get()():
-        raise QueryCancelledError
+    if is_cancelled():
+        raise QueryCancelledError("The client cancelled the query.")

@@ -6,8 +6,9 @@ import pytest
 
 from ingest.query_executor.executor import execute_read
 from ingest.query_executor.messages import ReadOp, ReadRequest
+from ingest.scheduling.cancellation import CancellationCheck, check_wanted, reading_while
+from ingest.scheduling.errors import QueryCancelledError
 from ingest.storage.head.head import Head
-from ingest.storage.parts.cancellation import CancellationCheck, QueryCancelledError, check_wanted, reading_while
 from tests.support.querying.compacting_cluster import profile
 from tests.support.storage.pushes import push
 
