@@ -21,14 +21,11 @@ from django.db.backends.postgresql import base
 from psycopg import Error, OperationalError
 from psycopg.pq import TransactionStatus
 
-from phlareweb.config.service_urls import PROBE_SECONDS, SILENCE_SECONDS
 from phlareweb.postgresql.pool import ConnectionPool, PoolTimeoutError
+from phlareweb.postgresql.timeouts import StatementTimeouts, transaction_timeouts
 
 #: How long a thread waits for a free connection. Connections are normally in use for milliseconds.
 WAIT_SECONDS = 10.0
-#: The longest pause between two statements of a transaction. TCP keepalive detects a vanished client sooner, but not
-#: one that is frozen or behind a proxy.
-IDLE_TRANSACTION_SECONDS = 60
 
 _pools: dict[tuple[str, ...], ConnectionPool] = {}
 # A forked child must not use its parent's connections.
@@ -37,6 +34,13 @@ os.register_at_fork(after_in_child=_pools.clear)
 
 class DatabaseWrapper(base.DatabaseWrapper):
     """A per-thread wrapper that takes connections from a shared pool of size ``MAX_CONNECTIONS``."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        """The optional setting ``STATEMENT_TIMEOUTS`` maps PostgreSQL's settings to seconds."""
+        super().__init__(*args, **kwargs)
+        self._statement_timeouts: dict[str, float] = self.settings_dict.get("STATEMENT_TIMEOUTS", {})
+        if self._statement_timeouts:
+            self.execute_wrappers.append(StatementTimeouts(self._statement_timeouts))
 
     def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
         """Return an idle connection from the pool, or open a new connection."""
@@ -60,7 +64,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
             return
         try:
             with self.wrap_database_errors:
-                self.connection.execute(_transaction_timeouts())
+                self.connection.execute(transaction_timeouts(self._statement_timeouts))
         except DatabaseError:
             self.close()  # Django still takes the connection to be in autocommit mode, and would never roll back
             raise
@@ -87,17 +91,3 @@ def _accepts_writes(connection: Any) -> bool:
         return bool(connection.execute("SHOW transaction_read_only").fetchone() == ("off",))
     except Error:
         return False
-
-
-def _transaction_timeouts() -> str:
-    """Return SQL that sets the server's timeouts for one transaction.
-
-    PgBouncer rejects them as connection parameters, and would pass a session's settings on to other clients.
-    """
-    timeouts = {
-        "tcp_keepalives_idle": PROBE_SECONDS,
-        "tcp_keepalives_interval": PROBE_SECONDS,
-        "tcp_user_timeout": SILENCE_SECONDS,
-        "idle_in_transaction_session_timeout": IDLE_TRANSACTION_SECONDS,
-    }
-    return "; ".join(f"SET LOCAL {name} = '{seconds}s'" for name, seconds in timeouts.items())

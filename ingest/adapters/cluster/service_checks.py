@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 import redis
-from django.db import connection
+from django.db import OperationalError, connection
 
 from ingest.adapters.catalogue.damage_monitor import quarantined_blocks
 from ingest.adapters.catalogue.identity_records import read_pairing
@@ -19,7 +19,7 @@ from ingest.adapters.catalogue.overdue_data import read_overdue
 from ingest.adapters.catalogue.rollback_guard import RollbackGuard
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import unreadable
-from ingest.adapters.db.database import release_connection, renew
+from ingest.adapters.db.database import release_connection, renew, rows_of
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.clocks import MIN_SKEW_SECONDS, redis_seconds, shown_difference
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY
@@ -39,6 +39,21 @@ _PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)
 _MAX_WAITING_READS: Final = 20
 #: The same for periodic probes. Only a queue without a consumer gets this long.
 _MAX_ABANDONED_READS: Final = 10_000
+#: The locks that block reads of our tables, by transactions that began over two seconds ago. The start of another
+#: user's transaction is hidden, so such a lock counts as soon as a statement waits for it.
+_LONG_TABLE_LOCKS: Final = """
+    SELECT class.relname, held.pid FROM pg_locks AS held
+    JOIN pg_class AS class ON class.oid = held.relation
+    LEFT JOIN pg_stat_activity AS session ON session.pid = held.pid
+    WHERE held.mode = 'AccessExclusiveLock' AND class.relkind = 'r' AND class.relname ~ '^(ingest|auth|django)_'
+        AND held.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+        AND pg_table_is_visible(class.oid)
+        AND coalesce(
+            session.xact_start < now() - interval '2 seconds',
+            EXISTS (SELECT FROM pg_locks AS waiter WHERE waiter.relation = held.relation AND NOT waiter.granted)
+        )
+    ORDER BY held.granted DESC LIMIT 1
+"""
 #: Maximum length of a detail, in characters.
 _MAX_DETAIL: Final = 500
 
@@ -53,8 +68,14 @@ def check_redis(client: redis.Redis) -> str:
 
 
 def check_database() -> str:
-    """Query the database and return its product name."""
+    """Query the database and return its product name. Raises DatabaseError, also if one of our tables is locked."""
     try:
+        if connection.vendor == "postgresql" and (locks := rows_of(_LONG_TABLE_LOCKS)):
+            table, session = locks[0]
+            raise OperationalError(
+                f"The table {table} is locked by the session with pid {session}, perhaps a migration. Wait for it, or "
+                f"end it with SELECT pg_terminate_backend({session})."
+            )
         tenant_records.revision()
         return str(connection.display_name)
     finally:

@@ -16,15 +16,17 @@ import pytest
 from django.db import DatabaseError
 from django.db.utils import ConnectionHandler
 
+from ingest.adapters.cluster import service_checks
+from ingest.adapters.db import database as database_helpers
 from phlareweb.config import service_urls
-from phlareweb.postgresql import base
-from tests.support.cluster.cluster import ROOT, clean_environment, free_port
+from phlareweb.postgresql import base, timeouts
+from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
 from tests.support.cluster.postgresql import USER, Databases, ReplicatedDatabase, running, skip_reason
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.xdist_group("database_connections")]
 
 #: Returns what Django gives each thread: a wrapper that takes its connections from the process's pool.
-Connect = Callable[[str], Any]
+Connect = Callable[..., Any]
 
 
 @pytest.fixture(scope="module")
@@ -39,8 +41,9 @@ def databases() -> Iterator[Databases]:
 def connect(django_db_blocker: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[Connect]:
     wrappers = []
 
-    def new_wrapper(url: str) -> Any:
+    def new_wrapper(url: str, statement_timeouts: dict[str, float] | None = None) -> Any:
         settings = service_urls.database(url, Path("unused"), "PHLARE_DATABASE_URL", max_connections=4)
+        settings["STATEMENT_TIMEOUTS"] = statement_timeouts or {}
         wrappers.append(ConnectionHandler({"default": settings})["default"])
         return wrappers[-1]
 
@@ -93,7 +96,7 @@ def test_a_connection_to_a_read_only_server_is_not_reused(
 def test_the_lock_of_a_silent_client_is_released_and_the_client_recovers(
     databases: Databases, connect: Connect, route: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(base, "IDLE_TRANSACTION_SECONDS", 1)
+    monkeypatch.setattr(timeouts, "IDLE_TRANSACTION_SECONDS", 1)
     silent, other = connect(getattr(databases, route)), connect(getattr(databases, route))
     execute(silent, f"CREATE TABLE counter_{route} AS SELECT 0 AS value")
     silent.set_autocommit(False)
@@ -158,3 +161,47 @@ def test_of_several_hosts_the_writable_one_is_used_also_for_backups(
         environment = {**clean_environment(), **settings, "PHLARE_DATABASE_URL": url}
         subprocess.run([sys.executable, "-c", DUMP, tmp_path / "dump"], cwd=ROOT, env=environment, check=True)
         assert execute(wrapper, "SELECT value FROM only_on_primary") == 7
+
+
+@pytest.mark.parametrize("route", ["direct", "pooled"])
+@pytest.mark.parametrize("is_in_transaction", [True, False])
+def test_a_statement_gives_up_on_a_locked_table_and_on_a_long_run(
+    databases: Databases, connect: Connect, route: str, is_in_transaction: bool
+) -> None:
+    table = f"t{uuid.uuid4().hex}"
+    wrapper = connect(getattr(databases, route), {"lock_timeout": 0.2, "statement_timeout": 2})
+    execute(wrapper, f"CREATE TABLE {table} AS SELECT 7 AS value")
+    with psycopg.connect(databases.direct) as migration:
+        migration.execute(f"LOCK TABLE {table}")
+        for sql, error in ((f"SELECT * FROM {table}", "lock timeout"), ("SELECT pg_sleep(30)", "statement timeout")):
+            wrapper.set_autocommit(not is_in_transaction)
+            with pytest.raises(DatabaseError, match=error):
+                execute(wrapper, sql)
+            wrapper.close()
+    with wrapper.cursor() as cursor:
+        cursor.execute(f"UPDATE {table} SET value = value + %s RETURNING value", [1])
+        assert (cursor.rowcount, cursor.fetchall()) == (1, [(8,)])
+    assert execute(connect(getattr(databases, route)), "SHOW lock_timeout") == "0"
+
+
+def test_the_health_check_names_the_session_that_locks_a_table(
+    databases: Databases, connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    wrapper = connect(databases.direct)
+    monkeypatch.setattr(service_checks, "connection", wrapper)
+    monkeypatch.setattr(database_helpers, "connections", {"default": wrapper})
+    monkeypatch.setattr(service_checks.tenant_records, "revision", lambda: None)
+    execute(wrapper, "CREATE TABLE ingest_locked ()")
+
+    def problem() -> str:
+        try:
+            service_checks.check_database()
+        except DatabaseError as error:
+            return str(error)
+        return ""
+
+    with psycopg.connect(databases.direct) as migration:
+        migration.execute("LOCK TABLE ingest_locked")
+        wait_for(lambda: bool(problem()), 30, "the lock is reported")
+        assert f"ingest_locked is locked by the session with pid {migration.info.backend_pid}" in problem()
+    assert problem() == ""
