@@ -12,7 +12,7 @@ from ingest.promql.series import QueryError, SeriesSource
 from ingest.promql.syntax import parse
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.wiring import processes
-from ingest.wiring.metrics import get_metrics
+from ingest.wiring.metrics import get_metrics, get_promql_settings
 from ring.errors import NotReadyError
 
 #: How long an expression may wait for the ring.
@@ -30,13 +30,13 @@ def shown_tenant(tenant: str) -> str:
 
 def evaluated(tenant: str, expr: str, when: Range) -> Value:
     """Return the result of an expression. Raises QueryError and RetryLaterError."""
-    return evaluate_expression(get_metrics((tenant,)), parse(expr), when)
+    return evaluate_expression(tenant, get_metrics((tenant,)), parse(expr), when)
 
 
-def evaluate_expression(source: SeriesSource, expression: ast.Expr, when: Range) -> Value:
+def evaluate_expression(tenant: str, source: SeriesSource, expression: ast.Expr, when: Range) -> Value:
     try:
         processes.get_ring().wait_until_ready(_RING_SECONDS)
-        return Evaluator(source, when).evaluate(expression)
+        return Evaluator(source, when, get_promql_settings((tenant,))).evaluate(expression)
     except QueryRejectedError as error:
         raise QueryError(error.rejection.message) from error
     except (NotReadyError, UnavailableError) as error:

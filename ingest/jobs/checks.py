@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Hashable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import cache, lru_cache, partial
@@ -16,6 +17,7 @@ from ingest.adapters.cluster.duty_records import record_success
 from ingest.adapters.insights import destination_records, finding_records, incident_records
 from ingest.adapters.insights.check_metrics import observe_check
 from ingest.adapters.read_path.priority import BackgroundReads, in_background
+from ingest.adapters.read_path.query_metrics import WorkOrigin
 from ingest.alerting.rules.alert_groups import group_alerts
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import RetryLaterError
@@ -32,7 +34,7 @@ from ingest.insights.findings.scope import CheckSources
 from ingest.insights.findings.watch import SLICE_SECONDS, CheckRun
 from ingest.jobs import incidents
 from ingest.operations.duties import Duty
-from ingest.operations.job_lane import JobLane
+from ingest.operations.job_lane import JobKey, JobLane
 from ingest.operations.periodic import CoalescingRunner
 from ingest.profiles.call_types import OUTGOING_CALLS
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
@@ -44,6 +46,7 @@ from ingest.wiring import processes
 from ingest.wiring.calls import get_verdicts
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.metrics import get_comparer, get_duration_history
+from ingest.wiring.queries import background_account
 from ingest.wiring.singleton import singleton
 from ring.core.availability import Coverage
 
@@ -65,6 +68,8 @@ _PATIENCE_SECONDS, _BACKGROUND_PATIENCE_SECONDS = 2.0, 3 * SLICE_SECONDS
 _OVERDUE_INTERVALS: Final = 5
 _INCIDENTS: Final = "incidents"
 _NOTIFYING_CHECKS: Final = tuple(check.name for check in CHECKS if check.lane is not Lane.BACKGROUND)
+
+LaneJob = tuple[JobKey, Callable[[], None]]
 
 
 def run_lanes(with_analysis: bool) -> bool:
@@ -126,7 +131,7 @@ def _run_lane(lane: str, started: list[Future[bool]]) -> bool | None:
     return has_succeeded if runner.run(run_round) else None
 
 
-def _due_jobs(lane: str) -> Iterator[tuple[Hashable, Callable[[], None]]]:
+def _due_jobs(lane: str) -> Iterator[LaneJob]:
     """Yield a lane's jobs with their keys. Which jobs are due can depend on the results of the earlier ones."""
     since_ms = unix_ms() - _ACTIVE_MS
     # The inbox lists new tenants immediately, but it may be disabled or cover only some tenants.
@@ -136,28 +141,37 @@ def _due_jobs(lane: str) -> Iterator[tuple[Hashable, Callable[[], None]]]:
         return
     unsettled = incident_records.unsettled_tenants()
     for tenant in sorted({*tenants, *unsettled}):
-        yield tenant, partial(incidents.follow, tenant, tenant in tenants, tenant in unsettled)
+        yield JobKey(tenant, _INCIDENTS), partial(incidents.follow, tenant, tenant in tenants, tenant in unsettled)
 
 
-def _due_checks(lane: Lane, last_pushes_ms: dict[str, int]) -> Iterator[tuple[Hashable, Callable[[], None]]]:
-    checks = [check for check in CHECKS if check.lane is lane]
+def _due_checks(lane: Lane, last_pushes_ms: dict[str, int]) -> Iterator[LaneJob]:
+    """Yield one job of each tenant in turn, so that a tenant's many slow checks do not all precede another's first."""
     pauses = BackgroundReads(max_pause_seconds=settings.INGEST.tick_seconds / 2)
-    for tenant, last_push_ms in last_pushes_ms.items():
-        state = finding_records.read_state(tenant, checks)
-        for check in checks:
-            run = CheckRun(check, state, interval_ms(), last_push_ms, unix_ms())
-            if run.due() or run.obsolete():
-                yield (tenant, check.name), partial(_run_check, tenant, run, pauses)
-                if check is SERVICES:
-                    state = finding_records.read_state(tenant, checks)
-        if lane is Lane.MINUTE and any(sent.has(OUTGOING_CALLS) for sent in state.services.values()):
-            yield (tenant, "destinations"), partial(incidents.update_destinations, tenant)
+    turns = deque(_due_checks_of(tenant, lane, push_ms, pauses) for tenant, push_ms in last_pushes_ms.items())
+    while turns:
+        jobs = turns.popleft()
+        if (job := next(jobs, None)) is not None:
+            yield job
+            turns.append(jobs)
+
+
+def _due_checks_of(tenant: str, lane: Lane, last_push_ms: int, pauses: BackgroundReads) -> Iterator[LaneJob]:
+    checks = [check for check in CHECKS if check.lane is lane]
+    state = finding_records.read_state(tenant, checks)
+    for check in checks:
+        run = CheckRun(check, state, interval_ms(), last_push_ms, unix_ms())
+        if run.due() or run.obsolete():
+            yield JobKey(tenant, check.name), partial(_run_check, tenant, run, pauses)
+            if check is SERVICES:
+                state = finding_records.read_state(tenant, checks)
+    if lane is Lane.MINUTE and any(sent.has(OUTGOING_CALLS) for sent in state.services.values()):
+        yield JobKey(tenant, "destinations"), partial(incidents.update_destinations, tenant)
 
 
 def _run_check(tenant: str, run: CheckRun, pauses: BackgroundReads) -> None:
     """``pauses`` limits how long the whole round yields to users' queries."""
     started = time.monotonic()
-    with _retried_later(tenant=tenant):
+    with _retried_later(tenant=tenant), background_account(tenant, WorkOrigin.CHECK):
         if run.check.lane is Lane.TICK:
             changes = run.run(_sources(tenant), time.monotonic)
         else:
@@ -187,7 +201,7 @@ def _sources(tenant: str) -> CheckSources:
     return CheckSources(
         tenant,
         limits.release_label,
-        processes.get_querier(),
+        processes.get_querier().with_any_length(),
         get_comparer(),
         processes.get_history(),
         processes.get_releases(),

@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import math
-import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import lru_cache
 
+import redis
 from django.conf import settings
 
 from ingest.adapters.alerting import rule_records
 from ingest.adapters.alerting.receiver_records import NotificationSubject, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.alerting.webhook import DELIVERY_SECONDS, DeliveryResult
-from ingest.adapters.cluster.duty_records import record_postponement, record_stall, record_success
+from ingest.adapters.cluster.duty_records import StallReporter, record_postponement, record_success
+from ingest.adapters.read_path.query_metrics import WorkOrigin
 from ingest.adapters.write_path.metrics import show_rule_delay
 from ingest.alerting.rules import payloads
 from ingest.alerting.rules.alerts import Alert
@@ -33,7 +34,7 @@ from ingest.alerting.rules.notifier import (
 from ingest.alerting.rules.resend import RESEND_CHECK_SECONDS, START_PAUSES, repeat
 from ingest.alerting.rules.shared_reads import Families, SharedReads
 from ingest.alerting.rules.silences import Silence
-from ingest.alerting.rules.worker import LANES, Claims, RuleWorker
+from ingest.alerting.rules.worker import MAX_LANES, Claims, RuleWorker
 from ingest.application import receivers, silences
 from ingest.application.rule_groups import evaluate_expression, shown_tenant
 from ingest.operations.duties import Duty, tick_patience_seconds
@@ -48,6 +49,7 @@ from ingest.querier.samples import joined
 from ingest.querier.types import UnavailableError
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_metrics, store_samples
+from ingest.wiring.queries import background_account
 from ingest.wiring.singleton import singleton
 
 #: How long to cache the list of metrics that the rules read. The list expires because rules and metrics change.
@@ -69,7 +71,8 @@ def evaluate_due() -> float | None:
     )
 
     def ask(tenant: str, expr: str, when: Range) -> Value:
-        return evaluate_expression(reads.of(tenant), _parsed(expr), when)
+        with background_account(tenant, WorkOrigin.RULE):
+            return evaluate_expression(tenant, reads.of(tenant), _parsed(expr), when)
 
     def write(tenant: str, parts: Sequence[Series]) -> None:
         samples, is_stored = joined(parts), False
@@ -86,7 +89,7 @@ def evaluate_due() -> float | None:
         _notifiers(),
         _about,
         _get_rule_lanes(),
-        show_rule_delay,
+        _report_delay,
         record_evaluation,
         time.monotonic,
         _get_rules_started_seconds(),
@@ -99,8 +102,25 @@ def evaluate_due() -> float | None:
     return pause_seconds
 
 
+def _report_delay(seconds: float) -> None:
+    """Show the delay of the oldest due group in its metric, and let the duty wait for as long."""
+    show_rule_delay(seconds)
+    with suppress(redis.RedisError):  # health has its own cause for that
+        _get_rule_stalls().report(seconds)
+
+
+@singleton
+def _get_rule_stalls() -> StallReporter:
+    return _new_stall_reporter(Duty.RULES)
+
+
+def _new_stall_reporter(duty: Duty) -> StallReporter:
+    config = settings.INGEST
+    return StallReporter(processes.get_redis(), duty, config.tick_seconds, 2 * tick_patience_seconds(config))
+
+
 def record_evaluation(is_complete: bool) -> None:
-    """Each complete group is a success, so that neither a backlog nor one failing query makes the duty overdue."""
+    """Record each complete group as a success, so that one failing query does not make the duty overdue."""
     if is_complete:
         record_success(processes.get_redis(), Duty.RULES)
     record_postponement(processes.get_redis(), Duty.RULES, is_postponed=not is_complete)
@@ -113,7 +133,7 @@ def _get_rewind_runner() -> PeriodicRunner:
 
 @singleton
 def _get_rule_lanes() -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(LANES - 1, "rules")
+    return ThreadPoolExecutor(MAX_LANES, "rules")
 
 
 @singleton
@@ -136,20 +156,12 @@ def report_notifications() -> bool:
     if not settings.INGEST.multitenancy_enabled:
         notifiers += _get_tenant_notifiers().all()
     stall_seconds = max((notifier.stall_seconds() for notifier in notifiers), default=0.0)
-    is_stalled, has_reported_stall = stall_seconds > settings.INGEST.tick_seconds, _get_has_reported_stall()
-    if is_stalled or has_reported_stall.is_set():
-        valid_seconds = 2 * tick_patience_seconds(settings.INGEST)
-        record_stall(processes.get_redis(), Duty.NOTIFICATIONS, stall_seconds, valid_seconds)
-    if is_stalled:
-        has_reported_stall.set()
-    else:
-        has_reported_stall.clear()
-    return not is_stalled
+    return not _get_notification_stalls().report(stall_seconds)
 
 
 @singleton
-def _get_has_reported_stall() -> threading.Event:
-    return threading.Event()
+def _get_notification_stalls() -> StallReporter:
+    return _new_stall_reporter(Duty.NOTIFICATIONS)
 
 
 def hand_over() -> None:

@@ -4,17 +4,24 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Hashable
+from collections.abc import Callable
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 
 log = structlog.get_logger(__name__)
 
-#: If this many jobs hang, the cause is common to all, and more threads would only add load.
-_MAX_THREADS: Final = 8
+#: If this many jobs hang, their cause is common, and more threads would only add load. Further jobs are skipped.
+_MAX_JOBS: Final = 8
+#: The limit for a tenant that has no job running, so that another tenant's slow jobs do not stop its jobs.
+_MAX_THREADS: Final = 16
+
+
+class JobKey(NamedTuple):
+    tenant: str
+    name: str
 
 
 class JobLane:
@@ -25,23 +32,23 @@ class JobLane:
 
     def __init__(self, name: str, patience_seconds: float) -> None:
         self._name, self._patience_seconds = name, patience_seconds
-        self._jobs: SimpleQueue[tuple[Hashable, Callable[[], object], Future[bool]]] = SimpleQueue()
-        self._started: dict[Hashable, float] = {}
-        self._failed: set[Hashable] = set()
+        self._jobs: SimpleQueue[tuple[JobKey, Callable[[], object], Future[bool]]] = SimpleQueue()
+        self._started: dict[JobKey, float] = {}
+        self._failed: set[JobKey] = set()
         self._threads = 0
         self._changed = threading.Condition()
 
-    def run(self, key: Hashable, job: Callable[[], object]) -> Future[bool]:
-        """Start a job, unless the last one with this key still runs, and wait a while for it. Exceptions are logged.
+    def run(self, key: JobKey, job: Callable[[], object]) -> Future[bool]:
+        """Start a job and wait a while for it. Return whether it has raised no exception, once that is known.
 
-        Returns whether the job has raised none, once that is known.
+        Exceptions are logged. The job is skipped if the last one with this key still runs, or if too many others do.
         """
         success: Future[bool] = Future()
         with self._changed:
-            if key in self._started:
-                success.set_result(True)  # the caller that has started it gets its result
+            is_tenant_busy = any(running.tenant == key.tenant for running in self._started)
+            if key in self._started or len(self._started) >= (_MAX_JOBS if is_tenant_busy else _MAX_THREADS):
+                success.set_result(True)  # the callers that have started the running jobs get their results
                 return success
-            self._changed.wait_for(lambda: len(self._started) < _MAX_THREADS)
             if len(self._started) == self._threads:
                 threading.Thread(target=self._work, name=f"{self._name}-{self._threads}", daemon=True).start()
                 self._threads += 1

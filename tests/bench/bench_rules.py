@@ -33,10 +33,12 @@ from msgspec import msgpack, structs
 from ingest.adapters.alerting import rule_records
 from ingest.models import RuleGroup
 from ingest.alerting.rules.evaluation import last_evaluation_ms
+from ingest.alerting.rules import worker
 from ingest.jobs import rules
 
-take = rule_records.take
+claim = rule_records.claim_due_group
 rules._get_rules_started_seconds.instance = 0.0  # as a worker that has run for long
+worker._CYCLE_SECONDS = 3600  # one cycle evaluates all groups
 
 def timed(minutes):
     # The last minutes are due again. The clock stands still, so that a slow round has no more work than a quick one.
@@ -46,8 +48,13 @@ def timed(minutes):
         until_ms = last_evaluation_ms(kept.group, now_ms) - minutes * 60_000
         earlier = {{key: structs.replace(one, until_ms=until_ms) for key, one in kept.states().items()}}
         RuleGroup.objects.filter(id=kept.id).update(state=msgpack.encode(earlier), due_ms=0)
-    turns = iter(groups)
-    rule_records.take = lambda busy: next(turns, None) and dataclasses.replace(take(busy), now_ms=now_ms)
+    unclaimed = list(groups)
+
+    def claim_once(busy, is_reserved_lane):
+        claimed = claim(busy, is_reserved_lane) if unclaimed else None
+        return claimed and unclaimed.pop() and dataclasses.replace(claimed, now_ms=now_ms)
+
+    rule_records.claim_due_group = claim_once
     began, cpu = time.perf_counter(), time.process_time()
     rules.evaluate_due()
     return time.perf_counter() - began, time.process_time() - cpu

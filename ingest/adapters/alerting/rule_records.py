@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
 from functools import lru_cache
 
 import msgspec
@@ -34,7 +35,7 @@ _CLOCK_STEP_MS = 60_000
 _FIRING = AlertState.FIRING.encode()
 #: Raw SQL, because these statements run for every evaluation: see :func:`ingest.adapters.db.database.rows_of`.
 _TABLE = RuleGroup._meta.db_table
-_COLUMNS = ("id", "token", "tenant", "namespace", "name", "definition", "state")
+_COLUMNS = ("id", "token", "tenant", "namespace", "name", "definition", "state", "due_ms")
 _DUE = f"SELECT {', '.join(_COLUMNS)} FROM {_TABLE} WHERE due_ms <= %s"
 _CLAIM = f"UPDATE {_TABLE} SET token = token + 1, due_ms = %s WHERE id = %s AND token = %s AND due_ms <= %s"
 _SAVE_STATE = f"UPDATE {_TABLE} SET state = %s, due_ms = %s WHERE id = %s AND token = %s"
@@ -82,20 +83,23 @@ def delete_groups(tenant: str, namespace: str, name: str | None, actor: Actor) -
     return deleted
 
 
-def take(busy: Collection[str]) -> StoredRuleGroup | None:
+def claim_due_group(busy: Collection[str], is_reserved_lane: bool) -> StoredRuleGroup | None:
     """Lease the next due rule group to this worker and return it, or return None if no group is due.
 
-    Groups that belong to the tenants listed in `busy` have the lowest priority. Raises RetryLaterError.
+    Groups of the tenants in `busy` have the lowest priority, and are never claimed for a reserved lane. Raises
+    RetryLaterError.
     """
     with database(RetryLaterError):
         while True:
             now_ms = _now_ms()
-            row = (_first_due(now_ms, busy) if busy else None) or _first_due(now_ms, ())
+            row = _first_due(now_ms, busy)
+            if row is None and busy and not is_reserved_lane:
+                row = _first_due(now_ms, ())
             if row is None:
                 return None
             if _changes(_CLAIM, now_ms + _LEASE_MS, row.id, row.token, now_ms):
                 row.token += 1
-                return _stored_group(row, now_ms)
+                return replace(_stored_group(row, now_ms), waited_ms=now_ms - (row.due_ms or now_ms))
 
 
 def rewind() -> None:
@@ -112,10 +116,17 @@ def rewind() -> None:
 
 
 def until_due_ms() -> int | None:
-    """Return the time until the next group is due, or None if there are no groups. Raises RetryLaterError."""
+    """Return the time until the next group is due, or None if there are no groups. Raises RetryLaterError.
+
+    The time is negative if a group is waiting. A new or changed group has the due time 0 and goes first. It is not
+    known since when it waits, so it counts as due just now.
+    """
     with database(RetryLaterError):
-        [(due_ms,)] = rows_of(f"SELECT MIN(due_ms) FROM {_TABLE}")
-        return None if due_ms is None else int(due_ms) - _now_ms()
+        [(first_ms, first_known_ms)] = rows_of(f"SELECT MIN(due_ms), MIN(NULLIF(due_ms, 0)) FROM {_TABLE}")
+        if first_ms is None:
+            return None
+        until_ms = 0 if first_known_ms is None else int(first_known_ms) - _now_ms()
+        return until_ms if first_ms else min(until_ms, 0)
 
 
 def _first_due(now_ms: int, but: Collection[str]) -> RuleGroup | None:

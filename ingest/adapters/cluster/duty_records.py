@@ -48,6 +48,26 @@ def record_stall(client: redis.Redis, duty: Duty, seconds: float, valid_seconds:
     client.hset(DUTIES_KEY, mapping={f"{duty}:stall": seconds, f"{duty}:stall-until": valid_until})
 
 
+class StallReporter:
+    """Records one worker's stalls of a duty. While it has none, it leaves the records of other workers alone."""
+
+    def __init__(self, client: redis.Redis, duty: Duty, min_seconds: float, valid_seconds: float) -> None:
+        """A wait counts as a stall above ``min_seconds``. See :func:`record_stall` for ``valid_seconds``."""
+        self._client = client
+        self._duty = duty
+        self._min_seconds = min_seconds
+        self._valid_seconds = valid_seconds
+        self._was_stalled = False
+
+    def report(self, waiting_seconds: float) -> bool:
+        """Take the time for which work has been waiting, and return whether it is a stall. Raises redis.RedisError."""
+        is_stalled = waiting_seconds > self._min_seconds
+        if is_stalled or self._was_stalled:
+            record_stall(self._client, self._duty, waiting_seconds, self._valid_seconds)
+        self._was_stalled = is_stalled
+        return is_stalled
+
+
 def record_tick(client: redis.Redis, patience_seconds: float) -> None:
     """Record a tick. After a gap or a step of the clock, all deadlines begin again. Raises redis.RedisError."""
     now_seconds = redis_seconds(client)

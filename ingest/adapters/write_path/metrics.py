@@ -61,7 +61,7 @@ _MESSAGES = Counter(
 )
 _RULE_DELAY = Gauge(
     "phlare_rules_delay_seconds",
-    "Delay of a rule group's latest evaluation, from its scheduled time to its end.",
+    "Time for which the oldest rule group that is waiting or running has been due.",
     multiprocess_mode="mostrecent",
 )
 _REDIS_SHARE = Gauge(

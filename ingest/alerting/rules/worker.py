@@ -6,7 +6,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Collection, Sequence
-from concurrent.futures import Executor
+from concurrent.futures import FIRST_COMPLETED, Executor, Future, wait
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Protocol
@@ -25,6 +25,13 @@ log = structlog.get_logger(__name__)
 
 #: Number of groups that one worker evaluates concurrently. A rule spends most of its time waiting for ingesters.
 LANES: Final = 4
+#: The lanes including the reserved ones, which are for tenants that have no group running. An evaluation cannot be
+#: interrupted, so without them one tenant's slow groups could stop all other tenants' alerts.
+MAX_LANES: Final = 8
+#: After this time a cycle leaves its slow groups running, so that the next cycle starts with an empty read cache.
+_CYCLE_SECONDS: Final = 10.0
+#: While groups are running, the store is checked for due groups at least this often.
+_POLL_SECONDS: Final = 1.0
 #: Minimum delay before a group is evaluated again, or retried after a service was unavailable.
 _PAUSE_MS: Final = 10_000
 #: Minimum delay between cycles. Without this delay, a process that is shutting down would busy-loop, because groups are
@@ -53,6 +60,7 @@ class StoredRuleGroup:
     is_deleted: bool
     state: bytes
     now_ms: int = 0  #: when the group was claimed
+    waited_ms: int = 0  #: for how long it had been due by then
 
     def states(self) -> States:
         """Return the states of the rules, by their keys."""
@@ -64,14 +72,17 @@ class RuleGroupStore(Protocol):
     unavailable.
     """
 
-    def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
+    def claim_due_group(self, busy: Collection[str], is_reserved_lane: bool) -> StoredRuleGroup | None:
         """Claim the next due rule group exclusively, or return None if no group is due.
 
-        Groups that belong to the tenants listed in ``busy`` have the lowest priority.
+        Groups of the tenants in ``busy`` have the lowest priority, and are never claimed for a reserved lane.
         """
 
     def until_due_ms(self) -> int | None:
-        """Return the time until the next group is due, or None if there are no groups."""
+        """Return the time until the next unclaimed group is due, or None if there are no groups.
+
+        The time is negative if that group is waiting for a lane.
+        """
 
     def hold(self, kept: StoredRuleGroup, after_ms: int) -> bool:
         """Renew the lease on a group that was claimed ``after_ms`` ago. Return whether this worker still holds the
@@ -105,22 +116,31 @@ class Claims:
     """The groups that one process is evaluating. Thread-safe."""
 
     def __init__(self) -> None:
-        self._taken: list[StoredRuleGroup] = []
+        self._claimed: list[tuple[StoredRuleGroup, float]] = []  #: each with the time of its claim
         self._is_ending = False
         self._lock = threading.Lock()
 
-    def take(self, records: RuleGroupStore) -> StoredRuleGroup | None:
-        """Claim the next due group. Return None if none is due or the process is shutting down."""
+    def claim(self, records: RuleGroupStore, now_seconds: float) -> StoredRuleGroup | None:
+        """Claim the next due group. Return None if none is due, no lane is free or the process is shutting down."""
         with self._lock:  # otherwise two threads could claim one tenant's groups while other tenants wait
-            stored = None if self._is_ending else records.take([group.tenant for group in self._taken])
+            if self._is_ending or len(self._claimed) >= MAX_LANES:
+                return None
+            busy = {stored.tenant for stored, _ in self._claimed}
+            stored = records.claim_due_group(busy, is_reserved_lane=len(self._claimed) >= LANES)
             if stored is not None:
-                self._taken.append(stored)
+                self._claimed.append((stored, now_seconds))
             return stored
 
     def done(self, stored: StoredRuleGroup) -> None:
         """Record that the evaluation of a group has ended."""
         with self._lock:
-            self._taken.remove(stored)
+            self._claimed = [claim for claim in self._claimed if claim[0] is not stored]
+
+    def delay_seconds(self, now_seconds: float) -> float | None:
+        """Return for how long the oldest of the running groups has been due, or None if no group is running."""
+        with self._lock:
+            delays = [stored.waited_ms / 1000 + now_seconds - claimed for stored, claimed in self._claimed]
+        return max(delays, default=None)
 
     def give_up(self, records: RuleGroupStore) -> None:
         """Stop claiming groups. Release the groups that are being evaluated, without waiting for their leases to
@@ -129,7 +149,7 @@ class Claims:
         with self._lock:
             self._is_ending = True
             try:
-                for stored in self._taken:
+                for stored, _ in self._claimed:
                     records.reschedule(stored, stored.now_ms)
             except RetryLaterError as error:
                 log.warning("rules_not_handed_over", problem=str(error))
@@ -137,7 +157,7 @@ class Claims:
 
 @dataclass(frozen=True, slots=True)
 class RuleWorker:
-    """Evaluates rule groups, up to ``LANES`` concurrently.
+    """Evaluates rule groups, each on a thread of its own, which is called a *lane*.
 
     ``ask`` and ``write`` are like the callbacks of :func:`evaluate`, with the tenant as an extra first argument.
     """
@@ -147,8 +167,8 @@ class RuleWorker:
     write: Callable[[str, Sequence[Series]], None]
     messengers: Sequence[Notifier]
     about: Callable[[str, int], AlertOrigin]  #: takes the tenant and the evaluation interval
-    lanes: Executor  #: threads for all groups but the first
-    show_delay: Callable[[float], None]  #: records how many seconds after its due time a group finished
+    lanes: Executor  #: has ``MAX_LANES`` threads
+    show_delay: Callable[[float], None]  #: takes the seconds for which the oldest unfinished group has been due
     record_evaluation: Callable[[bool], None]  #: takes whether a group is complete, and not left for a retry
     seconds: Callable[[], float] = time.monotonic
     started_seconds: float = -math.inf  #: process start time on the ``seconds`` clock
@@ -157,37 +177,61 @@ class RuleWorker:
     tenant_notifiers: Callable[[str], Sequence[Notifier]] = lambda _: ()
 
     def evaluate_due(self) -> float | None:
-        """Evaluate all due groups, and return the seconds until the next group is due.
+        """Run one cycle: give each due group a lane as soon as one is free, until the groups of this cycle are done.
 
-        That is infinite if there are no groups. Returns None if the store is unavailable, which is logged.
+        Returns the seconds until the next cycle should start, which is infinite if there are no groups. Returns None if
+        the store is unavailable, which is logged.
         """
+        end_seconds = self.seconds() + _CYCLE_SECONDS
+        running: set[Future[None]] = set()
         try:
-            first = self.claims.take(self.records)
-            if first is not None:
-                others = [self.lanes.submit(self._evaluate_all, None) for _ in range(LANES - 1)]
-                self._evaluate_all(first)
-                for other in others:
-                    other.result()
-            until_ms = self.records.until_due_ms()
+            while True:
+                running |= self._fill_lanes()
+                pause_seconds = self._measure_backlog()
+                if not running or self.seconds() >= end_seconds:
+                    return pause_seconds
+                finished, running = wait(running, min(pause_seconds, _POLL_SECONDS), FIRST_COMPLETED)
+                for lane in finished:
+                    lane.result()
         except RetryLaterError as error:
             log.warning("rules_not_evaluated", problem=str(error))
             return None
-        return math.inf if until_ms is None else max(until_ms, _SOONEST_MS) / 1000
 
-    def _evaluate_all(self, first: StoredRuleGroup | None) -> None:
-        """Evaluate the rule group ``first``, if given. Then claim and evaluate further groups until no group is due."""
-        stored = first or self.claims.take(self.records)
-        while stored is not None:
-            try:
-                self._evaluate(stored)
-            except RetryLaterError:
-                raise
-            except Exception:  # one failing group must not block the others
-                log.exception("rules_failed", tenant=stored.tenant, namespace=stored.namespace, group=stored.group.name)
-                self.record_evaluation(False)
-            finally:
-                self.claims.done(stored)
-            stored = self.claims.take(self.records)
+    def _fill_lanes(self) -> set[Future[None]]:
+        """Claim due groups for the free lanes, and start them.
+
+        None starts before all are claimed. Otherwise quick groups would free their lanes meanwhile, and the caller
+        would not notice their errors or the end of its cycle.
+        """
+        claimed: list[StoredRuleGroup] = []
+        try:
+            while (stored := self.claims.claim(self.records, self.seconds())) is not None:
+                claimed.append(stored)
+        finally:
+            started = {self.lanes.submit(self._evaluate_in_lane, stored) for stored in claimed}
+        return started
+
+    def _measure_backlog(self) -> float:
+        """Report the delay of the oldest group that is due or running. Return the seconds until the next check."""
+        until_ms = self.records.until_due_ms()
+        if until_ms is None:
+            self.show_delay(0.0)
+            return math.inf
+        running_delay_seconds = self.claims.delay_seconds(self.seconds())
+        self.show_delay(max(0.0, -until_ms / 1000, running_delay_seconds or 0.0))
+        pause_seconds = max(until_ms, _SOONEST_MS) / 1000
+        return pause_seconds if running_delay_seconds is None else min(pause_seconds, _POLL_SECONDS)
+
+    def _evaluate_in_lane(self, stored: StoredRuleGroup) -> None:
+        try:
+            self._evaluate(stored)
+        except RetryLaterError:
+            raise
+        except Exception:  # one failing group must not block the others
+            log.exception("rules_failed", tenant=stored.tenant, namespace=stored.namespace, group=stored.group.name)
+            self.record_evaluation(False)
+        finally:
+            self.claims.done(stored)
 
     def _evaluate(self, stored: StoredRuleGroup) -> None:
         group, now_ms = stored.group, stored.now_ms
@@ -212,7 +256,6 @@ class RuleWorker:
         if not self.records.keep(stored, msgspec.msgpack.encode(states), due_ms):
             return
         self.record_evaluation(is_done)
-        self.show_delay((now_ms - last_ms - group.behind_ms) / 1000 + self.seconds() - started)
         self.remove_if_notified(stored, states)
         pending = PendingNotifications(about, states, now_ms, _GroupStateStore(self, stored))
         for notifier in self._notifiers(stored, states):

@@ -17,6 +17,7 @@ from ingest.models import AuditEntry, RuleGroup
 from ingest.profiles.record.acks import AckCode
 from tests.django.access.conftest import Site
 from tests.django.access.test_deletion_permissions import ReadyRing
+from tests.support.inline_executor import InlineExecutor
 from tests.support.singletons import override
 from tests.support.site.routes import RULES, Persona
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
@@ -35,7 +36,8 @@ rules:
 def evaluate() -> None:
     """Do what a worker does at a tick."""
     ingesters = ScriptedIngesters(always(*[AckCode.STORED] * 3))
-    with override(ring=ReadyRing(), history=None, distributor=ingesters.distributor(now_ns=time.time_ns)):
+    distributor = ingesters.distributor(now_ns=time.time_ns)
+    with override(ring=ReadyRing(), history=None, distributor=distributor, rule_lanes=InlineExecutor()):
         evaluate_due()
     ingesters.batcher.close()
 
@@ -118,7 +120,7 @@ def test_the_time_until_the_earliest_due_group_is_returned(site: Site) -> None:
     for namespace in ("shop", "mail"):
         site.call(Persona.ADMIN, "POST", f"/{RULES}/{namespace}", GROUP)
     for after_ms in (900_000, 600_000):
-        taken = rule_records.take(())
+        taken = rule_records.claim_due_group((), is_reserved_lane=False)
         assert taken is not None
         rule_records.keep(taken, b"", taken.now_ms + after_ms)
 
@@ -131,9 +133,9 @@ def test_rules_run_again_after_the_clock_was_ahead(site: Site, monkeypatch: pyte
     with monkeypatch.context() as patch:
         patch.setattr(rule_records, "database_now_ns", lambda: time.time_ns() + ahead_ms * 10**6)
         evaluate()
-    assert rule_records.take(()) is None
+    assert rule_records.claim_due_group((), is_reserved_lane=False) is None
     rule_records.rewind()
-    stored = rule_records.take(())
+    stored = rule_records.claim_due_group((), is_reserved_lane=False)
     assert stored is not None
     state = stored.states()[stored.group.rule_keys()[0]]
     assert state.alerts[0].state == "firing"
@@ -144,18 +146,18 @@ def test_rules_run_again_after_the_clock_was_ahead(site: Site, monkeypatch: pyte
 
 def test_a_group_is_leased_to_one_worker_at_a_time(site: Site) -> None:
     site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)
-    first = rule_records.take(())
+    first = rule_records.claim_due_group((), is_reserved_lane=False)
     assert first is not None
-    assert rule_records.take(()) is None
+    assert rule_records.claim_due_group((), is_reserved_lane=False) is None
     RuleGroup.objects.update(due_ms=0)  # as if the first worker's lease had expired
-    second = rule_records.take(())
+    second = rule_records.claim_due_group((), is_reserved_lane=False)
     assert second is not None
     assert not rule_records.hold(first, 0)
     assert not rule_records.keep(first, b"", 0)
     assert rule_records.hold(second, 60_000)
     assert RuleGroup.objects.get().due_ms > second.now_ms + 300_000
     assert rule_records.keep(second, b"", first.now_ms + 60_000)
-    assert rule_records.take(()) is None
+    assert rule_records.claim_due_group((), is_reserved_lane=False) is None
 
 
 def test_the_command_replaces_a_namespace_by_a_file(site: Site, tmp_path: Path) -> None:

@@ -20,6 +20,7 @@ from django.test import Client, override_settings
 from ingest.adapters.alerting import rule_records
 from ingest.jobs.rules import evaluate_due
 from ingest.profiles.record.acks import AckCode
+from tests.support.inline_executor import InlineExecutor
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import MemoryQuerier, default_settings
@@ -66,7 +67,8 @@ def grafana(db: None, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
         admin.force_login(User.objects.create_superuser("root", password="right"))
         form = {"tenant": TENANT, "namespace": "taxes", "text": RULES}
         assert admin.post("/admin/ingest/rulegroup/add/", form).status_code == 302
-        evaluate_due()
+        with override(rule_lanes=InlineExecutor()):
+            evaluate_due()
         yield Client(headers={"X-Scope-OrgID": TENANT})
     ingesters.batcher.close()
 

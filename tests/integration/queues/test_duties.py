@@ -192,7 +192,7 @@ class Server:
 def installation(client, tmp_path, monkeypatch):
     made = Server(client, tmp_path, monkeypatch)
     admitting = SimpleNamespace(admit=lambda: True)
-    fresh = dict.fromkeys(("runners", "lanes", "has_reported_stall", "tenant_notifiers"))
+    fresh = dict.fromkeys(("runners", "lanes", "notification_stalls", "tenant_notifiers"))
     throttles = {"compaction_throttle": admitting, "analysis_throttle": admitting}
     with override(redis=client, notifiers=[made.notifier], **throttles, **fresh):
         yield made

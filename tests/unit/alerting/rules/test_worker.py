@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from queue import SimpleQueue
 
 import numpy as np
 import pytest
@@ -15,9 +17,10 @@ from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.alerting.rules.groups import parse_group
 from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications, Receiver
-from ingest.alerting.rules.worker import Claims, RuleWorker, StoredRuleGroup
+from ingest.alerting.rules.worker import LANES, MAX_LANES, Claims, RuleWorker, StoredRuleGroup
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import QueryError
+from tests.support.cluster.cluster import wait_for
 
 NOW_MS = 1_800_000_000_000
 MINUTE_MS = 60_000
@@ -38,14 +41,16 @@ class Records:
     due_ms: dict[str, int] = field(default_factory=dict)
     forgotten: list[str] = field(default_factory=list)
 
-    def take(self, busy: Collection[str]) -> StoredRuleGroup | None:
-        turns = sorted(self.due, key=lambda one: one.tenant in busy)
+    def claim_due_group(self, busy: Collection[str], is_reserved_lane: bool) -> StoredRuleGroup | None:
+        allowed = [stored for stored in self.due if not (is_reserved_lane and stored.tenant in busy)]
+        turns = sorted(allowed, key=lambda stored: stored.tenant in busy)
         if turns:
             self.due.remove(turns[0])
         return turns[0] if turns else None
 
     def until_due_ms(self) -> int | None:
-        return min((one - NOW_MS for one in self.due_ms.values()), default=None)
+        waiting_ms = [-stored.waited_ms for stored in self.due]
+        return min([*waiting_ms, *(due_ms - NOW_MS for due_ms in list(self.due_ms.values()))], default=None)
 
     def hold(self, group: StoredRuleGroup, after_ms: int) -> bool:
         return self.is_latest(group)
@@ -114,7 +119,7 @@ class Scene:
         def about(tenant: str, every_ms: int) -> AlertOrigin:
             return AlertOrigin("", tenant, every_ms)
 
-        with ThreadPoolExecutor(3) as lanes:
+        with ThreadPoolExecutor(MAX_LANES) as lanes:
             return RuleWorker(
                 self.records,
                 self.ask,
@@ -172,30 +177,56 @@ def test_run_ends_when_the_database_is_unavailable() -> None:
     assert len(scene.records.due) == 5
 
 
+class SlowScene(Scene):
+    """The expression ``vector(2)`` runs until the test releases it."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self.started: SimpleQueue[str] = SimpleQueue()  #: the tenant of each evaluation
+        self.release = threading.Event()
+
+    def ask(self, tenant: str, expr: str, when: Range) -> Value:
+        self.started.put(tenant)
+        assert expr != "vector(2)" or self.release.wait(60)
+        return super().ask(tenant, expr, when)
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        with ThreadPoolExecutor(1) as background:
+            cycle = background.submit(self.run)
+            try:
+                yield
+            finally:
+                self.release.set()
+            cycle.result()
+
+    def next_started(self, count: int) -> list[str]:
+        return sorted(self.started.get(timeout=60) for _ in range(count))
+
+
 def test_groups_are_evaluated_concurrently_and_fairly_across_tenants() -> None:
-    class Meeting(Scene):
-        """Expressions that wait until four groups are being evaluated."""
-
-        all_here = threading.Barrier(4)
-        tenants: list[str] = []
-
-        def ask(self, tenant: str, expr: str, when: Range) -> Value:
-            self.tenants.append(tenant)
-            self.all_here.wait(10)
-            return super().ask(tenant, expr, when)
-
-    many = [group(f"a{number}", tenant="large") for number in range(5)]
-    scene = Meeting(Records([*many, *(group(name, tenant=name) for name in ("b", "c", "d"))]))
-    scene.run()
-    assert {*scene.tenants[:4]} == {"large", "b", "c", "d"}
+    many = [group(f"a{number}", "vector(2)", "large") for number in range(5)]
+    scene = SlowScene(Records([*many, *(group(name, "vector(2)", name) for name in ("b", "c", "d"))]))
+    with scene.running():
+        assert scene.next_started(LANES) == ["b", "c", "d", "large"]
     assert len(scene.records.stored) == 8
+
+
+@pytest.mark.parametrize(("slow_groups", "tenant"), [(1, "analytics"), (1, "shop"), (20, "shop")])
+def test_a_group_that_becomes_due_does_not_wait_for_slow_ones(slow_groups: int, tenant: str) -> None:
+    scene = SlowScene(Records([group(f"slow{number}", "vector(2)", "analytics") for number in range(slow_groups)]))
+    scene.records.due_ms["soon"] = NOW_MS
+    with scene.running():
+        scene.next_started(min(slow_groups, LANES))
+        scene.records.due.append(group("urgent", tenant=tenant))
+        assert scene.next_started(1) == [tenant]
 
 
 def test_stopping_worker_hands_over_its_groups_and_claims_no_more() -> None:
     scene = Scene(Records([group("done")]))
     scene.run()
     scene.records.due = [group("begun"), group("waiting")]
-    assert scene.claims.take(scene.records) == group("begun")
+    assert scene.claims.claim(scene.records, 0) == group("begun")
 
     scene.claims.give_up(scene.records)
     scene.run()
@@ -204,10 +235,15 @@ def test_stopping_worker_hands_over_its_groups_and_claims_no_more() -> None:
     assert scene.records.due == [group("waiting")]
 
 
-def test_evaluation_lag_of_a_group_is_reported() -> None:
-    scene = Scene(Records([replace(group("a"), now_ms=NOW_MS + 7_000)]), takes_seconds=5)
-    scene.run()
-    assert scene.delays == [12]
+@pytest.mark.parametrize(("running_ms", "waiting_ms", "delay_seconds"), [(7_000, 2_000, 7), (7_000, 90_000, 90)])
+def test_the_delay_is_that_of_the_oldest_group_that_is_running_or_waiting(
+    running_ms: int, waiting_ms: int, delay_seconds: int
+) -> None:
+    running = [replace(group(f"slow{number}", "vector(2)"), waited_ms=running_ms) for number in range(LANES)]
+    scene = SlowScene(Records([*running, replace(group("next"), waited_ms=waiting_ms)]))
+    with scene.running():
+        wait_for(lambda: bool(scene.delays), 60, "the delay is reported")
+    assert (scene.delays[0], scene.delays[-1]) == (delay_seconds, 0)
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
