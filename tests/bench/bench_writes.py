@@ -27,12 +27,17 @@ _ROUNDS = sized(7, 1)
 
 
 def compare(
-    name: str, clusters: Mapping[str, Cluster], requests: Iterator[bytes], connections: int, pushes: int
+    name: str,
+    clusters: Mapping[str, Cluster],
+    requests: Iterator[bytes],
+    connections: int,
+    count: int,
+    kind: str = "push",
 ) -> None:
-    """Send ``pushes`` requests per round to each server."""
+    """Send ``count`` requests per round to each server. ``kind`` names them in the figures."""
     cpu_ms, rates = defaultdict(list), defaultdict(list)
     for number in range(1 + _ROUNDS):
-        batch = list(itertools.islice(requests, sized(pushes, 10)))
+        batch = list(itertools.islice(requests, sized(count, 10)))
         for checkout, cluster in sorted(clusters.items(), reverse=number % 2 == 1):
             before, started = server_cpu_seconds(cluster).total(), time.perf_counter()
             statuses = load.run(cluster.port, connections, batch, 0, 600, lambda: None)["statuses"]
@@ -40,7 +45,7 @@ def compare(
                 assert statuses.keys() <= {200}, statuses
                 rates[checkout].append(len(batch) / (time.perf_counter() - started))
                 cpu_ms[checkout].append(1e3 * (server_cpu_seconds(cluster).total() - before) / len(batch))
-    for figure, unit, values in (("CPU per push", "ms", cpu_ms), ("pushes", "1/s", rates)):
+    for figure, unit, values in ((f"CPU per {kind}", "ms", cpu_ms), ("rate", "1/s", rates)):
         for checkout in clusters:
             show(f"{name}: {figure}, {checkout}", median(values[checkout]), unit)
         if len(clusters) > 1:

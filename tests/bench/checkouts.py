@@ -33,10 +33,12 @@ def recorded_uploads(options: argparse.Namespace, scratch: Path) -> list[Upload]
 
 
 @contextmanager
-def running(checkout: Path, data_dir: Path, web_workers: int = 2, **environment: str) -> Iterator[Cluster]:
+def running(
+    checkout: Path, data_dir: Path, web_workers: int = 2, grpc_port: int = 0, **environment: str
+) -> Iterator[Cluster]:
     """Run ``up`` with three replicas."""
-    cluster = Cluster(data_dir, arguments=(f"--web-workers={web_workers}",))
-    command = [checkout / ".venv/bin/phlareweb", "up", f"--port={cluster.port}", "--grpc-port=0"]
+    cluster = Cluster(data_dir, grpc_port=grpc_port, arguments=(f"--web-workers={web_workers}",))
+    command = [checkout / ".venv/bin/phlareweb", "up", f"--port={cluster.port}", f"--grpc-port={grpc_port}"]
     command += [f"--data-dir={data_dir}", *cluster.arguments]
     data_dir.mkdir(parents=True)
     with (data_dir / "up.log").open("wb") as log:
