@@ -53,6 +53,7 @@ class AccessAction(StrEnum):
     CHANGE_RECEIVERS = "change-receivers"
     DELETE_BLOCKS = "delete-blocks"
     DELETE_PROFILES = "delete-profiles"
+    REMOVE_TENANT = "remove-tenant"
     LOGIN_FAILED = "login-failed"
     DENIED = "denied"
 

@@ -30,6 +30,7 @@ count_denied = login_backend.count_denied
 principal_of_user = membership_records.principal_of_user
 source_address = login_backend.source_address
 sync_rights = sso_backend.sync_rights
+tokens_created_by = token_records.tokens_created_by
 
 
 @singleton

@@ -169,6 +169,12 @@ class LocalBlocks:
             (path / META_FILE).unlink(missing_ok=True)
             shutil.rmtree(path, ignore_errors=True)
 
+    def delete_damaged(self, tenant: str) -> None:
+        """Delete a tenant's quarantined blocks. Raises OSError."""
+        for path in (self._directory / escape_component(tenant)).glob(f"*{DAMAGED_SUFFIX}"):
+            shutil.rmtree(path)
+        self._bound_damaged()
+
     def _bound_damaged(self) -> None:
         """Count the quarantined blocks. If there are more than the limit allows, delete the excess."""
         found = list(self._directory.glob(f"*/*{DAMAGED_SUFFIX}"))

@@ -136,6 +136,11 @@ class Maintenance:
                 self._note_success()
             return not failures
 
+    def evict_tenant(self, tenant: str) -> int:
+        """See :meth:`IngesterStore.evict_tenant`. Waits for a running cycle, which may evict the same blocks."""
+        with self._round_lock:
+            return self._store.evict_tenant(tenant)
+
     def _steps(self, flush: bool) -> tuple[Callable[[], None], ...]:
         """Return the steps of a cycle, in order.
 

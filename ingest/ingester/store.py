@@ -266,6 +266,14 @@ class IngesterStore:
             with self._lock:  # per block, because pushes wait for this lock
                 self.blocks.evict([ulid])
 
+    def evict_tenant(self, tenant: str) -> int:
+        """Delete a tenant's uploaded and quarantined blocks. Return how many heads and blocks it had before."""
+        held = len(self.parts(tenant)) + len(self.sample_parts(tenant))
+        pending = self.pending_parts()
+        self.evict([block.part_id for block in self.blocks.of(tenant) if block.part_id not in pending])
+        self.blocks.delete_damaged(tenant)
+        return held
+
     def trim_memory(self, tenant: str) -> None:
         """Clear the caches of local blocks if the caches have become too large.
 

@@ -52,10 +52,13 @@ class IngesterCommand(StrEnum):
     UNREGISTER_AS_CONFIGURED = "unregister-as-configured"
     SHUTDOWN = "shutdown"
     RESTART = "restart"
+    EVICT_REMOVED_TENANTS = "evict-removed-tenants"
 
 
 #: Commands that wait for uploads to finish. All other commands return immediately.
-SLOW_COMMANDS = frozenset({IngesterCommand.FLUSH_AND_WAIT, IngesterCommand.SHUTDOWN})
+SLOW_COMMANDS = frozenset(
+    {IngesterCommand.FLUSH_AND_WAIT, IngesterCommand.SHUTDOWN, IngesterCommand.EVICT_REMOVED_TENANTS}
+)
 
 
 class QueueAction(StrEnum):

@@ -119,15 +119,19 @@ def retention_differences(bucket: Bucket) -> list[RetentionDifference]:
     return [RetentionDifference(*pair) for pair in sorted(pairs) if pair[1] != pair[2]]
 
 
+def deletion_key(row: ProfileDeletion) -> str:
+    """Return the key of a deletion's object, which ends with a digest of the object."""
+    return f"{DELETIONS_FOLDER}/{escape_component(row.tenant)}/{_digest(_encode_deletion(row))}.json"
+
+
 def _deletion_objects() -> dict[str, bytes]:
-    """Serialize the database's deletion records as bucket objects, by key. Each key ends with a digest of
-    the object.
-    """
-    objects = {}
-    for row in ProfileDeletion.objects.values(*_Deletion.__struct_fields__):
-        content = msgspec.json.encode(_Deletion(**row))
-        objects[f"{DELETIONS_FOLDER}/{escape_component(row['tenant'])}/{_digest(content)}.json"] = content
-    return objects
+    """Serialize the database's deletion records as bucket objects, by key."""
+    rows = ProfileDeletion.objects.only(*_Deletion.__struct_fields__)
+    return {deletion_key(row): _encode_deletion(row) for row in rows}
+
+
+def _encode_deletion(row: ProfileDeletion) -> bytes:
+    return msgspec.json.encode(_Deletion(*(getattr(row, name) for name in _Deletion.__struct_fields__)))
 
 
 def _digest(content: bytes) -> str:

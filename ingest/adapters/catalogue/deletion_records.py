@@ -122,6 +122,10 @@ def metric_deletions_in(tenant: str, start_ns: int, end_ns: int) -> tuple[Deleti
     return tuple(one for one in found if names_metrics(matchers_from_json(one.matchers)))
 
 
+def as_deletion(row: ProfileDeletion) -> Deletion:
+    return Deletion(_matchers(row.selector), row.start_ns, row.end_ns)
+
+
 def is_of_metrics(row: ProfileDeletion) -> bool:
     """Return whether the deletion also applies to metrics."""
     return names_metrics(matchers_from_json(_matchers(row.selector)))

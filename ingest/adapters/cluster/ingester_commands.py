@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import structlog
 
+from ingest.adapters.catalogue.tenant_tombstones import recently_removed
 from ingest.adapters.cluster.ingester_process import IngesterProcess
 from ingest.ingester.service import Phase
 from ingest.operations.types import SLOW_COMMANDS, ActionOutcome, ActionResult, IngesterCommand
@@ -63,6 +64,9 @@ class CommandExecutor:
                 )
             case IngesterCommand.RESTART:
                 return ActionResult(ActionOutcome.UNCHANGED, f"{name} has not been shut down.")
+            case IngesterCommand.EVICT_REMOVED_TENANTS:
+                held = {tenant: self._ingester.maintenance.evict_tenant(tenant) for tenant in recently_removed()}
+                return ActionResult(ActionOutcome.DONE, f"{name} has evicted their uploaded blocks.", held)
             case IngesterCommand.GET_UNREGISTER:
                 return self._describe_unregister(ActionOutcome.DONE)
             case (

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -87,6 +87,12 @@ class BlockCache:
         self._samples.evict(part_id)
         if isinstance(self._source, BlockCopies):
             self._source.remove(part_id)
+
+    def evict_tenants(self, tenants: Collection[str]) -> None:
+        """Delete the downloaded blocks of some tenants, except those that are being read."""
+        if tenants and isinstance(self._source, BlockCopies):
+            for part_id in self._source.blocks_of(tenants):
+                self.evict(part_id)
 
     def _with_prefetch(self, refs: Sequence[BlockRef]) -> Iterator[BlockRef]:
         """Yield the references. The files that one sum block needed are prefetched for the following ones.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import threading
 from collections import OrderedDict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -26,6 +26,7 @@ class BlockCopy:
     """The state of one block's folder."""
 
     sizes: dict[str, int] = field(default_factory=dict)  #: bytes of each complete file, by name
+    tenant: str = ""  #: empty until the first download
     readers: int = 0
     failed_downloads: int = 0  #: those that say nothing about the block: the bucket or the local disk failed
     downloading: threading.Lock = field(default_factory=threading.Lock)
@@ -72,6 +73,11 @@ class BlockCopies:
         with self._lock:
             return list(self._copies[part_id].sizes) if part_id in self._copies else []
 
+    def blocks_of(self, tenants: Collection[str]) -> list[str]:
+        """Return the ids of the blocks of some tenants."""
+        with self._lock:
+            return [part_id for part_id, copy in self._copies.items() if copy.tenant in tenants]
+
     def prefetch(self, ref: BlockRef, names: Sequence[str]) -> Future[None]:
         """Download files in the background. The first error ends that, and the reader then makes its own attempt."""
 
@@ -87,7 +93,7 @@ class BlockCopies:
             self._remove_if_unused(part_id)
 
     def _download(self, ref: BlockRef, name: str, copy: BlockCopy) -> None:
-        path = self.folder / ref.part_id / name
+        path, copy.tenant = self.folder / ref.part_id / name, ref.tenant
         try:
             self._download_making_room(block_key(ref.prefix, ref.part_id, name), path)
         except (StorageError, OSError) as error:

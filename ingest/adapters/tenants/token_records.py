@@ -57,6 +57,19 @@ def load_tokens() -> dict[str, KnownToken]:
     }
 
 
+def tokens_created_by(names: Collection[str]) -> list[ApiToken]:
+    """Return the working tokens that some users have created, also by means of another of their tokens.
+
+    Raises django.db.DatabaseError.
+    """
+    found: dict[int, ApiToken] = {}
+    while created := list(ApiToken.objects.filter(created_by__in=names).exclude(id__in=found)):
+        found |= {token.id: token for token in created}
+        names = [f"token {token.prefix}" for token in created]
+    working = ApiToken.objects.filter(Q(expires_at=None) | Q(expires_at__gt=Now()), id__in=found, revoked_at=None)
+    return list(working)
+
+
 def note_use(ids: Collection[int]) -> None:
     """Update the last-used time of these tokens, at most once per hour. Raises django.db.DatabaseError."""
     long_ago = Q(last_used_at=None) | Q(last_used_at__lt=Now() - USE_PRECISION)

@@ -25,11 +25,14 @@ def is_expired(incident: Incident, periods: Periods, deletions: Sequence[Deletio
         return False
     if now_ms - incident.ended_ms > min(_retention_ms(symptom, periods) for symptom in incident.symptoms):
         return True
-    return any(
+    return any(may_quote(symptom, deletion) for deletion in deletions for symptom in incident.symptoms)
+
+
+def may_quote(symptom: Symptom, deletion: Deletion) -> bool:
+    """Return whether a deletion may have removed profiles that a symptom comes from."""
+    return (
         deletion.overlaps(symptom.since_ms * NS_PER_MS, symptom.last_ms * NS_PER_MS)
         and _selects(matchers_from_json(deletion.matchers), symptom) is not False
-        for deletion in deletions
-        for symptom in incident.symptoms
     )
 
 

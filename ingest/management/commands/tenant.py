@@ -1,4 +1,4 @@
-"""``phlareweb tenant``: shows and changes tenant settings."""
+"""``phlareweb tenant``: shows and changes tenant settings, and removes tenants."""
 
 from __future__ import annotations
 
@@ -48,13 +48,14 @@ examples:
   phlareweb tenant set team-a max-profile-size-bytes 8MiB
   phlareweb tenant set team-a shard-size default
   phlareweb tenant history team-a
+  phlareweb tenant remove team-a --dry-run
 """
 
 
 class Command(CommandWithExamples):
     """Lists, shows and changes tenant settings, and shows their history."""
 
-    help = "Show and change the settings of individual tenants. Tenants without overrides use the defaults."
+    help = "Show and change the settings of individual tenants, or remove one. Without overrides, the defaults apply."
     requires_system_checks = ("phlare",)  # the other checks import the whole web application
     examples = _EXAMPLES
 
@@ -82,6 +83,10 @@ class Command(CommandWithExamples):
         history = actions.add_parser("history", help="list the changes, newest first")
         history.add_argument("tenant", nargs="?", help="list only the changes of this tenant")
         history.add_argument("--limit", type=whole_number, default=50, help="maximum number of entries (default: 50)")
+        remove = actions.add_parser("remove", help="delete a tenant with all its data; this cannot be undone")
+        remove.add_argument("tenant", help="id of the tenant, as sent in requests")
+        remove.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
+        remove.add_argument("--yes", action="store_true", help="remove it without confirmation")
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Run the action."""
@@ -95,6 +100,10 @@ class Command(CommandWithExamples):
                     self._set(options)
                 case "history":
                     self._history(options["tenant"], options["limit"])
+                case "remove":
+                    from ingest.management.tenant_removal import run_removal  # loads the storage engine
+
+                    run_removal(options["tenant"], options["dry_run"], options["yes"], self._print)
         except DatabaseError as error:
             raise CommandError(f"The database is unavailable: {error}") from error
 

@@ -18,6 +18,7 @@ from ingest.application.access import (
     list_tokens,
     revoke_token,
     token_document,
+    tokens_created_by,
     unsaved_token,
 )
 from ingest.cli.output import json_text
@@ -61,6 +62,7 @@ class Command(CommandWithExamples):
         add_yes(create)
         listing = actions.add_parser("list", help="list tokens, including expired and revoked ones")
         listing.add_argument("tenant", nargs="?", help="list only the tokens of this tenant")
+        listing.add_argument("--created-by", metavar="USER", help="list only the working tokens that this user created")
         revoke = actions.add_parser("revoke", help="permanently revoke a token")
         revoke.add_argument("prefix", help="first characters of the token, as shown by `tokens list`")
         for action in (create, listing, revoke):
@@ -73,7 +75,7 @@ class Command(CommandWithExamples):
                 case "create":
                     self._create(options)
                 case "list":
-                    self._list(options["tenant"], options["json"])
+                    self._list(options["tenant"], options["created_by"], options["json"])
                 case "revoke":
                     self._revoke(options["prefix"], options["json"])
         except DatabaseError as error:
@@ -94,8 +96,11 @@ class Command(CommandWithExamples):
             self.stdout.write(text)
             self.stderr.write(f"{_line(token)}\nSave it now: it is not shown again.")
 
-    def _list(self, tenant: str | None, as_json: bool) -> None:
-        tokens = list_tokens(tenant)
+    def _list(self, tenant: str | None, creator: str | None, as_json: bool) -> None:
+        if creator is None:
+            tokens = list_tokens(tenant)
+        else:
+            tokens = [token for token in tokens_created_by([creator]) if tenant in (None, token.tenant)]
         if as_json:
             self._print([token_document(token) for token in tokens])
             return

@@ -4,11 +4,19 @@ audited.
 
 from __future__ import annotations
 
+import io
+import json
+import re
+
 import pytest
 from django.contrib.auth.models import Group, Permission, User
+from django.core.management import call_command
 from django.test import Client
 
-from ingest.models import AuditEntry, Membership
+from ingest.access.types import Scope
+from ingest.application.access import create_token, revoke_token, unsaved_token
+from ingest.models import ApiToken, AuditEntry, Membership
+from ingest.operations.types import Actor
 from ingest.ui.admin.users import USEFUL_PERMISSIONS
 from tests.support.site.admin_site import Admin, staff_with
 from tests.support.site.page_text import html_of
@@ -134,3 +142,30 @@ def test_permissions_without_effect_are_not_offered(site: Admin) -> None:
         assert "Can view block" in page
         assert "Can change block" not in page
         assert "Can add session" not in page
+
+
+@pytest.mark.parametrize("way", ["delete", "delete selected", "deactivate"])
+def test_the_tokens_of_a_user_who_leaves_are_offered_for_revocation(site: Admin, way: str) -> None:
+    def create(name: str, creator: str) -> ApiToken:
+        create_token(token := unsaved_token("team-a", name, [Scope.ADMIN], None), Actor(creator, ""))
+        return token
+
+    ana = User.objects.create_user("ana")
+    own, revoked = create("<b>laptop</b>", "ana"), create("old", "ana")
+    derived = create("derived", f"token {revoked.prefix}")
+    create("production", "anabel")
+    revoke_token(revoked, Actor("root", ""))
+    path, form = {
+        "delete": (f"{USERS}{ana.pk}/delete/", {"post": "yes"}),
+        "delete selected": (USERS, {"action": "delete_selected", "_selected_action": [ana.pk], "post": "yes"}),
+        "deactivate": (f"{USERS}{ana.pk}/change/", form_of(ana, is_active="")),
+    }[way]
+    page = site.superuser.post(path, form, follow=True).content.decode()
+    assert "2 API tokens created by ana" in page
+    assert "&lt;b&gt;laptop" in page
+    [link] = re.findall(r'href="([^"]+)">Review and revoke them', page)
+    assert set(site.superuser.get(link).context["cl"].result_list) == {own, derived}
+    assert ApiToken.objects.filter(tenant="team-a", revoked_at=None).count() == 3
+    listed = io.StringIO()
+    call_command("tokens", "list", "--created-by", "ana", "--json", stdout=listed)
+    assert {token["prefix"] for token in json.loads(listed.getvalue())} == {own.prefix, derived.prefix}

@@ -1,0 +1,49 @@
+"""The record of a tenant's removal: a deletion of everything that it has stored until then.
+
+Like any deletion, it is copied to the bucket. So it also hides data that comes back later, from a restored backup or
+from an ingester that was out of the ring.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from django.db import DatabaseError
+
+from ingest.adapters.catalogue.deletion_records import save_deletion
+from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.db.database import database
+from ingest.models import ProfileDeletion
+from ingest.operations.types import Actor
+from ingest.polling_thread import PollingThread
+from ingest.time_units import MS_PER_DAY, NS_PER_MS
+
+#: How often a worker with cached blocks looks for tombstones. Tokens and settings are polled at least as often.
+CACHE_POLL_SECONDS: Final = 5.0
+#: Selects all profiles and all metrics.
+_EVERYTHING: Final = '{__name__=~".+"}'
+
+
+def create_tombstone(tenant: str, actor: Actor) -> ProfileDeletion:
+    """Hide all of a tenant's data from queries. Raises django.db.DatabaseError."""
+    row = ProfileDeletion(tenant=tenant, selector=_EVERYTHING, start_ns=0, end_ns=database_now_ns())
+    return save_deletion(row, actor)
+
+
+def recently_removed() -> set[str]:
+    """Return the tenants with a tombstone of the last day. Raises django.db.DatabaseError."""
+    with database(DatabaseError):
+        recent = ProfileDeletion.objects.filter(created_ms__gt=database_now_ns() // NS_PER_MS - MS_PER_DAY)
+        return set(recent.filter(selector=_EVERYTHING, start_ns=0).values_list("tenant", flat=True))
+
+
+def watch_tombstones(evict: Callable[[set[str]], None]) -> None:
+    """Pass the recently removed tenants to ``evict`` every few seconds, for as long as the process lives."""
+
+    def poll() -> None:
+        with suppress(DatabaseError):  # health reports the database, and a removal cannot go on without it
+            evict(recently_removed())
+
+    PollingThread("tombstones", poll, CACHE_POLL_SECONDS).start()
