@@ -75,7 +75,9 @@ document.addEventListener(
     const before = new Set([...document.querySelectorAll(MENUS)].filter((menu) => menu.checkVisibility()));
     requestAnimationFrame(() =>
       requestAnimationFrame(() => {
-        const menu = [...document.querySelectorAll(MENUS)].find((one) => !before.has(one) && one.checkVisibility());
+        const menu = [...document.querySelectorAll(MENUS)].find(
+          (candidate) => !before.has(candidate) && candidate.checkVisibility(),
+        );
         if (!menu) return;
         opened = { menu, opener };
         if (!event.detail) menu.querySelector('a[href], button, input, select, [role=button]')?.focus();

@@ -2,15 +2,23 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { decode, follow, functions, pathOf, search } from '../../static/phlare/flame/flame_data.js';
-import { cutTo, extended, partOf, shown, trailOf, turned, zoomedOn } from '../../static/phlare/flame/flame_trail.js';
-import { transformed } from '../../static/phlare/flame/flame_transforms.js';
+import {
+  cutTo,
+  appendStep,
+  partOf,
+  currentView,
+  trailOf,
+  toggleInversion,
+  zoomedOn,
+} from '../../static/phlare/flame/flame_trail.js';
+import { applyTransform } from '../../static/phlare/flame/flame_transforms.js';
 import { valuesOf } from '../../static/phlare/flame/frame_values.js';
 import { responseOf, randomStacks, stacksOf, summed } from './stacks.js';
 
 const SEEDS = Array.from({ length: 40 }, (_, index) => index + 1);
 const INVERT = { kind: 'invert' };
 const trailFor = (stacks) => trailOf(decode(responseOf(stacks)));
-const taking = (trail, ...steps) => steps.reduce(extended, trail);
+const taking = (trail, ...steps) => steps.reduce(appendStep, trail);
 
 /** Total of each node by its path. */
 const widths = (graph) =>
@@ -35,7 +43,7 @@ for (const sides of [1, 2]) {
     for (const seed of SEEDS) {
       const stacks = randomStacks(seed, { sides }),
         trail = trailFor(stacks);
-      const { profile, drawn } = shown(extended(trail, INVERT));
+      const { profile, drawn } = currentView(appendStep(trail, INVERT));
       assert.deepEqual(widths(drawn), byEnds(stacks));
       assert.deepEqual(functions(drawn), functions(trail.base));
       assert.equal(profile, trail.base);
@@ -48,8 +56,8 @@ for (const sides of [1, 2]) {
       for (const seed of SEEDS) {
         const trail = trailFor(randomStacks(seed, { sides }));
         assert.deepEqual(
-          widths(shown(taking(trail, INVERT, step)).drawn),
-          widths(shown(taking(trail, step, INVERT)).drawn),
+          widths(currentView(taking(trail, INVERT, step)).drawn),
+          widths(currentView(taking(trail, step, INVERT)).drawn),
         );
       }
     }
@@ -60,8 +68,8 @@ test('focusing in an inverted tree keeps whole stacks, so that self values are p
   for (const seed of SEEDS) {
     const stacks = randomStacks(seed),
       end = stacks[0].path.slice(-2);
-    const trail = extended(trailFor(stacks), INVERT);
-    const left = (step) => stacksOf(shown(extended(trail, step)).profile);
+    const trail = appendStep(trailFor(stacks), INVERT);
+    const left = (step) => stacksOf(currentView(appendStep(trail, step)).profile);
     assert.deepEqual(left({ kind: 'focus', name: 'b' }), summed(stacks.filter(({ path }) => path.includes('b'))));
     assert.deepEqual(
       left({ kind: 'subtree', path: end.slice().reverse() }),
@@ -76,7 +84,7 @@ test('a frame of an inverted tree reports the total and self of its function, an
     { path: ['main', 'sort'], values: [2] },
     { path: ['main'], values: [1] },
   ]);
-  const { drawn } = shown(extended(trail, INVERT));
+  const { drawn } = currentView(appendStep(trail, INVERT));
   const byName = new Map(functions(drawn).map((row) => [row.name, row]));
   const valuesAt = (...path) =>
     valuesOf(drawn, follow(drawn, path), (name) => byName.get(name)).map(({ label, value }) => [label, value]);
@@ -113,14 +121,14 @@ test('a zoom stays on its frame, or on the nearest remaining ancestor', () => {
     [{ kind: 'collapse' }, ['a', 'c']],
     [{ kind: 'focus', name: 'c' }, []],
   ]) {
-    const after = extended(trail, step);
-    assert.deepEqual(shown(after).zoomed, zoomed, JSON.stringify(step));
+    const after = appendStep(trail, step);
+    assert.deepEqual(currentView(after).zoomed, zoomed, JSON.stringify(step));
     if (zoomed.length)
       assert.deepEqual(
         zoomedOn(after, []).steps.map(({ transform }) => transform),
         [step],
       );
-    assert.deepEqual(shown(cutTo(after, 1)).zoomed, ['a', 'b', 'a', 'c']);
+    assert.deepEqual(currentView(cutTo(after, 1)).zoomed, ['a', 'b', 'a', 'c']);
   }
 });
 
@@ -130,20 +138,20 @@ test('inverting a zoomed graph inverts only the zoomed part, and preserves its f
       { path } = stacks[0],
       all = trailFor(stacks);
     const zoomed = zoomedOn(all, path.slice(0, 2)),
-      after = turned(zoomed);
-    assert.deepEqual(functions(shown(after).drawn), functions(partOf(zoomed).profile));
-    assert.equal(shown(after).within, path.slice(0, 2).at(-1));
-    const ending = zoomedOn(turned(all), path.slice(-2).reverse());
-    assert.deepEqual(functions(shown(extended(ending, INVERT)).drawn), functions(partOf(ending).profile));
-    assert.deepEqual(widths(shown(zoomedOn(after, [])).drawn), widths(shown(turned(all)).drawn));
+      after = toggleInversion(zoomed);
+    assert.deepEqual(functions(currentView(after).drawn), functions(partOf(zoomed).profile));
+    assert.equal(currentView(after).within, path.slice(0, 2).at(-1));
+    const ending = zoomedOn(toggleInversion(all), path.slice(-2).reverse());
+    assert.deepEqual(functions(currentView(appendStep(ending, INVERT)).drawn), functions(partOf(ending).profile));
+    assert.deepEqual(widths(currentView(zoomedOn(after, [])).drawn), widths(currentView(toggleInversion(all)).drawn));
   }
 });
 
 test('inverting twice restores the trail', () => {
   const trail = zoomedOn(trailFor(randomStacks(3)), ['a']);
-  assert.deepEqual(turned(turned(trail)), trail);
-  const between = extended(turned(trail), { kind: 'collapse' });
-  assert.equal(shown(turned(between)).drawn, shown(between).profile);
+  assert.deepEqual(toggleInversion(toggleInversion(trail)), trail);
+  const between = appendStep(toggleInversion(trail), { kind: 'collapse' });
+  assert.equal(currentView(toggleInversion(between)).drawn, currentView(between).profile);
 });
 
 test('the zoomed part is the subtree of the frame, or in an inverted tree the stacks that end in it', () => {
@@ -154,21 +162,24 @@ test('the zoomed part is the subtree of the frame, or in an inverted tree the st
   ];
   const partAt = (trail, path) => stacksOf(partOf(zoomedOn(trail, path)).profile);
   assert.deepEqual(partAt(trailFor(stacks), ['a']), { 'a;b': [5], 'a;c': [9] });
-  assert.deepEqual(partAt(turned(trailFor(stacks)), ['b']), { 'a;b': [5], b: [1] });
-  assert.deepEqual(partAt(turned(trailFor(stacks)), ['b', 'a']), { 'a;b': [5] });
+  assert.deepEqual(partAt(toggleInversion(trailFor(stacks)), ['b']), { 'a;b': [5], b: [1] });
+  assert.deepEqual(partAt(toggleInversion(trailFor(stacks)), ['b', 'a']), { 'a;b': [5] });
 });
 
 test('a trail can be extended and truncated, and tracks its zoom', () => {
   const start = trailFor(randomStacks(3));
-  const zoomed = extended(start, { kind: 'zoom', path: ['a', 'b'] });
-  const focused = extended(zoomed, { kind: 'focus', name: 'c' });
+  const zoomed = appendStep(start, { kind: 'zoom', path: ['a', 'b'] });
+  const focused = appendStep(zoomed, { kind: 'focus', name: 'c' });
   assert.deepEqual(
-    [start, zoomed, focused].map((one) => shown(one).zoomed),
+    [start, zoomed, focused].map((one) => currentView(one).zoomed),
     [[], ['a', 'b'], []],
   );
-  assert.equal(shown(zoomed).drawn, start.base);
-  assert.deepEqual(stacksOf(shown(focused).drawn), stacksOf(transformed(start.base, { kind: 'focus', name: 'c' })));
-  assert.equal(shown(cutTo(focused, 1)).drawn, start.base);
+  assert.equal(currentView(zoomed).drawn, start.base);
+  assert.deepEqual(
+    stacksOf(currentView(focused).drawn),
+    stacksOf(applyTransform(start.base, { kind: 'focus', name: 'c' })),
+  );
+  assert.equal(currentView(cutTo(focused, 1)).drawn, start.base);
   assert.deepEqual([start.steps.length, focused.steps.length], [0, 2]);
 });
 

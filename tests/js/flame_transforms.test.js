@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { decode } from '../../static/phlare/flame/flame_data.js';
-import { PRESETS, inverted, labelOf, sandwich, transformed } from '../../static/phlare/flame/flame_transforms.js';
+import { PRESETS, invertGraph, labelOf, sandwich, applyTransform } from '../../static/phlare/flame/flame_transforms.js';
 import { responseOf, randomStacks, stacksOf, summed } from './stacks.js';
 
 const SEEDS = Array.from({ length: 40 }, (_, index) => index + 1);
@@ -37,7 +37,7 @@ for (const sides of [1, 2]) {
         const graph = decode(responseOf(stacks));
         const before = stacksOf(graph);
         const expected = stacks.map(({ path, values }) => ({ path: onPath(path), values })).filter(({ path }) => path);
-        assert.deepEqual(stacksOf(transformed(graph, transform)), summed(expected));
+        assert.deepEqual(stacksOf(applyTransform(graph, transform)), summed(expected));
         assert.deepEqual(stacksOf(graph), before, 'the graph itself is left alone');
       }
     });
@@ -46,7 +46,7 @@ for (const sides of [1, 2]) {
   test(`a transformed graph has the same layout as the server's, ${sides} sides`, () => {
     for (const seed of SEEDS) {
       const graph = decode(responseOf(randomStacks(seed, { sides })));
-      const again = transformed(graph, { kind: 'merge', name: 'nobody' });
+      const again = applyTransform(graph, { kind: 'merge', name: 'nobody' });
       for (const column of ['x', 'total', 'self', 'parent', 'first', 'offsets'])
         assert.deepEqual(again[column], graph[column], column);
       assert.deepEqual(again.sides, graph.sides);
@@ -62,7 +62,10 @@ test('focusing on a subtree keeps only the descendants of that frame', () => {
     const kept = stacks
       .filter((one) => startsWith(one.path, start))
       .map((one) => ({ ...one, path: one.path.slice(start.length - 1) }));
-    assert.deepEqual(stacksOf(transformed(decode(responseOf(stacks)), { kind: 'subtree', path: start })), summed(kept));
+    assert.deepEqual(
+      stacksOf(applyTransform(decode(responseOf(stacks)), { kind: 'subtree', path: start })),
+      summed(kept),
+    );
   }
 });
 
@@ -88,7 +91,7 @@ test('the frame "other" stays rightmost', () => {
       { path: ['a'], values: [1] },
     ]),
   );
-  const { names, name } = transformed(graph, { kind: 'collapse' });
+  const { names, name } = applyTransform(graph, { kind: 'collapse' });
   assert.deepEqual(
     [...name].map((index) => names[index]),
     ['total', 'a', 'z', 'other'],
@@ -122,7 +125,10 @@ for (const [preset, [runtime, own]] of Object.entries(RUNTIME)) {
   test(`${PRESETS[preset].label}: merged frames add their values to their callers`, () => {
     const stacks = [...runtime, ...own].map((name, index) => ({ path: ['main', name], values: [index + 1] }));
     const expected = stacks.map(({ path, values }) => ({ path: runtime.includes(path[1]) ? ['main'] : path, values }));
-    assert.deepEqual(stacksOf(transformed(decode(responseOf(stacks)), { kind: 'preset', preset })), summed(expected));
+    assert.deepEqual(
+      stacksOf(applyTransform(decode(responseOf(stacks)), { kind: 'preset', preset })),
+      summed(expected),
+    );
   });
 }
 
@@ -130,8 +136,8 @@ test('transforms survive a JSON round trip, as in a URL', () => {
   for (const [transform] of CASES) {
     const graph = decode(responseOf(randomStacks(5)));
     assert.deepEqual(
-      stacksOf(transformed(graph, JSON.parse(JSON.stringify(transform)))),
-      stacksOf(transformed(graph, transform)),
+      stacksOf(applyTransform(graph, JSON.parse(JSON.stringify(transform)))),
+      stacksOf(applyTransform(graph, transform)),
     );
   }
 });
@@ -142,7 +148,7 @@ test('a graph of 5 000 levels can be inverted, collapsed and sandwiched', () => 
     names: ['total', ...path],
     levels: Array.from({ length: 5001 }, (_, depth) => [0, 1, depth === 5000 ? 1 : 0, depth]),
   });
-  assert.equal(inverted(graph).depth, 5001);
-  assert.equal(transformed(graph, { kind: 'collapse' }).depth, 5001);
+  assert.equal(invertGraph(graph).depth, 5001);
+  assert.equal(applyTransform(graph, { kind: 'collapse' }).depth, 5001);
   assert.equal(sandwich(graph, 'f2500').callers.depth, 2501);
 });

@@ -1,7 +1,7 @@
 // Number formatting: three significant digits and a fitting unit.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { age, counted, exact, percent, quantity } from '../../static/phlare/lib/format.js';
+import { age, formatCount, exact, percent, quantity } from '../../static/phlare/lib/format.js';
 
 for (const [value, unit, text] of [
   [0, 'nanoseconds', '0 ns'],
@@ -48,7 +48,7 @@ for (const [count, noun, nouns, text] of [
   [2, 'push', 'pushes', '2 pushes'],
   [1, 'push', 'pushes', '1 push'],
 ]) {
-  test(`${text}: the noun agrees with the number`, () => assert.equal(counted(count, noun, nouns), text));
+  test(`${text}: the noun agrees with the number`, () => assert.equal(formatCount(count, noun, nouns), text));
 }
 
 test('four integer digits are not rounded to three', () => assert.equal(quantity(1023 * 1024, 'bytes'), '1023 KiB'));

@@ -1,7 +1,7 @@
 // Splitting and shortening frame names. The end of a name is the most informative part, so it is kept.
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { partsOf, shortened, visible } from '../../static/phlare/flame/frame_name.js';
+import { partsOf, shortenName, visible } from '../../static/phlare/flame/frame_name.js';
 
 for (const [name, ...parts] of [
   ['java.util.regex.Pattern$Curly.match0', 'java.util.regex.', 'Pattern$Curly.', 'match0'],
@@ -84,7 +84,7 @@ for (const [room, text] of [
   [2, 'm…'],
 ]) {
   test(`shortened to ${room} characters, the name is ${text}`, () =>
-    assert.equal(shortened('java.util.regex.Pattern$Curly.match0', room), text));
+    assert.equal(shortenName('java.util.regex.Pattern$Curly.match0', room), text));
 }
 
 test('any shortened name fits its width and is not empty', () => {
@@ -108,7 +108,7 @@ test('any shortened name fits its width and is not empty', () => {
   ];
   for (const name of names) {
     for (let room = 2; room < 40; room++) {
-      const text = shortened(name, room);
+      const text = shortenName(name, room);
       assert.ok(text.length <= room, `${name} in ${room}: ${text}`);
       assert.ok(text.length > 0 || !name);
       assert.equal(partsOf(name).join(''), name);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { servicesOf, sharesByRelease } from '../../static/phlare/views/function_facts.js';
 import { sharesOfTimelines } from '../../static/phlare/views/function_history.js';
-import { dedented } from '../../static/phlare/views/function_source.js';
+import { dedent } from '../../static/phlare/views/function_source.js';
 
 const release = (version, day, ...shares) => ({
   labels: version ? { version } : {},
@@ -53,7 +53,7 @@ test('a share over time skips the step before the range and steps without a tota
 });
 
 test('source lines lose only their common indentation', () => {
-  assert.deepEqual(dedented(['    def f():', '', '        pass ', null].map((text) => ({ text }))), [
+  assert.deepEqual(dedent(['    def f():', '', '        pass ', null].map((text) => ({ text }))), [
     'def f():',
     '',
     '    pass',

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isStep, viewOf } from '../../static/phlare/pages/explore/graph_panel.js';
-import { VIEW_DEFAULTS, chosen } from '../../static/phlare/views/diff_view.js';
+import { VIEW_DEFAULTS, validOptions } from '../../static/phlare/views/diff_view.js';
 
 /** The valid options of a comparison view. */
 const CHOICES = {
@@ -16,7 +16,7 @@ const RUBBISH = ['', 'x', 'toString', '__proto__', 'constructor', '<script>', 'ð
 for (const text of RUBBISH) {
   test(`${JSON.stringify(text)} is not a valid view, mode, palette, filter or step`, () => {
     assert.deepEqual(
-      chosen({ view: text, mode: text, palette: text, only: text, q: text, runtimes: '', fn: '' }, CHOICES),
+      validOptions({ view: text, mode: text, palette: text, only: text, q: text, runtimes: '', fn: '' }, CHOICES),
       { ...VIEW_DEFAULTS, q: text },
     );
     assert.equal(viewOf(text), 'both');
@@ -48,6 +48,6 @@ test('a step without its required fields is invalid', () => {
 
 test('valid options are accepted', () => {
   const options = { view: 'table', mode: 'absolute', palette: 'greenRed', only: 'new', q: '' };
-  assert.deepEqual(chosen(options, CHOICES), options);
+  assert.deepEqual(validOptions(options, CHOICES), options);
   assert.equal(viewOf('tree'), 'tree');
 });

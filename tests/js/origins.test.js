@@ -2,15 +2,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULTS, comparison, topParameters } from '../../static/phlare/pages/explore/explore_query.js';
 import { ALL_ORIGINS, originsOf, originsText } from '../../static/phlare/query/origins.js';
-import { originRows, toggled } from '../../static/phlare/query/origins_menu.js';
+import { originRows, toggleOrigin } from '../../static/phlare/query/origins_menu.js';
 
 const CHOSEN = { hide: ['library:json', 'file:C:\\app.py'], focus: 'library:re', frames: 'file', code: 'own' };
 
 test('a second click on Hide or Focus undoes the first', () => {
-  assert.deepEqual(toggled(CHOSEN, 'hide', 'library:json'), { hide: ['file:C:\\app.py'] });
-  assert.deepEqual(toggled(ALL_ORIGINS, 'hide', 'library:re'), { hide: ['library:re'] });
+  assert.deepEqual(toggleOrigin(CHOSEN, 'hide', 'library:json'), { hide: ['file:C:\\app.py'] });
+  assert.deepEqual(toggleOrigin(ALL_ORIGINS, 'hide', 'library:re'), { hide: ['library:re'] });
   assert.deepEqual(
-    [toggled(CHOSEN, 'focus', 'library:re'), toggled(CHOSEN, 'focus', 'file:a')],
+    [toggleOrigin(CHOSEN, 'focus', 'library:re'), toggleOrigin(CHOSEN, 'focus', 'file:a')],
     [{ focus: '' }, { focus: 'file:a' }],
   );
 });

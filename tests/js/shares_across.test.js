@@ -4,7 +4,7 @@ import {
   MAX_COLUMNS,
   columnsOf,
   labelsToCompare,
-  narrowed,
+  narrowQuery,
   sharesAcross,
 } from '../../static/phlare/pages/explore/shares_across.js';
 import { countValues } from '../../static/phlare/query/labels.js';
@@ -61,7 +61,7 @@ test('the largest values are compared unless some were chosen, in version order'
 
 test('a column keeps every condition of the query', () => {
   assert.deepEqual(
-    ['{}', 'cpu:x{a=~"\\d}", }', 'cpu:x'].map((query) => narrowed(query, 'pod', 'p"')),
+    ['{}', 'cpu:x{a=~"\\d}", }', 'cpu:x'].map((query) => narrowQuery(query, 'pod', 'p"')),
     ['{pod="p\\""}', 'cpu:x{a=~"\\d}", pod="p\\""}', 'cpu:x{pod="p\\""}'],
   );
 });

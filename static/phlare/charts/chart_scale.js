@@ -8,7 +8,7 @@ export function niceStep(value, unit = '') {
   const bases = BASES[unit] ?? [1];
   const at = Math.max(
     0,
-    bases.findLastIndex((one) => value >= one),
+    bases.findLastIndex((base) => value >= base),
   );
   const rest = value / bases[at];
   const power = 10 ** Math.floor(Math.log10(rest));
@@ -31,12 +31,12 @@ export function valueAxis(largest, unit, wanted = 3, smallest = 0) {
  *   where it has no point; `tops` has the cumulative sums of the columns
  */
 export function layOut(series) {
-  const times = [...new Set(series.flatMap((one) => one.timestamps_ms))].sort((a, b) => a - b);
+  const times = [...new Set(series.flatMap((line) => line.timestamps_ms))].sort((a, b) => a - b);
   const place = new Map(times.map((time, index) => [time, index]));
-  const values = series.map((one) => {
+  const values = series.map((line) => {
     const column = new Float64Array(times.length);
-    one.timestamps_ms.forEach((time, index) => {
-      column[place.get(time)] = one.values[index];
+    line.timestamps_ms.forEach((time, index) => {
+      column[place.get(time)] = line.values[index];
     });
     return column;
   });

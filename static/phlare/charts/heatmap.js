@@ -3,7 +3,7 @@
 import { areaOf, bucketAxis, bucketOf } from './heatmap_area.js';
 import { LEFT, TOP, TimeChart } from './time_chart.js';
 import { element, refill } from '../lib/dom.js';
-import { counted, quantity } from '../lib/format.js';
+import { formatCount, quantity } from '../lib/format.js';
 import { dateTime } from '../lib/time_range.js';
 
 const LARGEST = 12;
@@ -60,14 +60,14 @@ export class Heatmap extends TimeChart {
     this.most = most;
     this.axis = bucketAxis(floors, unit);
     this.columns = Math.ceil((until - from) / step);
-    this.canvas.ariaLabel = `Heatmap of ${counted(
+    this.canvas.ariaLabel = `Heatmap of ${formatCount(
       counts.reduce((a, b) => a + b, 0),
       'value',
     )} from ${dateTime(from)} to ${dateTime(until)}. The largest values are listed below.`;
     this.queue();
     const largest = exemplarsOf(slots)
       .slice(0, LARGEST)
-      .map((one) => this.row(one));
+      .map((exemplar) => this.row(exemplar));
     refill(
       this.list,
       ...(largest.length
@@ -76,22 +76,22 @@ export class Heatmap extends TimeChart {
     );
   }
 
-  row(one) {
-    const labels = Object.entries(one.labels)
+  row(exemplar) {
+    const labels = Object.entries(exemplar.labels)
       .filter(([name]) => !name.startsWith('__'))
       .map(([name, value]) => `${name}=${value}`)
       .join(' ');
-    const isPicked = this.picked === (one.span_id || one.profile_id);
+    const isPicked = this.picked === (exemplar.span_id || exemplar.profile_id);
     return element(
       'li',
       {},
       element(
         'button',
-        { 'aria-pressed': isPicked, onclick: () => this.onpick(one) },
-        element('span', { class: 'number' }, quantity(one.value, this.unit)),
+        { 'aria-pressed': isPicked, onclick: () => this.onpick(exemplar) },
+        element('span', { class: 'number' }, quantity(exemplar.value, this.unit)),
         ' ',
-        dateTime(one.time_ms),
-        one.span_id ? ` · span ${one.span_id}` : '',
+        dateTime(exemplar.time_ms),
+        exemplar.span_id ? ` · span ${exemplar.span_id}` : '',
         ' ',
         element('span', { class: 'dim' }, labels),
       ),
@@ -177,12 +177,12 @@ export class Heatmap extends TimeChart {
     const slot = this.slots.find(({ timestamp_ms: time }) => time === this.from + column * this.step);
     return {
       count: slot?.counts[bucket] ?? 0,
-      exemplar: slot?.exemplars.find((one) => bucketOf(this.floors, one.value) === bucket),
+      exemplar: slot?.exemplars.find((candidate) => bucketOf(this.floors, candidate.value) === bucket),
     };
   }
 
   cellText(cell) {
-    return `${dateTime(this.from + cell.column * this.step)} · ${counted(this.content(cell).count, 'value')} of about ${quantity(this.floors[cell.bucket], this.unit)}`;
+    return `${dateTime(this.from + cell.column * this.step)} · ${formatCount(this.content(cell).count, 'value')} of about ${quantity(this.floors[cell.bucket], this.unit)}`;
   }
 
   paint() {

@@ -16,9 +16,9 @@ export const bucketOf = (floors, value) =>
  * @returns {{from: number, until: number, least: number, most: ?number}} null if the cells cover no value, which
  *   happens when there are few distinct values
  */
-export function areaOf({ from, until, step, floors }, one, other) {
-  const [first, last] = [Math.min(one.column, other.column), Math.max(one.column, other.column)];
-  const [low, high] = [Math.min(one.bucket, other.bucket), Math.max(one.bucket, other.bucket)];
+export function areaOf({ from, until, step, floors }, corner, other) {
+  const [first, last] = [Math.min(corner.column, other.column), Math.max(corner.column, other.column)];
+  const [low, high] = [Math.min(corner.bucket, other.bucket), Math.max(corner.bucket, other.bucket)];
   const least = low ? floors[low] : 0,
     most = high + 1 < floors.length ? floors[high + 1] - 1 : null;
   return most !== null && most < least

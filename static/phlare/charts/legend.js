@@ -3,7 +3,7 @@
 import { growth, summary } from './chart_scale.js';
 import { lineColour } from './time_chart.js';
 import { element, headCell, numberCell, refill } from '../lib/dom.js';
-import { percent, quantity, signed } from '../lib/format.js';
+import { percent, quantity, formatSigned } from '../lib/format.js';
 
 export class Legend {
   sides = {};
@@ -45,7 +45,7 @@ export class Legend {
     if (isPair)
       Object.assign(host.querySelector('a'), {
         href: this.difference(A, B),
-        textContent: `Compare ${named(A)} with ${named(B)}`,
+        textContent: `Compare ${groupName(A)} with ${groupName(B)}`,
       });
   }
 
@@ -59,13 +59,13 @@ export class Legend {
     const act = (label, onclick, pressed, ...content) =>
       element('button', { 'aria-label': label, title: label, 'aria-pressed': pressed, onclick }, ...content);
     const side = (name) =>
-      act(`Diff ${name}: ${named(value)}`, () => this.choose(name, value), this.sides[name] === value, name);
+      act(`Diff ${name}: ${groupName(value)}`, () => this.choose(name, value), this.sides[name] === value, name);
     const open = act(
-      `Open ${named(value)}`,
+      `Open ${groupName(value)}`,
       () => this.onopen(value),
       null,
       element('span', { class: 'swatch', style: `background: ${lineColour(index)}` }),
-      element('span', { class: 'group-name' }, element('bdi', {}, named(value))),
+      element('span', { class: 'group-name' }, element('bdi', {}, groupName(value))),
     );
     return element(
       'tr',
@@ -74,7 +74,7 @@ export class Legend {
       numberCell(amount(inUse ? average : sum)),
       numberCell(percent(share)),
       numberCell(amount(largest)),
-      inUse ? numberCell(grown === null ? '–' : signed(grown, amount)) : element('td'),
+      inUse ? numberCell(grown === null ? '–' : formatSigned(grown, amount)) : element('td'),
       element('td', {}, side('A'), side('B')),
     );
   }
@@ -86,4 +86,4 @@ export class Legend {
   }
 }
 
-const named = (value) => value || '(none)';
+const groupName = (value) => value || '(none)';

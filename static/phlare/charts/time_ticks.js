@@ -12,7 +12,7 @@ const STEPS = Object.entries({
 /** At most `most` tick timestamps in a range, at round times. */
 export function timeTicks(from, until, most) {
   const step =
-    STEPS.find((one) => (until - from) / one <= most) ?? Math.ceil((until - from) / most / UNITS.d) * UNITS.d;
+    STEPS.find((length) => (until - from) / length <= most) ?? Math.ceil((until - from) / most / UNITS.d) * UNITS.d;
   const offset = offsetAt(from),
     ticks = [];
   for (let tick = Math.ceil((from + offset) / step) * step; ; tick += step) {

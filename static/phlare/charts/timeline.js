@@ -2,7 +2,7 @@
 // pointer or keyboard, and a description for screen readers.
 import { barAt, layOut, valueAxis } from './chart_scale.js';
 import { LEFT, TOP, TimeChart, lineColour } from './time_chart.js';
-import { counted, quantity } from '../lib/format.js';
+import { formatCount, quantity } from '../lib/format.js';
 import { dateTime, rangeText } from '../lib/time_range.js';
 
 const GRIP = 6; // pixels around a selection edge within which it can be dragged
@@ -90,7 +90,7 @@ export class Timeline extends TimeChart {
     if (this.isBlank()) return;
     const { series, times, inner, cursor } = this;
     const points = times.length
-      ? `${counted(times.length, 'point')} in ${counted(series.length, 'series', 'series')}, maximum ${quantity(this.largest, this.unit)}`
+      ? `${formatCount(times.length, 'point')} in ${formatCount(series.length, 'series', 'series')}, maximum ${quantity(this.largest, this.unit)}`
       : 'no data';
     const chosen = inner ? `Selected: ${rangeText(inner)}.` : 'No selection.';
     this.description.textContent = `${rangeText(this)}: ${points}. ${chosen}`;
@@ -147,7 +147,7 @@ export class Timeline extends TimeChart {
     const { inner } = this,
       [start, at] = [this.time(this.start), this.time(this.x)],
       grip = this.grip(this.start);
-    if (grip !== 'move') return ordered({ from: inner?.until, until: inner?.from, draw: start }[grip], at);
+    if (grip !== 'move') return rangeBetween({ from: inner?.until, until: inner?.from, draw: start }[grip], at);
     const width = inner.until - inner.from;
     const from = Math.round(Math.min(this.until - width, Math.max(this.from, inner.from + at - start)));
     return { from, until: from + width };
@@ -169,7 +169,7 @@ export class Timeline extends TimeChart {
   moveCursor(next, selects) {
     this.anchor = selects ? (this.anchor ?? Math.max(0, this.cursor)) : null;
     if (selects) {
-      const { from, until } = ordered(this.anchor, next);
+      const { from, until } = rangeBetween(this.anchor, next);
       this.choose({
         from: Math.max(this.from, this.times[from] - this.step),
         until: Math.min(this.until, this.times[until]),
@@ -268,4 +268,4 @@ export class Timeline extends TimeChart {
   }
 }
 
-const ordered = (a, b) => ({ from: Math.min(a, b), until: Math.max(a, b) });
+const rangeBetween = (a, b) => ({ from: Math.min(a, b), until: Math.max(a, b) });

@@ -66,7 +66,7 @@ export class Completion {
             'aria-selected': false,
             onpointerdown: (event) => {
               event.preventDefault();
-              this.take(index);
+              this.accept(index);
             },
           },
           text || '(empty)',
@@ -83,7 +83,7 @@ export class Completion {
     this.show([], null);
   }
 
-  take(index) {
+  accept(index) {
     const { text, caret } = this.language.complete(this.input.value, this.at, this.offered[index]);
     this.input.value = text;
     this.input.setSelectionRange(caret, caret);
@@ -103,7 +103,7 @@ export class Completion {
       list.children[this.active].scrollIntoView({ block: 'nearest' });
       input.setAttribute('aria-activedescendant', list.children[this.active].id);
     } else if (event.key === 'Escape') this.close();
-    else if ((event.key === 'Enter' || event.key === 'Tab') && this.active >= 0) this.take(this.active);
+    else if ((event.key === 'Enter' || event.key === 'Tab') && this.active >= 0) this.accept(this.active);
     else return;
     event.preventDefault();
   }

@@ -12,7 +12,7 @@ export function putAt(box, x, y, size = [box.offsetWidth, box.offsetHeight]) {
 }
 
 /** Make `button` open a panel. `fill(panel, close)` is called each time it opens and may return an element to focus. */
-export function opens(button, fill, { label = button.textContent.trim() } = {}) {
+export function attachPanel(button, fill, { label = button.textContent.trim() } = {}) {
   const panel = element('div', { popover: 'auto', class: 'menu', role: 'dialog', 'aria-label': label });
   button.ariaHasPopup = 'dialog';
   button.ariaExpanded = String(false);
@@ -45,7 +45,7 @@ export function opens(button, fill, { label = button.textContent.trim() } = {}) 
     if (!event.key.startsWith('Arrow') || event.target.matches('select, input[type="datetime-local"]')) return;
     step(
       event,
-      [...panel.querySelectorAll('input, button, a, select')].filter((one) => one.offsetParent !== null),
+      [...panel.querySelectorAll('input, button, a, select')].filter((control) => control.offsetParent !== null),
     );
   });
   return close;

@@ -29,4 +29,4 @@ export function linkMenu(changes) {
 }
 
 /** Store a query with its profile type and range for use in the navigation links. */
-export const keepInMenu = ({ query, type, from, until, code }) => linkMenu({ query, type, from, until, code });
+export const storeMenuQuery = ({ query, type, from, until, code }) => linkMenu({ query, type, from, until, code });

@@ -1,5 +1,5 @@
 // The time range picker: presets or a custom range, no longer than the tenant's limits allow.
-import { opens } from './menu.js';
+import { attachPanel } from './menu.js';
 import { quantity } from '../lib/format.js';
 import { longestRange } from '../lib/longest_range.js';
 import { serverNow } from '../lib/server_clock.js';
@@ -14,12 +14,12 @@ export class RangePicker {
     this.button = button;
     this.template = template;
     this.onrange = onrange;
-    this.close = opens(button, (panel) => this.fill(panel), { label: 'Time range' });
+    this.close = attachPanel(button, (panel) => this.fill(panel), { label: 'Time range' });
   }
 
   show(range) {
     this.range = range;
-    const preset = this.presets(this.template.content).find((one) => this.isShown(one));
+    const preset = this.presets(this.template.content).find((button) => this.isShown(button));
     this.button.textContent = preset?.textContent.trim() ?? rangeText(resolve(range, serverNow()));
   }
 
@@ -38,9 +38,9 @@ export class RangePicker {
 
   fill(panel) {
     panel.append(this.template.content.cloneNode(true));
-    for (const one of this.presets(panel)) {
-      one.ariaPressed = String(this.isShown(one));
-      one.addEventListener('click', () => this.pick(one.value, 'now'));
+    for (const preset of this.presets(panel)) {
+      preset.ariaPressed = String(this.isShown(preset));
+      preset.addEventListener('click', () => this.pick(preset.value, 'now'));
     }
     let most = Infinity;
     const limit = panel.querySelector('.limit');
@@ -48,7 +48,7 @@ export class RangePicker {
       most = found;
       limit.textContent = `Limit: ${quantity(most * 1e6, 'nanoseconds')}`;
       limit.hidden = most === Infinity;
-      for (const one of this.presets(panel)) one.hidden = lengthOf({ from: one.value, until: 'now' }) > most;
+      for (const preset of this.presets(panel)) preset.hidden = lengthOf({ from: preset.value, until: 'now' }) > most;
     });
     const form = panel.querySelector('form'),
       edges = [form.elements.from, form.elements.until],

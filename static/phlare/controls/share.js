@@ -1,5 +1,5 @@
 // The Share button: copies a link with absolute times, and shows it for manual copying if the browser denies access.
-import { opens } from './menu.js';
+import { attachPanel } from './menu.js';
 import { copyText } from '../lib/clipboard.js';
 import { element } from '../lib/dom.js';
 
@@ -7,8 +7,8 @@ import { element } from '../lib/dom.js';
  * @param {HTMLElement} button
  * @param {() => string} linkOf returns the link to the current view
  */
-export function shares(button, linkOf) {
-  opens(
+export function attachShare(button, linkOf) {
+  attachPanel(
     button,
     (panel) => {
       const link = linkOf(),

@@ -3,7 +3,7 @@ import { element } from '../lib/dom.js';
 
 /** Add a link that focuses the graph in `host`, so that its keys work at once, or else the first table or button. */
 export function offerSkipLink(host) {
-  const visible = (selector) => [...host.querySelectorAll(selector)].find((one) => one.checkVisibility());
+  const visible = (selector) => [...host.querySelectorAll(selector)].find((target) => target.checkVisibility());
   const skip = (event) => {
     event.preventDefault(); // a fragment would add a history entry
     (visible('.flame-graph') ?? visible('[tabindex="0"], button'))?.focus();

@@ -44,11 +44,11 @@ export class VirtualList {
     new ResizeObserver(() => this.refresh()).observe(scroller);
   }
 
-  /** Show `count` rows, and scroll to the top unless `keep` is set. */
-  show(count, keep = false) {
+  /** Show `count` rows, and scroll to the top unless `preserveScroll` is set. */
+  show(count, preserveScroll = false) {
     this.count = Math.min(count, Math.floor(MAX_PIXELS / this.height));
     this.body.style.height = `${this.count * this.height}px`;
-    if (!keep) {
+    if (!preserveScroll) {
       this.scroller.scrollTop = 0;
       this.active = -1;
     }

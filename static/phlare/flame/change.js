@@ -1,5 +1,5 @@
 // Computes and formats the change of a value from A to B, for the colours, tooltips and tables of a comparison.
-import { percent, quantity, signed } from '../lib/format.js';
+import { percent, quantity, formatSigned } from '../lib/format.js';
 
 const MIN_FACTOR_GROWTH = 9; // growth of at least this is shown as a factor, not a percentage
 
@@ -38,12 +38,12 @@ export const sideText = (value, whole, mode, unit) =>
  */
 export function changeTexts({ kind, change, ratio }, mode, unit) {
   if (kind === 'same') return ['0', ''];
-  const size = signed(change, (value) =>
+  const size = formatSigned(change, (value) =>
     mode === 'share' ? percent(value).replace('%', 'pp') : quantity(value, unit),
   );
   return [
     size,
     { new: 'new', gone: 'removed' }[kind] ??
-      (ratio >= MIN_FACTOR_GROWTH ? `×${quantity(1 + ratio, '')}` : signed(ratio, percent)),
+      (ratio >= MIN_FACTOR_GROWTH ? `×${quantity(1 + ratio, '')}` : formatSigned(ratio, percent)),
   ];
 }

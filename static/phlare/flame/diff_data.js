@@ -1,7 +1,7 @@
 // Joins two flame graphs into a diff graph and extracts one side again, without DOM. Graphs are columns, as
 // flame_data.js decodes them.
 import { remap } from './flame_transforms.js';
-import { TreeBuilder, numbering, positioned } from './flame_tree.js';
+import { TreeBuilder, numbering, assignPositions } from './flame_tree.js';
 
 /** @typedef {import('./flame_data.js').Graph} Graph */
 
@@ -10,7 +10,7 @@ import { TreeBuilder, numbering, positioned } from './flame_tree.js';
  * @param {Graph} left
  * @param {Graph} right
  */
-export function joined(left, right) {
+export function joinGraphs(left, right) {
   const names = [];
   const numberOf = numbering(names);
   const tree = new TreeBuilder({ names, sides: {} }, numberOf(left.names[left.name[0]]));
@@ -38,7 +38,7 @@ export function byShares(graph) {
   if (!sides.left[0] || !sides.right[0]) return graph;
   const [ofLeft, ofRight] = [whole / 2 / sides.left[0], whole / 2 / sides.right[0]];
   const weighed = (left, right) => left.map((value, node) => value * ofLeft + right[node] * ofRight);
-  return positioned({
+  return assignPositions({
     ...graph,
     x: new Float64Array(count),
     total: weighed(sides.left, sides.right),

@@ -6,13 +6,13 @@ import { ROW, draw, nodeAt, rowTop, runAt } from './flame_draw.js';
 import { listen } from './flame_input.js';
 import { openFrameMenu } from './flame_menu.js';
 import { Tooltip } from './flame_tooltip.js';
-import { cutTo, extended, partOf, shown, trailOf, turned, zoomedOn } from './flame_trail.js';
+import { cutTo, appendStep, partOf, currentView, trailOf, toggleInversion, zoomedOn } from './flame_trail.js';
 import { labelOf } from './flame_transforms.js';
 import { visible } from './frame_name.js';
 import { valuesOf, valuesText } from './frame_values.js';
 import { copyText } from '../lib/clipboard.js';
 import { element } from '../lib/dom.js';
-import { counted, quantity } from '../lib/format.js';
+import { formatCount, quantity } from '../lib/format.js';
 
 const ANIMATION_MS = 160;
 const MIN_HEIGHT = 120;
@@ -109,13 +109,13 @@ export class FlameGraph {
     this.title = title;
     this.whole = whole ?? base.total[0];
     this.totals = totals ?? (base.sides && [base.sides.left[0], base.sides.right[0]]);
-    this.follow(transforms.reduce(extended, trailOf(base)));
+    this.follow(transforms.reduce(appendStep, trailOf(base)));
     if (this.options.view === 'flame') this.host.scrollTop = this.host.scrollHeight;
   }
 
   /** Apply a transform; see flame_transforms.js for the kinds. */
   apply(transform) {
-    this.follow(transform.kind === 'invert' ? turned(this.steps) : extended(this.steps, transform));
+    this.follow(transform.kind === 'invert' ? toggleInversion(this.steps) : appendStep(this.steps, transform));
   }
 
   /** Undo the last step; returns whether there was one. */
@@ -142,7 +142,7 @@ export class FlameGraph {
 
   /** The path from below the root to the zoomed frame; empty if not zoomed. */
   get zoomed() {
-    return shown(this.steps).zoomed;
+    return currentView(this.steps).zoomed;
   }
 
   /**
@@ -175,7 +175,7 @@ export class FlameGraph {
   follow(steps) {
     const before = this.graph;
     this.steps = steps;
-    this.graph = shown(steps).drawn;
+    this.graph = currentView(steps).drawn;
     this.alone = null;
     this.functions = null;
     this.zoomedNode = follow(this.graph, this.zoomed);
@@ -189,10 +189,10 @@ export class FlameGraph {
 
   /** A description of the visible part. */
   extent() {
-    const zoomed = this.zoomed.at(-1) ?? shown(this.steps).within;
+    const zoomed = this.zoomed.at(-1) ?? currentView(this.steps).within;
     if (zoomed) return `zoomed to ${visible(zoomed)}`;
     const { count, total } = this.graph;
-    return total[0] ? `${quantity(total[0], this.unit)} in ${counted(count - 1, 'frame')}` : 'empty';
+    return total[0] ? `${quantity(total[0], this.unit)} in ${formatCount(count - 1, 'frame')}` : 'empty';
   }
 
   /**

@@ -2,8 +2,8 @@
 // rows are visited, the first visible frame of a row is found by binary search, and runs of frames narrower than a
 // pixel are drawn as one bar and skipped, again by binary search.
 import { depthOf, seek } from './flame_data.js';
-import { shortened, visible } from './frame_name.js';
-import { counted } from '../lib/format.js';
+import { shortenName, visible } from './frame_name.js';
+import { formatCount } from '../lib/format.js';
 
 export const ROW = 20;
 const SLIVER = 1.5; // pixels below which frames are drawn as one bar
@@ -128,7 +128,7 @@ function layRun(scene, layers, depth, node, end) {
 function labelRuns(scene, { runs, faint }) {
   for (const { depth, left, right, first, end } of runs) {
     if (right - left > RUN_LABEL_ROOM)
-      faint.push(counted(end - first, 'frame'), left, rowTop(scene, depth), right - left);
+      faint.push(formatCount(end - first, 'frame'), left, rowTop(scene, depth), right - left);
   }
 }
 
@@ -151,7 +151,7 @@ function write(context, { style }, labels, colour) {
   for (let at = 0; at < labels.length; at += 4) {
     const room = Math.floor((labels[at + 3] - 6) / style.characterWidth);
     if (room < 2) continue;
-    context.fillText(shortened(visible(labels[at]), room), labels[at + 1] + 3, labels[at + 2] + ROW / 2);
+    context.fillText(shortenName(visible(labels[at]), room), labels[at + 1] + 3, labels[at + 2] + ROW / 2);
   }
 }
 

@@ -4,7 +4,7 @@ import { visible } from './frame_name.js';
 import { placeOf } from './function_places.js';
 import { putAt } from '../controls/menu.js';
 import { element } from '../lib/dom.js';
-import { counted, percent, quantity } from '../lib/format.js';
+import { formatCount, percent, quantity } from '../lib/format.js';
 
 const OFFSET = 14; // pixels from the pointer
 const MARGIN = 8;
@@ -46,7 +46,7 @@ function table(head, ...rows) {
 
 function contents(frame, flame) {
   const { unit, whole, graph, zoomedNode } = flame;
-  const title = element('strong', {}, frame.frames > 1 ? counted(frame.frames, 'frame') : visible(frame.name));
+  const title = element('strong', {}, frame.frames > 1 ? formatCount(frame.frames, 'frame') : visible(frame.name));
   const share = (value, of = whole) => percent(value / (of || 1));
   if (frame.frames > 1) {
     return [

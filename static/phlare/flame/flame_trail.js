@@ -3,7 +3,7 @@
 // Transforms change the stacks, while inverting only changes how they are drawn. So each step has both the drawn graph
 // and the non-inverted profile, from which the values of functions are computed.
 import { follow, pathOf } from './flame_data.js';
-import { inverted, mergedBy, transformed } from './flame_transforms.js';
+import { invertGraph, mergedBy, applyTransform } from './flame_transforms.js';
 
 /** @typedef {import('./flame_data.js').Graph} Graph */
 /** @typedef {import('./flame_transforms.js').Transform} Transform */
@@ -23,15 +23,15 @@ import { inverted, mergedBy, transformed } from './flame_transforms.js';
 export const trailOf = (base) => ({ base, steps: [] });
 
 /** @returns {Shown} the view at the end of a trail */
-export const shown = ({ base, steps }) => steps.at(-1) ?? { profile: base, drawn: base, zoomed: [], within: '' };
+export const currentView = ({ base, steps }) => steps.at(-1) ?? { profile: base, drawn: base, zoomed: [], within: '' };
 
 /** @returns {Trail} one step further */
-export function extended(trail, transform) {
+export function appendStep(trail, transform) {
   const isTurn = transform.kind === 'invert';
-  const before = isTurn ? partOf(trail) : shown(trail);
-  const profile = transformed(before.profile, transform, before.drawn);
+  const before = isTurn ? partOf(trail) : currentView(trail);
+  const profile = applyTransform(before.profile, transform, before.drawn);
   const isInverted = before.drawn.inverted !== isTurn;
-  const drawn = transform.kind === 'zoom' ? before.drawn : isInverted ? inverted(profile) : profile;
+  const drawn = transform.kind === 'zoom' ? before.drawn : isInverted ? invertGraph(profile) : profile;
   return {
     base: trail.base,
     steps: [
@@ -45,34 +45,34 @@ export function extended(trail, transform) {
 export const cutTo = ({ base, steps }, length) => ({ base, steps: steps.slice(0, Math.max(0, length)) });
 
 /** @returns {Trail} with the direction reversed; undoes the last step if that was an inversion */
-export function turned(trail) {
+export function toggleInversion(trail) {
   const { steps } = trail;
   return steps.at(-1)?.transform.kind === 'invert'
     ? cutTo(trail, steps.length - 1)
-    : extended(trail, { kind: 'invert' });
+    : appendStep(trail, { kind: 'invert' });
 }
 
 /** @returns {Trail} zoomed on a path; zooming to an ancestor of the zoomed frame goes back in the trail */
 export function zoomedOn(trail, path) {
   const isAbove = (outer) => outer.length < path.length && outer.every((name, index) => name === path[index]);
   let before = trail;
-  while (before.steps.at(-1)?.transform.kind === 'zoom' && !isAbove(shown(before).zoomed))
+  while (before.steps.at(-1)?.transform.kind === 'zoom' && !isAbove(currentView(before).zoomed))
     before = cutTo(before, before.steps.length - 1);
-  if (path.length) return extended(before, { kind: 'zoom', path });
-  const { zoomed, within } = shown(before);
+  if (path.length) return appendStep(before, { kind: 'zoom', path });
+  const { zoomed, within } = currentView(before);
   if (!zoomed.length && !within) return before;
   return before.steps
     .map(({ transform }) => transform)
     .filter(({ kind }) => kind !== 'zoom')
-    .reduce(extended, trailOf(trail.base));
+    .reduce(appendStep, trailOf(trail.base));
 }
 
 /** @returns {Shown} the zoomed subtree as a separate graph */
 export function partOf(trail) {
-  const all = shown(trail),
+  const all = currentView(trail),
     { zoomed: path } = all;
   if (!path.length) return all;
-  const { profile, drawn } = shown(extended(trail, { kind: 'subtree', path }));
+  const { profile, drawn } = currentView(appendStep(trail, { kind: 'subtree', path }));
   return { profile, drawn, zoomed: [], within: path.at(-1) };
 }
 
@@ -82,13 +82,13 @@ function zoomAfter(zoomed, drawn, transform) {
   if (kind === 'zoom') return transform.path;
   if (kind === 'focus' || kind === 'subtree') return []; // these reset the zoom
   const isMerged = mergedBy(transform);
-  let node = follow(drawn, kind === 'collapse' ? folded(zoomed) : zoomed.filter((name) => !isMerged(name)));
+  let node = follow(drawn, kind === 'collapse' ? collapsePath(zoomed) : zoomed.filter((name) => !isMerged(name)));
   while (node > 0 && !drawn.total[node]) node = drawn.parent[node]; // hidden stacks leave frames without a value
   return pathOf(drawn, node);
 }
 
 /** A path with direct recursion collapsed. */
-function folded(path) {
+function collapsePath(path) {
   const collapsed = [];
   for (const name of path) {
     const at = collapsed.indexOf(name);

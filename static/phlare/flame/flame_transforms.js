@@ -110,16 +110,16 @@ const APPLY = {
  *   values
  * @returns {Graph}
  */
-export function transformed(profile, transform, drawn = profile) {
+export function applyTransform(profile, transform, drawn = profile) {
   return APPLY[transform.kind](profile, transform, drawn);
 }
 
 /** A predicate for the names of frames that a transform merges into their callers. */
 export function mergedBy({ kind, name, preset }) {
   return kind === 'merge'
-    ? (one) => one === name
+    ? (candidate) => candidate === name
     : kind === 'preset'
-      ? (one) => PRESETS[preset].pattern.test(one)
+      ? (candidate) => PRESETS[preset].pattern.test(candidate)
       : () => false;
 }
 
@@ -207,7 +207,7 @@ function merge(graph, matches) {
  * Invert a profile: the first level has the functions by self value, with their callers below. A frame's width is part
  * of the self value of its first-level function, so it counts as self only on that level.
  */
-export function inverted(profile) {
+export function invertGraph(profile) {
   const tree = new TreeBuilder(profile);
   for (let node = 0; node < profile.count; node++)
     if (profile.self[node]) tree.add(upwards(tree, profile, node, 0), node);

@@ -101,7 +101,7 @@ export class TreeBuilder {
     }
     const totals = totalsOf(graph);
     selvesOf(graph).forEach((self, index) => sumUp(order, graph.parent, sums[index], self, totals[index]));
-    return positioned(withChildren(graph));
+    return assignPositions(withChildren(graph));
   }
 
   /** Nodes level by level, each level in the order of its parents, siblings by name. */
@@ -161,7 +161,7 @@ export function numbering(names) {
 }
 
 /** Fill in `x`, which is initially zero. A frame's self value is on the left, followed by its children. */
-export function positioned(graph) {
+export function assignPositions(graph) {
   const { count, x, total, self, first } = graph;
   for (let node = 0; node < count; node++) {
     let left = x[node] + self[node];

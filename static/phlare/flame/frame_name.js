@@ -63,7 +63,7 @@ export function partsOf(name) {
  * Shorten a name to `room` characters: its longest suffix that starts at a separator, or else the start of the
  * function.
  */
-export function shortened(name, room) {
+export function shortenName(name, room) {
   if (name.length <= room) return name;
   const all = borders(name);
   const fits = all.find(({ at }) => name.length - at < room);

@@ -1,6 +1,6 @@
 // The values of a frame, for its tooltip, its menu and screen readers.
 import { changeOf, changeTexts, sideText } from './change.js';
-import { shortened, visible } from './frame_name.js';
+import { shortenName, visible } from './frame_name.js';
 import { percent, quantity } from '../lib/format.js';
 
 const MAX_CHARS = 24; // maximum length of a name in front of a value
@@ -28,11 +28,11 @@ export function valuesOf(graph, node, functionOf) {
   ];
   if (inverted && parent[node] > 0)
     values.push({
-      label: `In ${shortened(visible(names[name[firstOf(graph, node)]]), MAX_CHARS)}`,
+      label: `In ${shortenName(visible(names[name[firstOf(graph, node)]]), MAX_CHARS)}`,
       value: own.total,
       sides: [own.left, own.right],
     });
-  return graph.sides ? values : values.map((one) => ({ ...one, sides: null }));
+  return graph.sides ? values : values.map((figure) => ({ ...figure, sides: null }));
 }
 
 /**
@@ -69,7 +69,7 @@ export function valuesText(values, { unit, whole, mode, totals }) {
     .map(({ label, value, sides }, at) => {
       const name = at > 1 ? label.replace(/^In/, 'in') : label.toLowerCase();
       if (!sides) return `${name} ${quantity(value, unit)}${at ? '' : `, ${percent(value / (whole || 1))}`}`;
-      const [a, b] = sides.map((one, side) => sideText(one, totals[side], mode, unit));
+      const [a, b] = sides.map((amount, side) => sideText(amount, totals[side], mode, unit));
       return `${name} A ${a}, B ${b}, ${changeTexts(changeOf(sides[0], sides[1], totals[0], totals[1], mode), mode, unit)[0]}`;
     })
     .join('; ');

@@ -4,7 +4,7 @@ import { visible } from './frame_name.js';
 const places = new Map();
 
 /** Replace the known locations with a response of /api/v1/functions. */
-export function keepPlaces({ files, functions }) {
+export function setPlaces({ files, functions }) {
   places.clear();
   for (const [name, file, line] of functions) places.set(name, visible(files[file]) + (line ? `:${line}` : ''));
 }

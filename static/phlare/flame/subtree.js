@@ -10,9 +10,9 @@ export function hasHidden({ names, name, first, total }, node) {
   const other = names.indexOf('other');
   if (other < 0) return false;
   for (const at = [node]; at.length;) {
-    const one = at.pop();
-    if (name[one] === other && total[one]) return true;
-    for (let child = first[one]; child < first[one + 1]; child++) at.push(child);
+    const current = at.pop();
+    if (name[current] === other && total[current]) return true;
+    for (let child = first[current]; child < first[current + 1]; child++) at.push(child);
   }
   return false;
 }

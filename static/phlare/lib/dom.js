@@ -69,12 +69,14 @@ export function setText(node, text) {
 
 /** Replace the children of a host. The focus is restored by the enclosing data-key, or else by position. */
 export function refill(host, ...children) {
-  const keyOf = (one) => one.closest('[data-key]')?.dataset.key;
+  const keyOf = (control) => control.closest('[data-key]')?.dataset.key;
   const held = host.contains(document.activeElement) ? document.activeElement : null;
   const key = held && keyOf(held),
     at = held ? reachable(host).indexOf(held) : -1;
   host.replaceChildren(...children);
   if (at < 0) return;
   const now = reachable(host);
-  ((key && now.find((one) => keyOf(one) === key)) ?? now[Math.min(at, now.length - 1)])?.focus({ preventScroll: true });
+  ((key && now.find((control) => keyOf(control) === key)) ?? now[Math.min(at, now.length - 1)])?.focus({
+    preventScroll: true,
+  });
 }

@@ -40,7 +40,8 @@ export function quantity(value, unit, magnitude = value) {
  * A change with its sign.
  * @param {(size: number) => string} format
  */
-export const signed = (change, format) => `${change > 0 ? '+' : change < 0 ? '−' : ''}${format(Math.abs(change))}`;
+export const formatSigned = (change, format) =>
+  `${change > 0 ? '+' : change < 0 ? '−' : ''}${format(Math.abs(change))}`;
 
 export const percent = (part) => `${(100 * part).toFixed(part && Math.abs(part) < 0.001 ? 3 : 1)} %`;
 
@@ -62,7 +63,8 @@ export const ago = (seconds) => `${age(Math.max(0, seconds))} ago`;
 /** The unrounded value, for a title attribute. */
 export const exact = (value, unit) => `${value.toLocaleString('en')} ${unit}`.trim();
 
-export const capitalised = (text) => text[0].toUpperCase() + text.slice(1);
+export const capitalise = (text) => text[0].toUpperCase() + text.slice(1);
 
 /** A count with its noun: "1 frame", "1,200 frames". */
-export const counted = (count, noun, nouns = `${noun}s`) => `${count.toLocaleString()} ${count === 1 ? noun : nouns}`;
+export const formatCount = (count, noun, nouns = `${noun}s`) =>
+  `${count.toLocaleString()} ${count === 1 ? noun : nouns}`;

@@ -13,6 +13,6 @@ export const whoAmI = () => (cached ??= getJson('/api/v1/whoami'));
 export async function allowedScopes() {
   const who = await whoAmI();
   if (!who.access_enabled || who.is_operator) return new Set(['push', 'query', 'admin']);
-  const one = tenant() || who.tenant || (who.grants.length === 1 ? who.grants[0].tenant : 'anonymous');
-  return new Set(who.grants.find((grant) => grant.tenant === one)?.scopes ?? []);
+  const tenantName = tenant() || who.tenant || (who.grants.length === 1 ? who.grants[0].tenant : 'anonymous');
+  return new Set(who.grants.find((grant) => grant.tenant === tenantName)?.scopes ?? []);
 }

@@ -7,7 +7,7 @@ let cached = null;
 async function fetchBounds() {
   const { limits } = await getJson('/api/v1/limits');
   // In seconds, 0 = no limit.
-  const boundOf = (name) => 1000 * (limits.find((one) => one.name === name)?.in_force || Infinity);
+  const boundOf = (name) => 1000 * (limits.find((limit) => limit.name === name)?.in_force || Infinity);
   return { length: boundOf('max_query_length'), lookback: boundOf('max_query_lookback') };
 }
 

@@ -33,7 +33,7 @@ export function showNotices(notices, host = $('notices')) {
 }
 
 /** Show a validation error at a field. The input is preserved, and editing it clears the message. */
-export function complain(field, message) {
+export function showFieldError(field, message) {
   field.setCustomValidity(message);
   field.reportValidity();
   field.addEventListener('input', () => field.setCustomValidity(''), { once: true });
@@ -44,8 +44,8 @@ export function complain(field, message) {
  * @param {any[]} notice [kind, text, ...more], as for `showNotices`
  */
 export function noticeElement([kind, text, ...more], attributes = {}) {
-  const actions = more.map((one) =>
-    typeof one === 'function' ? element('button', { onclick: one }, 'Try again') : one,
+  const actions = more.map((action) =>
+    typeof action === 'function' ? element('button', { onclick: action }, 'Try again') : action,
   );
   return element('p', { class: `notice ${kind}`, ...attributes }, element('span', {}, text), ...actions);
 }

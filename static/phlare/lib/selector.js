@@ -2,7 +2,11 @@
 // cannot be parsed here is still sent unchanged, only without chips.
 
 const STRING = /"(?:[^"\\]|\\[ntr\\"'])*"|'(?:[^'\\]|\\[ntr\\"'])*'|`[^`]*`/.source;
-const CONDITION = new RegExp(`\\s*([a-zA-Z_]\\w*|${STRING})\\s*(=~|!~|!=|=)\\s*(${STRING})\\s*(?:,|$)`, 'sy');
+// Marked as pure, so that bundles which parse no selector leave it out.
+const CONDITION = /* @__PURE__ */ new RegExp(
+  `\\s*([a-zA-Z_]\\w*|${STRING})\\s*(=~|!~|!=|=)\\s*(${STRING})\\s*(?:,|$)`,
+  'sy',
+);
 // With any escapes; the last string may be unterminated.
 const QUOTED = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)/gs;
 const ESCAPES = { n: '\n', t: '\t', r: '\r' };
@@ -20,30 +24,30 @@ export function parseSelector(text) {
   for (CONDITION.lastIndex = 0; CONDITION.lastIndex < inner.length;) {
     const [, name, op, value] = CONDITION.exec(inner) ?? [];
     if (!op) return null;
-    matchers.push({ name: unquoted(name), op, value: unquoted(value) });
+    matchers.push({ name: unquote(name), op, value: unquote(value) });
   }
   return matchers;
 }
 
 /** The value of a name or quoted string. */
-function unquoted(text) {
+function unquote(text) {
   if (!/^["']/.test(text)) return text.replaceAll('`', '');
   return text.slice(1, -1).replace(/\\(.)/g, (_, letter) => ESCAPES[letter] ?? letter);
 }
 
 /** Format matchers as a selector. */
 export const formatSelector = (matchers) =>
-  `{${matchers.map(({ name, op, value }) => `${written(name)}${op}${quoted(value)}`).join(', ')}}`;
+  `{${matchers.map(({ name, op, value }) => `${formatName(name)}${op}${quote(value)}`).join(', ')}}`;
 
 /** Add an equality matcher, which replaces all other matchers on its label. */
 export function including(matchers, name, value) {
-  return [...matchers.filter((one) => one.name !== name), { name, op: '=', value }];
+  return [...matchers.filter((matcher) => matcher.name !== name), { name, op: '=', value }];
 }
 
 /** Add a matcher that excludes a value, replacing any = or != matcher with that value. */
 export function excluding(matchers, name, value) {
   const others = matchers.filter(
-    (one) => !(one.name === name && one.value === value && (one.op === '=' || one.op === '!=')),
+    (matcher) => !(matcher.name === name && matcher.value === value && (matcher.op === '=' || matcher.op === '!=')),
   );
   return [...others, { name, op: '!=', value }];
 }
@@ -55,24 +59,24 @@ export function completionAt(text, caret) {
   const at = (kind, name = '', typed = '') => ({ kind, name, typed, from: caret - typed.length, until: caret });
   if (open < 0) return at(before.trim() ? 'none' : 'name');
   const comma = before.replace(QUOTED, (string) => string.replaceAll(',', ' ')).lastIndexOf(',');
-  const [, name, op, quote, typed] = /^\s*([\w.]*)\s*(=~|!~|!=|=)?\s*(["'`]?)(.*)$/s.exec(
+  const [, name, op, quoteMark, typed] = /^\s*([\w.]*)\s*(=~|!~|!=|=)?\s*(["'`]?)(.*)$/s.exec(
     before.slice(Math.max(open, comma) + 1),
   );
   if (!op) return typed ? at('operator', name) : at('name', '', name);
-  if (quote && typed.trimEnd().endsWith(quote)) return at('none');
-  const [rest] = (quote && new RegExp(`^[^,}${quote}]*${quote}`).exec(text.slice(caret))) || [''];
-  return { ...at('value', name, quote + typed), typed, until: caret + rest.length };
+  if (quoteMark && typed.trimEnd().endsWith(quoteMark)) return at('none');
+  const [rest] = (quoteMark && new RegExp(`^[^,}${quoteMark}]*${quoteMark}`).exec(text.slice(caret))) || [''];
+  return { ...at('value', name, quoteMark + typed), typed, until: caret + rest.length };
 }
 
 /** Replace the typed prefix with a suggestion; returns the new text and caret position. */
 export function complete(text, at, suggestion) {
   const isFirst = at.kind === 'name' && !text.includes('{');
-  const put = `${isFirst ? '{' : ''}${at.kind === 'value' ? quoted(suggestion) : `${written(suggestion)}=`}`;
+  const put = `${isFirst ? '{' : ''}${at.kind === 'value' ? quote(suggestion) : `${formatName(suggestion)}=`}`;
   const after = text.slice(at.until);
   const tail = at.kind === 'value' && !after.includes('}') ? '}' : '';
   return { text: `${text.slice(0, at.from)}${put}${tail}${after}`, caret: at.from + put.length };
 }
 
-export const quoted = (value) => `"${value.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n')}"`;
+export const quote = (value) => `"${value.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n')}"`;
 
-const written = (name) => (/^[a-zA-Z_]\w*$/.test(name) ? name : quoted(name));
+const formatName = (name) => (/^[a-zA-Z_]\w*$/.test(name) ? name : quote(name));

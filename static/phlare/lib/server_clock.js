@@ -17,7 +17,7 @@ export function aheadBy(serverMs, receivedMs) {
 const isFromCache = ({ deliveryType = '', transferSize, decodedBodySize }) =>
   deliveryType === 'cache' || (!transferSize && decodedBodySize > 0);
 
-function measured() {
+function measureOffset() {
   const navigation = /** @type {PerformanceNavigationTiming} */ (
     globalThis.performance?.getEntriesByType('navigation')[0]
   );
@@ -27,7 +27,7 @@ function measured() {
   return aheadBy(written, Math.round(Date.now() - performance.now() + navigation.responseStart));
 }
 
-const ahead = measured();
+const ahead = measureOffset();
 
 /** Unix milliseconds. */
 export const serverNow = () => Date.now() + ahead;

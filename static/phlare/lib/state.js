@@ -20,7 +20,7 @@ export function writeState(search, values, defaults) {
     query.delete(name);
     const value = values[name] ?? standard;
     if (Array.isArray(value) ? value.join('\n') === standard.join('\n') : String(value) === String(standard)) continue;
-    for (const one of [value].flat()) query.append(name, one);
+    for (const item of [value].flat()) query.append(name, item);
     if (Array.isArray(value) && !value.length) query.append(name, ''); // an empty array overrides a non-empty default
   }
   return query.size ? `?${query}` : '';

@@ -1,7 +1,7 @@
 // Parses and formats times. The grammar is the same as in ingest/text/units.py; tests/js/written_times.json checks
 // both.
 import { fromWallClock, offsetAt, timeZone, zonedFormat } from './time_zone.js';
-import { readings, trimmed } from './written_numbers.js';
+import { readings, trimInvisible } from './written_numbers.js';
 
 /** Milliseconds. */
 export const UNITS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000 };
@@ -91,7 +91,7 @@ function isoMs(text, zoned) {
 
 /** Parse a time to milliseconds; NaN if it is invalid. A date without a time zone is UTC, as in all URLs. */
 export function parseTime(text, nowMs, zoned = (ms) => ms) {
-  const clean = trimmed(text);
+  const clean = trimInvisible(text);
   if (clean.length > MAX_CHARS) return NaN;
   if (clean.toLowerCase() === 'now') return nowMs;
   const written = epochMs(clean),
@@ -131,13 +131,13 @@ function days(text) {
 
 /** The error message for an invalid time, with suggestions; `where` is the name of the field. */
 export function noTime(text, where) {
-  const clean = trimmed(text),
+  const clean = trimInvisible(text),
     shown = `"${clean.slice(0, 40)}" (${where})`;
   const meant =
     clean.length > MAX_CHARS
       ? []
       : ([readings, days]
-          .map((ways) => ways(clean).filter((one) => !Number.isNaN(parseTime(one, LAST_MS))))
+          .map((ways) => ways(clean).filter((reading) => !Number.isNaN(parseTime(reading, LAST_MS))))
           .find((ways) => ways.length) ?? []);
   if (meant.length > 1) return `${shown} is ambiguous: write ${meant.join(' or ')}.`;
   return `${shown} is not a valid time. Use ${meant[0] ?? `a format such as ${TIME_FORMS}`}.`;

@@ -11,7 +11,7 @@ const writtenWith = (decimalMark, groupMark) =>
 const CONVENTIONS = [writtenWith('.', ','), writtenWith(',', '.')];
 
 /** Strip surrounding whitespace and invisible characters. */
-export const trimmed = (text) => text.trim().replace(UNSEEN, '').trim();
+export const trimInvisible = (text) => text.trim().replace(UNSEEN, '').trim();
 
 /** Write a number unambiguously: a fourth digit distinguishes a fraction from a group of thousands. */
 function plain(whole, fraction) {
@@ -33,7 +33,7 @@ function read(text, convention) {
 
 /** The error message for an invalid whole number, with suggestions; empty if the text is valid or empty. */
 export function noCount(text) {
-  const clean = trimmed(text),
+  const clean = trimInvisible(text),
     counts = readings(clean).filter((way) => /^\d+$/.test(way));
   if (!clean || (counts.length === 1 && readings(clean).length === 1)) return '';
   return counts.length > 1

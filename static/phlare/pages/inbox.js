@@ -1,6 +1,6 @@
 // The inbox page: recent pushes and their status.
 import { $, badge, cell, element, numberCell, refill, terms } from '../lib/dom.js';
-import { age, capitalised, counted, quantity } from '../lib/format.js';
+import { age, capitalise, formatCount, quantity } from '../lib/format.js';
 import { Poller, showFigures } from '../lib/poller.js';
 import { getJson } from '../lib/requests.js';
 import { since } from '../lib/server_clock.js';
@@ -43,16 +43,16 @@ function show({ rows, enabled, cursor }) {
       : 'no-pushes';
   $('empty').replaceChildren(...(rows.length ? [] : [$(template).content.cloneNode(true)]));
   $('rows-panel').hidden = !rows.length;
-  const open = new Set([...$('inbox').querySelectorAll('details[open]')].map((one) => one.dataset.key));
-  refill($('inbox').tBodies[0], ...rows.map((row) => shown(row, open)));
+  const open = new Set([...$('inbox').querySelectorAll('details[open]')].map((details) => details.dataset.key));
+  refill($('inbox').tBodies[0], ...rows.map((row) => inboxRow(row, open)));
   const counts = Object.entries(STATUSES).map(([status, text]) => [
     text,
     rows.filter((row) => row.verdict === status).reduce((sum, row) => sum + row.count, 0),
   ]);
-  showFigures(counts.filter(([, count]) => count).map(([text, count]) => [capitalised(text), quantity(count)]));
+  showFigures(counts.filter(([, count]) => count).map(([text, count]) => [capitalise(text), quantity(count)]));
 }
 
-function shown(row, open) {
+function inboxRow(row, open) {
   const status = row.verdict === 'accepted' && row.suspects.length ? 'suspicious' : row.verdict;
   const key = [row.first_ms, row.verdict, row.reason, ...row.suspects, JSON.stringify(row.labels)].join();
   const facts = [
@@ -64,7 +64,10 @@ function shown(row, open) {
         .map(([name, count]) => `${name.replaceAll('_', ' ')}: ${count.toLocaleString()}`)
         .join(', '),
     ],
-    ['Stored', row.samples ? `${counted(row.samples, 'sample')} in ${counted(row.series, 'series', 'series')}` : ''],
+    [
+      'Stored',
+      row.samples ? `${formatCount(row.samples, 'sample')} in ${formatCount(row.series, 'series', 'series')}` : '',
+    ],
     ['Endpoint', row.door],
     ['User agent', row.user_agent],
     ['Language', row.language],
@@ -121,7 +124,9 @@ async function showNameless() {
   $('nameless').hidden = !rows.length;
   $('nameless')
     .querySelector('tbody')
-    .replaceChildren(...rows.map((one) => element('tr', {}, cell(one.name), cell(element('code', {}, one.build_id)))));
+    .replaceChildren(
+      ...rows.map((binary) => element('tr', {}, cell(binary.name), cell(element('code', {}, binary.build_id)))),
+    );
 }
 
 /** Text and `<code>` elements of a message that marks code with backticks. */
@@ -138,7 +143,7 @@ async function showFindings() {
         { open: topic === 'fault' },
         element('summary', {}, `${title} (${services.length})`),
         element('p', {}, ...withCode(advice)),
-        element('ul', {}, ...services.map((one) => element('li', {}, `${one.service_name}: ${one.text}`))),
+        element('ul', {}, ...services.map((service) => element('li', {}, `${service.service_name}: ${service.text}`))),
       ),
     ),
   );

@@ -1,6 +1,6 @@
 // The limits page: limits of a tenant with their current usage, and its pushes of the last day by status.
 import { $, badge, cell, element, headCell, numberCell, refill } from '../lib/dom.js';
-import { capitalised, percent, quantity } from '../lib/format.js';
+import { capitalise, percent, quantity } from '../lib/format.js';
 import { Poller, poll, showFigures } from '../lib/poller.js';
 import { getJson, getPartial } from '../lib/requests.js';
 import { dateTime } from '../lib/time_range.js';
@@ -17,7 +17,7 @@ const RATE = 'ingestion_rate_bytes_per_second';
 function show([limits, hours]) {
   showLimits(
     withRate(limits, hours),
-    Object.groupBy(hours.counts, (one) => one.limit),
+    Object.groupBy(hours.counts, (entry) => entry.limit),
   );
   showServices(limits);
   showHours(hours);
@@ -28,7 +28,7 @@ function show([limits, hours]) {
  * representative.
  */
 function withRate({ tenant, limits }, { now_ms: now, counts }) {
-  const rates = Object.entries(Object.groupBy(counts, (one) => one.hour_ms)).map(
+  const rates = Object.entries(Object.groupBy(counts, (entry) => entry.hour_ms)).map(
     ([hour, of]) => (1000 * sum(of, 'raw_bytes')) / Math.max(MIN_MS, Math.min(now - Number(hour), HOUR_MS)),
   );
   return {
@@ -42,15 +42,15 @@ function withRate({ tenant, limits }, { now_ms: now, counts }) {
 }
 
 const isGood = ({ verdict }) => verdict === 'accepted';
-const isStored = (one) => isGood(one) || one.verdict === 'clipped';
-const isBad = (one) => !isGood(one);
-const sum = (counts, name = 'count') => counts.reduce((total, one) => total + one[name], 0);
+const isStored = (entry) => isGood(entry) || entry.verdict === 'clipped';
+const isBad = (entry) => !isGood(entry);
+const sum = (counts, name = 'count') => counts.reduce((total, entry) => total + entry[name], 0);
 const amount = (value, unit) => (typeof value === 'number' ? quantity(value, unit) : value);
 /** The used fraction of a limit; null if there is no limit or the usage is unknown. */
 const shareOf = ({ used, in_force: most }) =>
   used !== null && typeof most === 'number' && most > 0 ? used / most : null;
 const level = (share) => (share >= 1 ? 'level-full' : share >= 0.8 ? 'level-high' : 'level-fine');
-const titleOf = (name) => capitalised(name.replace(/(_per)?_tenant/, '').replaceAll('_', ' '));
+const titleOf = (name) => capitalise(name.replace(/(_per)?_tenant/, '').replaceAll('_', ' '));
 
 /** A limit counts as reached if it is used up, or if it caused `rejections`, which are hourly counts by limit name. */
 function showLimits({ tenant, limits: all }, rejections) {
@@ -141,7 +141,7 @@ function meter(row, share) {
 
 function showHours({ now_ms: now, counts }) {
   const last = Math.floor(now / HOUR_MS) * HOUR_MS;
-  const byHour = Object.groupBy(counts, (one) => one.hour_ms);
+  const byHour = Object.groupBy(counts, (entry) => entry.hour_ms);
   const bars = Array.from({ length: HOURS }, (_, index) => {
     const hour = last - (HOURS - 1 - index) * HOUR_MS;
     const of = byHour[hour] ?? [];
@@ -168,7 +168,7 @@ function showHours({ now_ms: now, counts }) {
   const stored = sum(counts.filter(isStored));
   $('received-total').textContent =
     `last 24 h: ${stored.toLocaleString('en')} stored, ${(sum(counts) - stored).toLocaleString('en')} not stored; ${quantity(sum(bars, 'bytes'), 'bytes')} uncompressed`;
-  showCauses(Object.values(Object.groupBy(bad, (one) => `${one.verdict}/${one.reason}`)), last);
+  showCauses(Object.values(Object.groupBy(bad, (entry) => `${entry.verdict}/${entry.reason}`)), last);
 }
 
 /** Rejections by cause, sorted by number of profiles; `last` is the start of the current hour. */
@@ -177,7 +177,7 @@ function showCauses(causes, last) {
   $('rejections').hidden = !causes.length;
   $('rejections').tBodies[0].replaceChildren(
     ...causes
-      .sort((one, other) => sum(other) - sum(one))
+      .sort((cause, other) => sum(other) - sum(cause))
       .map((counts) => {
         const [{ verdict, reason }] = counts;
         return element(
@@ -187,7 +187,7 @@ function showCauses(causes, last) {
           headCell(
             reason ? [titleOf(reason), ' ', element('code', { class: 'dim' }, reason)] : 'Some data was dropped',
           ),
-          numberCell(sum(counts.filter((one) => one.hour_ms === last))),
+          numberCell(sum(counts.filter((entry) => entry.hour_ms === last))),
           numberCell(sum(counts)),
         );
       }),

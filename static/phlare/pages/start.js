@@ -2,7 +2,7 @@
 import { step } from '../controls/menu.js';
 import { copyText } from '../lib/clipboard.js';
 import { $, badge, element, setText } from '../lib/dom.js';
-import { counted, quantity } from '../lib/format.js';
+import { formatCount, quantity } from '../lib/format.js';
 import { allowedScopes } from '../lib/identity.js';
 import { failure, showNotices } from '../lib/notices.js';
 import { Poller } from '../lib/poller.js';
@@ -141,14 +141,14 @@ const storedRow = (row) =>
     ...(isMetrics(row)
       ? ['', 'metrics']
       : [`${row.profile || 'profile'} of `, row.service_name || '(no service name)']),
-    `${row.raw_bytes ? `, ${quantity(row.raw_bytes, 'bytes')}` : ''}, ${counted(row.samples, 'sample')}, ${since(row.last_ms)}`,
+    `${row.raw_bytes ? `, ${quantity(row.raw_bytes, 'bytes')}` : ''}, ${formatCount(row.samples, 'sample')}, ${since(row.last_ms)}`,
   );
 
 const rejectedRow = (row) =>
   line(
     'bad',
     row.verdict,
-    `${counted(row.count, 'push', 'pushes')} from `,
+    `${formatCount(row.count, 'push', 'pushes')} from `,
     row.service_name || row.client || 'unknown client',
     `, ${since(row.last_ms)}: ${row.words.join(' ') || row.message}`,
     row.reason && element('code', { class: 'request-id' }, row.reason),

@@ -49,7 +49,7 @@ async function load() {
       showNotices([['info', 'Managing tokens requires the admin role. Ask an admin for a token.']]);
       return;
     }
-    const tokens = (await getJson(PATH)).tokens.filter((one) => !one.revoked_at);
+    const tokens = (await getJson(PATH)).tokens.filter((token) => !token.revoked_at);
     refill($('tokens').tBodies[0], ...tokens.map(row));
     $('tokens').parentElement.hidden = !tokens.length;
     $('manage').hidden = false;

@@ -1,8 +1,8 @@
 // The label bar: conditions of the query as removable chips, and menus to include or exclude label values. Private
 // labels such as __name__ are hidden.
-import { opens } from '../controls/menu.js';
+import { attachPanel } from '../controls/menu.js';
 import { element, refill } from '../lib/dom.js';
-import { counted } from '../lib/format.js';
+import { formatCount } from '../lib/format.js';
 import { MAX_LISTED, getPartial } from '../lib/requests.js';
 import { excluding, formatSelector, including, parseSelector } from '../lib/selector.js';
 
@@ -14,8 +14,8 @@ const MAX_ROWS = 200;
  */
 export function countValues(series) {
   const labels = new Map();
-  for (const one of series) {
-    for (const [name, value] of Object.entries(one)) {
+  for (const labelSet of series) {
+    for (const [name, value] of Object.entries(labelSet)) {
       if (name.startsWith('__')) continue;
       if (!labels.has(name)) labels.set(name, new Map());
       const counts = labels.get(name);
@@ -42,7 +42,7 @@ export async function loadLabels(path, parameters, signal) {
   if (!isTruncated) return { labels: countValues(series), truncated, sources };
   const labels = new Map(),
     { names } = await getPartial('/api/v1/labels', parameters, signal);
-  for (const name of names.filter((one) => !one.startsWith('__'))) {
+  for (const name of names.filter((label) => !label.startsWith('__'))) {
     // sequentially, to occupy one server thread
     const values = await getPartial(`/api/v1/labels/${encodeURIComponent(name)}/values`, limited, signal);
     labels.set(
@@ -75,18 +75,18 @@ export class LabelBar {
     if (key === this.key) return; // a refresh must not close an open menu or move the focus
     this.key = key;
     const matchers = parseSelector(query);
-    const chips = (matchers ?? []).map((one) => this.chip(one, matchers));
+    const chips = (matchers ?? []).map((matcher) => this.chip(matcher, matchers));
     const more = matchers ? [...this.labels].map(([name, { length }]) => this.label(name, length, matchers)) : [];
     refill(this.host, ...chips, ...more);
   }
 
-  chip(one, matchers) {
-    const text = `${one.name} ${one.op} ${one.value || '(empty)'}`;
-    const without = () => this.onquery(formatSelector(matchers.filter((other) => other !== one)));
-    const isImplied = one.name === 'service_name' && one.op === '='; // by the selected service
+  chip(matcher, matchers) {
+    const text = `${matcher.name} ${matcher.op} ${matcher.value || '(empty)'}`;
+    const without = () => this.onquery(formatSelector(matchers.filter((other) => other !== matcher)));
+    const isImplied = matcher.name === 'service_name' && matcher.op === '='; // by the selected service
     return element(
       'span',
-      { class: `chip ${one.op.startsWith('!') ? 'out' : isImplied ? 'implied' : 'in'}` },
+      { class: `chip ${matcher.op.startsWith('!') ? 'out' : isImplied ? 'implied' : 'in'}` },
       text,
       element('button', { class: 'quiet', 'aria-label': `Remove ${text}`, onclick: without }, '×'),
     );
@@ -94,7 +94,7 @@ export class LabelBar {
 
   label(name, count, matchers) {
     const hasMore = this.truncated.has(name),
-      title = `${hasMore ? 'More than ' : ''}${counted(count, 'value')} of ${name}`;
+      title = `${hasMore ? 'More than ' : ''}${formatCount(count, 'value')} of ${name}`;
     const button = element(
       'button',
       { class: 'label', title },
@@ -102,7 +102,7 @@ export class LabelBar {
       ' ',
       element('span', { class: 'dim' }, hasMore ? `${count}+` : count),
     );
-    const close = opens(
+    const close = attachPanel(
       button,
       (panel) =>
         this.values(panel, name, this.labels.get(name) ?? [], (change, value) => {

@@ -1,6 +1,6 @@
 // Hiding, focusing on and grouping by library or file. The server does this, because a graph has only function names.
 // The name alone does not distinguish a library's `run` from the program's.
-import { opens } from '../controls/menu.js';
+import { attachPanel } from '../controls/menu.js';
 import { visible } from '../flame/frame_name.js';
 import { $, element } from '../lib/dom.js';
 import { failure, noticeElement } from '../lib/notices.js';
@@ -49,7 +49,7 @@ export function originsNotices(values, change) {
  */
 export function offerOrigins(button, page) {
   const menu = onDemand('originsMenu');
-  opens(button, (panel) => {
+  attachPanel(button, (panel) => {
     const host = panel.appendChild(element('div', { class: 'origins' }));
     menu().then(
       ({ OriginsMenu }) => new OriginsMenu(host, page),

@@ -1,7 +1,7 @@
 // The list of the libraries or files of a profile, each with its share and buttons to hide it or focus on it.
 import { visible } from '../flame/frame_name.js';
 import { $, element, refill } from '../lib/dom.js';
-import { counted, percent } from '../lib/format.js';
+import { formatCount, percent } from '../lib/format.js';
 import { failure, noticeElement } from '../lib/notices.js';
 import { getPartial } from '../lib/requests.js';
 
@@ -20,9 +20,9 @@ export function originRows(response) {
 }
 
 /** The state change for a click on Hide or Focus; a second click undoes it. */
-export function toggled({ hide, focus }, action, origin) {
+export function toggleOrigin({ hide, focus }, action, origin) {
   if (action === 'focus') return { focus: focus === origin ? '' : origin };
-  return { hide: hide.includes(origin) ? hide.filter((one) => one !== origin) : [...hide, origin] };
+  return { hide: hide.includes(origin) ? hide.filter((hidden) => hidden !== origin) : [...hide, origin] };
 }
 
 export class OriginsMenu {
@@ -84,7 +84,9 @@ export class OriginsMenu {
     const found = this.rows.filter(({ name }) => name.toLowerCase().includes(typed));
     refill(this.list, ...found.slice(0, MAX_ROWS).map((row) => this.row(row)));
     const all =
-      this.kind.value === 'file' ? counted(found.length, 'file') : counted(found.length, 'library', 'libraries');
+      this.kind.value === 'file'
+        ? formatCount(found.length, 'file')
+        : formatCount(found.length, 'library', 'libraries');
     this.note.textContent = `${found.length > MAX_ROWS ? `${MAX_ROWS} of ` : ''}${all}. Shares include callees.`;
   }
 
@@ -99,7 +101,7 @@ export class OriginsMenu {
           'aria-label': `${text} ${called}`,
           'aria-pressed': isOn,
           onclick: () => {
-            change(toggled(state.values, action, origin));
+            change(toggleOrigin(state.values, action, origin));
             this.draw();
           },
         },

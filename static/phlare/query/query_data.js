@@ -1,7 +1,7 @@
 // Data of the explore page, without DOM: services, profile types, notices.
 import { sortServices } from './favourites.js';
-import { counted, percent, quantity } from '../lib/format.js';
-import { parseSelector, quoted } from '../lib/selector.js';
+import { formatCount, percent, quantity } from '../lib/format.js';
+import { parseSelector, quote } from '../lib/selector.js';
 import { clock } from '../lib/time_range.js';
 
 const LIST = new Intl.ListFormat('en-GB');
@@ -13,18 +13,18 @@ const COUNT_TYPES = /^(calls|call_\w+|sql|stalls):/;
  * @returns Map of service -> Set of type ids, sorted by name
  */
 export function servicesOf(series) {
-  const nameOf = (one) => one.service_name ?? '';
+  const nameOf = (labels) => labels.service_name ?? '';
   const services = new Map(
     series
       .map(nameOf)
       .sort()
       .map((name) => [name, new Set()]),
   );
-  for (const one of series) if (one.__profile_type__) services.get(nameOf(one)).add(one.__profile_type__);
+  for (const labels of series) if (labels.__profile_type__) services.get(nameOf(labels)).add(labels.__profile_type__);
   return services;
 }
 
-export const queryOf = (service) => (service === null ? '{}' : `{service_name=${quoted(service)}}`);
+export const queryOf = (service) => (service === null ? '{}' : `{service_name=${quote(service)}}`);
 
 /** The single service that a query selects; null for all or several services, undefined if it has only other labels. */
 export function serviceOf(query) {
@@ -107,7 +107,7 @@ export function missingNotice(responses, again) {
  */
 export function failureTexts(failures) {
   const alike = new Map(); // grouped by error message
-  for (const one of failures) alike.set(one[1].message, [...(alike.get(one[1].message) ?? []), one]);
+  for (const failure of failures) alike.set(failure[1].message, [...(alike.get(failure[1].message) ?? []), failure]);
   return [...alike.values()].map((some) => {
     return [`Could not load ${LIST.format(some.map(([part]) => part))}`, some[0][1]];
   });
@@ -116,7 +116,7 @@ export function failureTexts(failures) {
 /** A note on small frames that the graph leaves out; empty if the graph is complete. */
 export function hiddenText({ hidden_nodes: nodes, hidden, total }) {
   return nodes
-    ? `${counted(nodes, 'small frame')} (${percent(total ? hidden / total : 0)} of total) grouped as "other".`
+    ? `${formatCount(nodes, 'small frame')} (${percent(total ? hidden / total : 0)} of total) grouped as "other".`
     : '';
 }
 

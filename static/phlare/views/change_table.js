@@ -5,7 +5,7 @@ import { matcher } from '../flame/flame_data.js';
 import { runtimeAmong } from '../flame/flame_transforms.js';
 import { visible } from '../flame/frame_name.js';
 import { element, headCell } from '../lib/dom.js';
-import { counted, exact } from '../lib/format.js';
+import { formatCount, exact } from '../lib/format.js';
 
 const ROWS = 50; // initial rows, and rows added per click
 
@@ -66,7 +66,7 @@ export class ChangeTable {
       count > this.rows.length
         ? ` Showing the ${this.rows.length.toLocaleString()} largest changes of ${count.toLocaleString()} functions.`
         : '';
-    this.summary.textContent = `${shown.length.toLocaleString()} of ${counted(this.rows.length, 'function')}.${left}`;
+    this.summary.textContent = `${shown.length.toLocaleString()} of ${formatCount(this.rows.length, 'function')}.${left}`;
     this.more.hidden = shown.length <= this.limit;
   }
 

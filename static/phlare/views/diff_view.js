@@ -7,7 +7,7 @@ import { FlameGraph } from '../flame/flame.js';
 import { changeScale } from '../flame/flame_colours.js';
 import { functions, literally, search } from '../flame/flame_data.js';
 import { element } from '../lib/dom.js';
-import { counted, percent, quantity } from '../lib/format.js';
+import { formatCount, percent, quantity } from '../lib/format.js';
 
 /** The view options and their defaults; pages store them in the URL. */
 export const VIEW_DEFAULTS = {
@@ -24,7 +24,7 @@ export const VIEW_DEFAULTS = {
  * Replace invalid options with their defaults, since a URL may contain anything.
  * @param choices the valid values by option name
  */
-export function chosen(options, choices) {
+export function validOptions(options, choices) {
   const taken = Object.entries(choices).map(([name, values]) => [
     name,
     values.includes(options[name]) ? options[name] : VIEW_DEFAULTS[name],
@@ -63,8 +63,8 @@ export class DiffView {
     this.options = { ...VIEW_DEFAULTS };
     const part = (selector) => host.querySelector(selector);
     this.controls = [...host.querySelectorAll('[name]')];
-    for (const one of host.querySelectorAll('button[name], option'))
-      (this.choices[one.name ?? one.parentElement.name] ??= []).push(one.value);
+    for (const choice of host.querySelectorAll('button[name], option'))
+      (this.choices[choice.name ?? choice.parentElement.name] ??= []).push(choice.value);
     this.search = part('[name="q"]');
     this.found = part('output');
     this.back = part('.back');
@@ -121,7 +121,7 @@ export class DiffView {
   }
 
   set(changes) {
-    this.options = chosen({ ...this.options, ...changes }, this.choices);
+    this.options = validOptions({ ...this.options, ...changes }, this.choices);
     const { view, mode, palette } = this.options;
     Object.assign(this.host.dataset, { view, mode });
     for (const control of this.controls) {
@@ -217,7 +217,7 @@ export class DiffView {
     if (!q) this.found.textContent = '';
     else if (view === 'side')
       this.found.textContent = found
-        .map(({ functions: count, share }, at) => `${'AB'[at]} ${counted(count, 'function')}, ${percent(share)}`)
+        .map(({ functions: count, share }, at) => `${'AB'[at]} ${formatCount(count, 'function')}, ${percent(share)}`)
         .join(' · ');
     else this.found.textContent = this.foundText(found.length === 1 ? found[0] : search(this.overlaid(mode), q));
     this.reportTrail();
@@ -229,7 +229,7 @@ export class DiffView {
     const values = sides.map(
       (value, side) => `${'AB'[side]} ${sideText(value, totals[side], this.options.mode, unit)}`,
     );
-    return `${counted(count, 'function')}, ${values.join(', ')}`;
+    return `${formatCount(count, 'function')}, ${values.join(', ')}`;
   }
 }
 

@@ -1,21 +1,21 @@
 // Tables of a function's values by release and by service.
 import { visible } from '../flame/frame_name.js';
 import { cell, element } from '../lib/dom.js';
-import { percent, signed } from '../lib/format.js';
+import { percent, formatSigned } from '../lib/format.js';
 import { dateTime } from '../lib/time_range.js';
 
 const MAX_RELEASES = 10;
 const MAX_SERVICES = 100;
 
 const row = (...cells) => element('tr', {}, ...cells);
-const named = (scope, ...content) => element('th', { scope }, ...content);
+const headingCell = (scope, ...content) => element('th', { scope }, ...content);
 
 function table(caption, heads, rows) {
   return element(
     'table',
     {},
     element('caption', {}, caption),
-    element('thead', {}, row(...heads.map((head) => named('col', head)))),
+    element('thead', {}, row(...heads.map((head) => headingCell('col', head)))),
     element('tbody', {}, ...rows),
   );
 }
@@ -35,7 +35,7 @@ export function sharesByRelease({ series }) {
     }))
     .sort((a, b) => a.since - b.since);
   return releases
-    .map((one, at) => ({ ...one, change: at ? one.share - releases[at - 1].share : null }))
+    .map((release, at) => ({ ...release, change: at ? release.share - releases[at - 1].share : null }))
     .filter(({ change }) => change === null || percent(Math.abs(change)) !== percent(0));
 }
 
@@ -50,7 +50,7 @@ export function releaseTable(response) {
           row(
             element('th', { scope: 'row', title: `Since ${dateTime(since)}` }, visible(version)),
             cell(percent(share)),
-            cell(change === null ? '' : signed(change, (size) => `${(100 * size).toFixed(1)} points`)),
+            cell(change === null ? '' : formatSigned(change, (size) => `${(100 * size).toFixed(1)} points`)),
           ),
         ),
       )
@@ -73,7 +73,7 @@ export function servicesOf(compacted, recent) {
       until: Math.max(until, known.until),
     });
   };
-  for (const one of compacted.occurrences) add(one.labels, one.from_ms, one.until_ms);
+  for (const occurrence of compacted.occurrences) add(occurrence.labels, occurrence.from_ms, occurrence.until_ms);
   for (const { labels, timestamps_ms: times, values } of recent.series) {
     const seen = times.filter((_, at) => values[at]);
     if (seen.length) add(labels, seen[0] - recent.step_ms, seen.at(-1));
@@ -91,11 +91,11 @@ export function serviceTable(services, link, isComplete) {
     ['Service', 'Since', 'Until'],
     services
       .slice(0, MAX_SERVICES)
-      .map((one) =>
+      .map((entry) =>
         row(
-          named('row', element('a', { href: link(one) }, visible(Object.values(one.labels).join(' ')))),
-          cell(dateTime(one.from)),
-          cell(dateTime(one.until)),
+          headingCell('row', element('a', { href: link(entry) }, visible(Object.values(entry.labels).join(' ')))),
+          cell(dateTime(entry.from)),
+          cell(dateTime(entry.until)),
         ),
       ),
   );

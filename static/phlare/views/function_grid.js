@@ -54,10 +54,10 @@ export function fillRow(row, name, values, whole, unit) {
   partsOf(written).forEach((part, at) => {
     parts[at].textContent = part.replace(/ $/, '\u00a0');
   }); // a space at its end would change sides
-  cells.forEach((one, at) => {
+  cells.forEach((valueCell, at) => {
     const share = values[at] / (whole || 1);
-    one.firstChild.textContent = quantity(values[at], unit);
-    one.lastChild.textContent = percent(share);
-    one.style.setProperty('--share', String(Math.min(1, Math.abs(share))));
+    valueCell.firstChild.textContent = quantity(values[at], unit);
+    valueCell.lastChild.textContent = percent(share);
+    valueCell.style.setProperty('--share', String(Math.min(1, Math.abs(share))));
   });
 }

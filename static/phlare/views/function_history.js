@@ -10,7 +10,10 @@ export function dailyShares({ series, from_ms: from, until_ms: until, step_ms: s
     from,
     until,
     step,
-    points: (series[0]?.points ?? []).map((one) => ({ time: one.timestamp_ms, share: one.total_value / one.whole })),
+    points: (series[0]?.points ?? []).map((point) => ({
+      time: point.timestamp_ms,
+      share: point.total_value / point.whole,
+    })),
   };
 }
 

@@ -1,7 +1,7 @@
 // The function panel of all pages with flame graphs: source, callers, callees and history of the function that the URL
 // parameter `fn` names. It always covers all calls of the function, whatever the graph above it is zoomed to.
 // Static parts are in templates/ingest/function_panel.html; function_view.js loads source and history.
-import { byShares, joined } from '../flame/diff_data.js';
+import { byShares, joinGraphs } from '../flame/diff_data.js';
 import { decode } from '../flame/flame_data.js';
 import { NO_NAME, visible } from '../flame/frame_name.js';
 import { Sandwich } from '../flame/sandwich.js';
@@ -75,7 +75,7 @@ export class FunctionPanel {
   open(name) {
     const opener = document.activeElement,
       wasHidden = this.host.hidden;
-    this.state.set({ fn: written(name) });
+    this.state.set({ fn: nameForUrl(name) });
     if (this.host.dataset.size === 'small') this.resize('');
     this.update();
     if (this.host.contains(opener)) return;
@@ -91,7 +91,7 @@ export class FunctionPanel {
   follow({ name }, graph) {
     const wasHidden = this.host.hidden;
     this.opener = graph.host;
-    this.state.set({ fn: written(name) }, { replace: true });
+    this.state.set({ fn: nameForUrl(name) }, { replace: true });
     this.update();
     if (wasHidden) graph.host.scrollIntoView({ block: 'nearest' });
   }
@@ -112,7 +112,10 @@ export class FunctionPanel {
   update() {
     const { profiles, state, host } = this;
     if (profiles && state.values.view === 'sandwich')
-      state.set({ view: state.defaults.view, fn: state.values.fn || written(profiles.initial()) }, { replace: true });
+      state.set(
+        { view: state.defaults.view, fn: state.values.fn || nameForUrl(profiles.initial()) },
+        { replace: true },
+      );
     const { fn } = state.values;
     host.hidden = !profiles || !fn;
     if (host.hidden) return;
@@ -157,7 +160,7 @@ export class FunctionPanel {
       decode(await getPartial('/api/v1/flamegraph', { ...parameters, function: shown.name }, signal));
     const graphs = await Promise.all(shown.profiles.sides.map(load)).catch(() => null);
     if (!graphs || signal.aborted) return;
-    const graph = graphs.length > 1 ? joined(graphs[0], graphs[1]) : graphs[0];
+    const graph = graphs.length > 1 ? joinGraphs(graphs[0], graphs[1]) : graphs[0];
     if (!graph.names.includes(shown.name) || graph.total[0] < COMPLETE * shown.graph.total[0]) return;
     shown.graph = graph;
     this.draw();
@@ -165,4 +168,4 @@ export class FunctionPanel {
 }
 
 /** A function name for the URL, where an empty name would mean no function. */
-export const written = (name) => name || NO_NAME;
+export const nameForUrl = (name) => name || NO_NAME;

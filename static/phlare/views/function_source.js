@@ -1,7 +1,7 @@
 // The source of a function with the cost of each line, for one set of profiles.
 import { visible } from '../flame/frame_name.js';
 import { element, refill } from '../lib/dom.js';
-import { counted, percent, quantity } from '../lib/format.js';
+import { formatCount, percent, quantity } from '../lib/format.js';
 import { failure, noticeElement } from '../lib/notices.js';
 import { getPartial, sendJson } from '../lib/requests.js';
 import { formatSelector, including, parseSelector } from '../lib/selector.js';
@@ -11,15 +11,15 @@ const code = (text) => element('code', {}, text);
 const hasText = ({ lines }) => lines.some(({ text }) => text !== null);
 
 /** The text of each line, without the indentation that all lines share. */
-export function dedented(lines) {
+export function dedent(lines) {
   const indent = Math.min(...lines.filter(({ text }) => text?.trim()).map(({ text }) => text.search(/\S/)));
   return lines.map(({ text }) => text?.slice(indent).trimEnd() ?? '');
 }
 
 /** One listing as a table. Shading is relative to its hottest line, percentages to all profiles. */
 function lineTable({ lines }, unit, whole) {
-  const most = Math.max(...lines.map((one) => one.total_value)),
-    texts = dedented(lines);
+  const most = Math.max(...lines.map((line) => line.total_value)),
+    texts = dedent(lines);
   const rows = lines.map(({ line, url, self_value: self, total_value: total }, at) => {
     const number = line ? String(line) : '?',
       [indent] = /^\s*/.exec(texts[at]),
@@ -75,7 +75,7 @@ function hints({ listings, releases = [], has_repository: hasRepository, sources
     releases.length > 1 &&
       !withText.length &&
       hint(
-        `These line numbers mix ${counted(releases.length, 'release')}. Select one to see its own lines${hasRepository ? ' with links' : ''}.`,
+        `These line numbers mix ${formatCount(releases.length, 'release')}. Select one to see its own lines${hasRepository ? ' with links' : ''}.`,
       ),
     !withText.length &&
       !isFile &&
@@ -114,24 +114,24 @@ function listingsOf(response, unit, isFile) {
       ),
     ];
   const first = listings.find(hasText) ?? listings[0];
-  const title = (one) =>
+  const title = (listing) =>
     [
-      one.file ? visible(one.file) : 'Unknown file',
-      quantity(one.total_value, unit),
-      hasText(first) && !hasText(one) && 'profiles without source text',
+      listing.file ? visible(listing.file) : 'Unknown file',
+      quantity(listing.total_value, unit),
+      hasText(first) && !hasText(listing) && 'profiles without source text',
     ]
       .filter(Boolean)
       .join(' · ');
   return [
-    ...listings.map((one) =>
+    ...listings.map((listing) =>
       element(
         'details',
-        { open: one === first },
-        element('summary', {}, title(one)),
-        lineTable(one, unit, response.whole),
-        one.assumed_value > 0 &&
+        { open: listing === first },
+        element('summary', {}, title(listing)),
+        lineTable(listing, unit, response.whole),
+        listing.assumed_value > 0 &&
           hint(
-            `Includes ${quantity(one.assumed_value, unit)} from profiles without source text, matched by line number.`,
+            `Includes ${quantity(listing.assumed_value, unit)} from profiles without source text, matched by line number.`,
           ),
       ),
     ),

@@ -92,7 +92,9 @@ export class FunctionDetails {
       step: `${Math.max(1, Math.floor((until - from) / RANGE_STEPS))}ms`,
     };
     const timelines = await Promise.all(
-      [name, ''].map((one) => getPartial('/api/v1/timeline', { ...parameters, function: one }, signal)),
+      [name, ''].map((functionName) =>
+        getPartial('/api/v1/timeline', { ...parameters, function: functionName }, signal),
+      ),
     );
     if (!signal.aborted)
       this.recent.show({ from, until, ...sharesOfTimelines(timelines[0], timelines[1], from) }, `Share in ${range}`);

@@ -61,7 +61,7 @@ def of_the_server(left: Any, right: Any) -> dict[str, Any]:
 def test_joined_graphs_match_the_diff_of_the_server() -> None:
     pairs = [(profile(seed), profile(seed + 1000)) for seed in range(40)]
     sent = [[graph_of(left), graph_of(right), of_the_server(left, right)] for left, right in pairs]
-    both = DECODED % "data.map(([left, right, wanted]) => [m.joined(decode(left), decode(right)), decode(wanted)])"
+    both = DECODED % "data.map(([left, right, wanted]) => [m.joinGraphs(decode(left), decode(right)), decode(wanted)])"
     for graph, wanted in in_node("flame/diff_data", both, sent):
         assert by_path(graph) == by_path(wanted)
         assert graph["x"] == wanted["x"]
@@ -71,7 +71,7 @@ def test_joined_graphs_match_the_diff_of_the_server() -> None:
 def test_in_share_mode_both_sides_are_equally_wide_and_a_frame_is_the_mean_of_its_shares() -> None:
     sent = [[graph_of(profile(seed)), graph_of(profile(seed + 700))] for seed in range(20)]
     laid_out = (
-        DECODED % "data.map(([left, right]) => m.joined(decode(left), decode(right)))"
+        DECODED % "data.map(([left, right]) => m.joinGraphs(decode(left), decode(right)))"
         ".map((graph) => [graph, m.byShares(graph)])"
     )
     for plain_graph, graph in in_node("flame/diff_data", laid_out, sent):
@@ -84,7 +84,7 @@ def test_in_share_mode_both_sides_are_equally_wide_and_a_frame_is_the_mean_of_it
 
 
 def test_with_one_empty_side_the_width_comes_from_the_other_side() -> None:
-    width = DECODED % "m.byShares(m.joined(decode(data[0]), decode(data[1]))).total"
+    width = DECODED % "m.byShares(m.joinGraphs(decode(data[0]), decode(data[1]))).total"
     total = in_node("flame/diff_data", width, [EMPTY, graph_of(profile(7))])
     assert total[0] == graph_of(profile(7))["levels"][0][1]
 
@@ -104,7 +104,7 @@ def test_one_side_of_a_diff_is_the_flame_graph_of_its_query(side: int) -> None:
 def test_a_side_without_data_is_an_empty_graph() -> None:
     made = in_node(
         "flame/diff_data",
-        DECODED % "[[0, 1], [1, 0], [0, 0]].map(([a, b]) => m.joined(decode(data[a]), decode(data[b])))",
+        DECODED % "[[0, 1], [1, 0], [0, 0]].map(([a, b]) => m.joinGraphs(decode(data[a]), decode(data[b])))",
         [EMPTY, graph_of(profile(7))],
     )
     assert [(one["sides"]["left"][0] > 0, one["sides"]["right"][0] > 0) for one in made] == [
@@ -115,7 +115,7 @@ def test_a_side_without_data_is_an_empty_graph() -> None:
     assert all(node[:2] == (0, 0) for node in by_path(made[0]).values())
     half = in_node(
         "flame/diff_data",
-        DECODED % "m.sideOf(m.joined(decode(data[0]), decode(data[1])), 0)",
+        DECODED % "m.sideOf(m.joinGraphs(decode(data[0]), decode(data[1])), 0)",
         [EMPTY, graph_of(profile(7))],
     )
     assert (half["count"], half["total"]) == (1, [0])
@@ -124,7 +124,7 @@ def test_a_side_without_data_is_an_empty_graph() -> None:
 def test_the_table_of_two_files_matches_the_table_of_the_server() -> None:
     pairs = [(profile(seed), profile(seed + 300)) for seed in range(20)]
     sent = [[graph_of(left), graph_of(right)] for left, right in pairs]
-    rows = DECODED % ("data.map(([left, right]) => m.functionRows(functions(m.joined(decode(left), decode(right)))))")
+    rows = DECODED % ("data.map(([left, right]) => m.functionRows(functions(m.joinGraphs(decode(left), decode(right)))))")
     for table, (left, right) in zip(in_node("flame/diff_data", rows, sent), pairs, strict=True):
         assert sorted(table, key=lambda row: row["name"]) == sorted(
             (asdict(row) for row in top_diff(left, right)), key=lambda row: str(row["name"])

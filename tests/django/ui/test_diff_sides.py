@@ -67,9 +67,9 @@ def test_a_split_gives_each_millisecond_to_one_side_and_neither_side_is_empty(ti
 
 
 def test_swapping_twice_changes_nothing() -> None:
-    once = changed("m.swapped(data.state)")
+    once = changed("m.swapSides(data.state)")
     assert (once["left_from"], once["right_query"]) == ("now-1h", '{old="1"}')
-    twice = changed("{...data.state, ...m.swapped({...data.state, ...m.swapped(data.state)})}")
+    twice = changed("{...data.state, ...m.swapSides({...data.state, ...m.swapSides(data.state)})}")
     assert twice == STATE
 
 

@@ -1,7 +1,7 @@
 // Cards for the groups of /api/v1/alerts/groups: the labels that a rule's alerts share, then a row for each alert.
 import { labelList } from '../../controls/label_list.js';
 import { cell, element, numberCell } from '../../lib/dom.js';
-import { counted, exact, quantity } from '../../lib/format.js';
+import { formatCount, exact, quantity } from '../../lib/format.js';
 import { since } from '../../lib/server_clock.js';
 import { dateTime } from '../../lib/time_range.js';
 import { address, tenant, withParameters } from '../../lib/urls.js';
@@ -55,13 +55,13 @@ export class AlertCards {
       labels: { alertname, severity, phlare_measure: measure, ...labels },
     } = group;
     const [first] = alerts;
-    const shared = (field) => (alerts.every((one) => one[field] === first[field]) ? first[field] : '');
+    const shared = (field) => (alerts.every((alert) => alert[field] === first[field]) ? first[field] : '');
     const common = { runbook: shared('runbook_url'), explore: shared('explore') };
     const counts = ['firing', 'pending', 'silenced'].map((status) => [
       status,
-      alerts.filter((one) => one.status === status).length,
+      alerts.filter((alert) => alert.status === status).length,
     ]);
-    const silences = new Map(alerts.filter((one) => one.silence).map(({ silence }) => [silence.id, silence]));
+    const silences = new Map(alerts.filter((alert) => alert.silence).map(({ silence }) => [silence.id, silence]));
     const rows =
       alerts.length === 1 ? [{ ...first, labels }] : alerts.slice(0, this.expanded.has(id) ? Infinity : MAX_ROWS);
     return element(
@@ -109,7 +109,7 @@ export class AlertCards {
         element(
           'tbody',
           {},
-          rows.map((one) => this.row(group, one, common, maySilence && alerts.length > 1)),
+          rows.map((alert) => this.row(group, alert, common, maySilence && alerts.length > 1)),
         ),
       ),
       rows.length < alerts.length &&
@@ -121,7 +121,7 @@ export class AlertCards {
               this.onexpand();
             },
           },
-          `Show all ${counted(alerts.length, 'alert')}`,
+          `Show all ${formatCount(alerts.length, 'alert')}`,
         ),
       [...silences.values()].map((silence) => this.silenceNote(silence, maySilence)),
     );

@@ -44,12 +44,14 @@ async function expire({ id }) {
 }
 
 function showAlerts({ groups, silences, may_silence: maySilence }) {
-  const shown = new Set(groups.flatMap((group) => group.alerts.map((one) => one.silence?.id)));
+  const shown = new Set(groups.flatMap((group) => group.alerts.map((alert) => alert.silence?.id)));
   const others = silences.filter(({ id }) => !shown.has(id));
   refill($('alerts'), ...groups.map((group) => cards.card(group, maySilence)));
   refill(
     $('silences'),
-    ...others.map((one) => element('div', {}, element('code', {}, one.selector), cards.silenceNote(one, maySilence))),
+    ...others.map((silence) =>
+      element('div', {}, element('code', {}, silence.selector), cards.silenceNote(silence, maySilence)),
+    ),
   );
   $('silences').parentElement.hidden = !others.length;
 }
@@ -99,7 +101,7 @@ function fill(name, rows) {
       element(
         'tr',
         {},
-        [element('span', { class: `badge alert-${state}` }, state), ...cells].map((one) => cell(one)),
+        [element('span', { class: `badge alert-${state}` }, state), ...cells].map((content) => cell(content)),
       ),
     ),
   );
@@ -204,7 +206,7 @@ function show([
   fill('rules', rules);
   fill(
     'receivers',
-    receivers.map((one) => receiverRow(one, isAdmin)),
+    receivers.map((receiver) => receiverRow(receiver, isAdmin)),
   );
   $('no-receivers').hidden = getsAlerts(receivers) || !isKnown;
   $('new-alert').hidden = !isAdmin;

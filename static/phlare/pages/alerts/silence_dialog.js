@@ -2,7 +2,7 @@
 import { openForm, postJson } from '../../controls/form_dialog.js';
 import { labelList } from '../../controls/label_list.js';
 import { $ } from '../../lib/dom.js';
-import { counted } from '../../lib/format.js';
+import { formatCount } from '../../lib/format.js';
 
 /**
  * Open the dialog for the alerts with `labels`, given the page's current responses. `oncreated` gets the new silence.
@@ -10,7 +10,7 @@ import { counted } from '../../lib/format.js';
 export function openSilenceDialog(labels, { groups, silences_problem: problem }, receivers, oncreated) {
   const matches = (own) => Object.entries(labels).every(([name, value]) => own[name] === value);
   const count = groups.flatMap((group) =>
-    group.alerts.filter((one) => matches({ ...group.labels, ...one.labels })),
+    group.alerts.filter((alert) => matches({ ...group.labels, ...alert.labels })),
   ).length;
   const external = receivers
     .filter(({ name, kind }) => kind === 'alertmanager' && name !== 'own-alertmanager')
@@ -27,7 +27,7 @@ export function openSilenceDialog(labels, { groups, silences_problem: problem },
   $('silence-scope').textContent =
     labels.alertname === 'Incident' && !count
       ? 'Mutes the incidents that this service causes:'
-      : `Mutes all alerts with these labels, currently ${counted(count, 'alert')}:`;
+      : `Mutes all alerts with these labels, currently ${formatCount(count, 'alert')}:`;
   $('silence-labels').replaceChildren(labelList(labels));
   openForm(
     'silence',

@@ -11,27 +11,27 @@ import {
   comparedAs,
   rangeError,
   exploreParameters,
-  fixed,
+  resolveTimes,
   compareLabelValues,
   parseTimeField,
   formatTimeField,
   sideParameters,
   splitAt,
-  swapped,
-  linked,
+  swapSides,
+  mirrorChanges,
 } from './diff_sides.js';
 import { DiffTimeline } from './diff_timeline.js';
-import { keepInMenu } from '../../controls/menu_links.js';
-import { shares } from '../../controls/share.js';
+import { storeMenuQuery } from '../../controls/menu_links.js';
+import { attachShare } from '../../controls/share.js';
 import { offerSkipLink } from '../../controls/skip_link.js';
 import { functionRows } from '../../flame/diff_data.js';
 import { decode, functions } from '../../flame/flame_data.js';
 import { copyText } from '../../lib/clipboard.js';
 import { $, element, setText } from '../../lib/dom.js';
-import { counted, exact, percent, quantity } from '../../lib/format.js';
+import { formatCount, exact, percent, quantity } from '../../lib/format.js';
 import { Loader } from '../../lib/loader.js';
 import { queryBounds } from '../../lib/longest_range.js';
-import { complain, failure, showNotices, showStatus } from '../../lib/notices.js';
+import { showFieldError, failure, showNotices, showStatus } from '../../lib/notices.js';
 import { getJson, getPartial } from '../../lib/requests.js';
 import { PageState } from '../../lib/state.js';
 import { clock, parseTime, noTime } from '../../lib/time_range.js';
@@ -100,7 +100,7 @@ const timeline = new DiffTimeline($('timeline'), {
   onselect: (from, until) =>
     go({
       ...timesOf(state.values),
-      ...withLinkedSide({ [`${dragged()}_from`]: String(from), [`${dragged()}_until`]: String(until) }),
+      ...withLinkedSide({ [`${draggedSide()}_from`]: String(from), [`${draggedSide()}_until`]: String(until) }),
     }),
   onsplit: (cutMs) => split(() => cutMs),
 });
@@ -114,15 +114,15 @@ offerSkipLink($('view'));
 
 /** Resolve the relative times of a state, so that a timeline selection or shared link does not drift with the clock. */
 function timesOf(values) {
-  const resolved = fixed(values, Date.now());
+  const resolved = resolveTimes(values, Date.now());
   return Object.fromEntries(TIMES.map((name) => [name, resolved[name]]));
 }
 
 /** A link to the current view, with some values changed. */
 const linkTo = (changes) => location.origin + state.link({ ...timesOf(current ?? state.values), ...changes });
 
-const dragged = () => form.elements.dragged.value;
-const withLinkedSide = (changes) => (state.values.sync ? linked(state.values, changes, Date.now()) : changes);
+const draggedSide = () => form.elements.dragged.value;
+const withLinkedSide = (changes) => (state.values.sync ? mirrorChanges(state.values, changes, Date.now()) : changes);
 
 /** Change the state and load. */
 function go(changes) {
@@ -146,7 +146,7 @@ function sideOf(resolved, side) {
 /** Compare the time before and after a point of the timeline. */
 function split(cutOf) {
   const now = Date.now();
-  const { from, until } = outer(fixed(state.values, now));
+  const { from, until } = outer(resolveTimes(state.values, now));
   go(splitAt({ ...state.values, from: String(from), until: String(until) }, cutOf({ from, until }), now));
 }
 
@@ -200,7 +200,7 @@ async function load() {
       return;
     }
     isInitialised = true;
-    const resolved = fixed(state.values, Date.now());
+    const resolved = resolveTimes(state.values, Date.now());
     // A URL with a profile type need not wait for the list.
     /** @type {string[] | Promise<string[]> | null} */
     let types = state.values.type ? null : await listTypesIn(resolved);
@@ -208,7 +208,7 @@ async function load() {
     current = { ...resolved, type: state.values.type };
     fillForm(current);
     if (current.type) {
-      keepInMenu({ ...comparedAs(state.values, Date.now()), code: state.values.code });
+      storeMenuQuery({ ...comparedAs(state.values, Date.now()), code: state.values.code });
       const graph = loadGraph(current);
       loadTimeline(current);
       types ??= listTypesIn(resolved);
@@ -238,7 +238,7 @@ async function listTypesIn(resolved) {
     if (!type && !loaders.types.controller) showCancelled();
     return undefined;
   }
-  const ids = [...new Set(responses.flatMap(({ profile_types: found }) => found.map((one) => one.id)))].sort();
+  const ids = [...new Set(responses.flatMap(({ profile_types: found }) => found.map((listed) => listed.id)))].sort();
   if (!type && ids.length) state.set({ type: preferredType(ids) }, { replace: true });
   listTypes(form.elements.type, ids, state.values.type);
   return ids;
@@ -300,7 +300,7 @@ async function loadGraph(resolved) {
     $(`${side}-total`).textContent = quantity(value, response.unit);
     $(`${side}-total`).title = exact(value, response.unit);
   }
-  $('profiles').textContent = counted(response.profiles, 'profile');
+  $('profiles').textContent = formatCount(response.profiles, 'profile');
   const graph = decode(response);
   setNotices('view', [
     ...partialNotice(response),
@@ -388,7 +388,7 @@ function truncationNotice(graph) {
   return [
     [
       'info',
-      `Limited to ${counted(count, 'frame')}. Smaller frames (${percent(hidden / (total[0] || 1))} of total) are grouped as "other".`,
+      `Limited to ${formatCount(count, 'frame')}. Smaller frames (${percent(hidden / (total[0] || 1))} of total) are grouped as "other".`,
       ...(maxNodes < ALL_NODES ? [all] : []),
     ],
   ];
@@ -397,7 +397,7 @@ function truncationNotice(graph) {
 /** A notice for a side without data, with a suggestion. */
 function emptySideNotice(side, response) {
   if (response[`${side}_total`]) return [];
-  const other = SIDES.find((one) => one !== side);
+  const other = SIDES.find((candidate) => candidate !== side);
   const help =
     state.values[`${side}_query`] !== state.values[`${other}_query`] && response[`${other}_total`]
       ? [
@@ -454,7 +454,7 @@ form.addEventListener('submit', (event) => {
       if (written === formatTimeField(state.values[name])) continue;
       changes[name] = parseTimeField(written);
       if (!changes[name]) {
-        complain(form.elements[name], noTime(written, NAME_OF[side]));
+        showFieldError(form.elements[name], noTime(written, NAME_OF[side]));
         return;
       }
     }
@@ -464,10 +464,10 @@ form.addEventListener('submit', (event) => {
 form.elements.type.addEventListener('change', () => go({ type: form.elements.type.value }));
 form.elements.sync.addEventListener('change', () => state.set({ sync: form.elements.sync.checked ? 'on' : '' }));
 for (const button of presets) button.addEventListener('click', () => go(before(button)));
-$('swap').addEventListener('click', () => go(swapped(state.values)));
+$('swap').addEventListener('click', () => go(swapSides(state.values)));
 $('halve').addEventListener('click', () => split(({ from, until }) => (from + until) / 2));
 listLabels(form, $('label-details'), {
-  range: () => rangeOf(fixed(state.values, Date.now()), 'right'),
+  range: () => rangeOf(resolveTimes(state.values, Date.now()), 'right'),
   onnotices: (list) => setNotices('labels', list),
 });
 $('label-compare').addEventListener('click', () =>
@@ -480,7 +480,7 @@ $('label-compare').addEventListener('click', () =>
     ),
   ),
 );
-shares($('share'), () => linkTo({}));
+attachShare($('share'), () => linkTo({}));
 offerOrigins($('origins'), {
   state,
   change: go,

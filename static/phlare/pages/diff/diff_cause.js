@@ -38,7 +38,7 @@ const causeDetail = ({ caller, upgrade, detail, ...site }) =>
  * @returns `isCause(name)` and `mayBeChance(name, change)`, where `change` is a fraction of the total
  */
 export function judgement({ findings, smallest_change_points: least }) {
-  const known = new Map(findings.map((one) => [one.function, one]));
+  const known = new Map(findings.map((finding) => [finding.function, finding]));
   return {
     isCause: (name) => Boolean(known.get(name)?.is_cause),
     mayBeChance: (name, change) => (known.has(name) ? !known.get(name).is_certain : 100 * Math.abs(change) < least),

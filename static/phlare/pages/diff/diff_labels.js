@@ -23,7 +23,7 @@ export function listLabels(form, details, { range, onnotices }) {
       );
       if (names.value !== chosen) return; // another label was selected meanwhile, and its values may already be shown
       for (const side of SIDES)
-        form.elements[`${side}_value`].replaceChildren(...values.map((one) => element('option', {}, one)));
+        form.elements[`${side}_value`].replaceChildren(...values.map((value) => element('option', {}, value)));
       form.elements.right_value.selectedIndex = Math.min(1, values.length - 1);
       onnotices(
         isTruncated ? [['info', `Not all values of ${chosen} are listed. Type any other into the queries.`]] : [],
@@ -35,7 +35,7 @@ export function listLabels(form, details, { range, onnotices }) {
   async function listNames() {
     const response = await getJson('/api/v1/labels', { parameters: range() });
     names.replaceChildren(
-      ...response.names.filter((one) => !one.startsWith('__')).map((one) => element('option', {}, one)),
+      ...response.names.filter((label) => !label.startsWith('__')).map((label) => element('option', {}, label)),
     );
     return names.value;
   }

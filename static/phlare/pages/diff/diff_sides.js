@@ -28,7 +28,7 @@ export const formatTimeField = (text) => (/^\d{12,14}$/.test(text) ? toField(Num
 export function ago(milliseconds) {
   const whole = Math.max(0, Math.round(milliseconds / 1000)) * 1000;
   if (!whole) return 'now';
-  const unit = ['d', 'h', 'm', 's'].find((one) => whole % UNITS[one] === 0);
+  const unit = ['d', 'h', 'm', 's'].find((symbol) => whole % UNITS[symbol] === 0);
   return `now-${whole / UNITS[unit]}${unit}`;
 }
 
@@ -71,7 +71,7 @@ export function splitAt(state, cutMs, nowMs) {
 }
 
 /** The state change that swaps the sides. */
-export function swapped(state) {
+export function swapSides(state) {
   return Object.fromEntries(FIELDS.map((name, at) => [name, state[FIELDS[(at + FIELDS.length / 2) % FIELDS.length]]]));
 }
 
@@ -91,11 +91,11 @@ export const compareLabelValues = (state, name, left, right) => ({
  * Apply a change of one side to the other side too. The other side gets the same labels and the same length, and its
  * range is shifted by the same amount. A change of both sides, or of neither, is returned unchanged.
  */
-export function linked(state, changes, nowMs) {
+export function mirrorChanges(state, changes, nowMs) {
   const touched = SIDES.filter((side) => Object.keys(changes).some((name) => name.startsWith(`${side}_`)));
   if (touched.length !== 1) return changes;
   const [side] = touched;
-  const other = SIDES.find((one) => one !== side);
+  const other = SIDES.find((candidate) => candidate !== side);
   const carried = { ...changes };
   if (`${side}_query` in changes) carried[`${other}_query`] = changes[`${side}_query`];
   if (`${side}_from` in changes || `${side}_until` in changes) {
@@ -110,7 +110,7 @@ export function linked(state, changes, nowMs) {
 }
 
 /** The state with all times resolved, so that several requests use the same "now". */
-export function fixed(state, nowMs) {
+export function resolveTimes(state, nowMs) {
   return { ...state, ...Object.fromEntries(TIMES.map((name) => [name, String(parseTime(state[name], nowMs))])) };
 }
 

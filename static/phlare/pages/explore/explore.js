@@ -30,12 +30,12 @@ import { Legend } from '../../charts/legend.js';
 import { MetricStrip, metricParameters } from '../../charts/metric_strip.js';
 import { Timeline } from '../../charts/timeline.js';
 import { Completion } from '../../controls/completion.js';
-import { keepInMenu } from '../../controls/menu_links.js';
+import { storeMenuQuery } from '../../controls/menu_links.js';
 import { RangePicker } from '../../controls/range_picker.js';
-import { shares } from '../../controls/share.js';
+import { attachShare } from '../../controls/share.js';
 import { offerSkipLink } from '../../controls/skip_link.js';
 import { decode, follow } from '../../flame/flame_data.js';
-import { keepPlaces } from '../../flame/function_places.js';
+import { setPlaces } from '../../flame/function_places.js';
 import { hasHidden, withSubtree } from '../../flame/subtree.js';
 import { explainWidth } from '../../flame/width_hint.js';
 import { CachedLoader } from '../../lib/cached_loader.js';
@@ -140,7 +140,8 @@ const heatmap = onDemand(
   'heatmap',
   ({ Heatmap }) =>
     new Heatmap($('heatmap'), $('exemplars'), {
-      onpick: (one) => choosePart({ profile: one.span_id ? '' : one.profile_id, span: one.span_id || '' }),
+      onpick: (exemplar) =>
+        choosePart({ profile: exemplar.span_id ? '' : exemplar.profile_id, span: exemplar.span_id || '' }),
       onarea: (area) =>
         choosePart(area && { sel: `${area.from}-${area.until}`, band: `${area.least}-${area.most ?? ''}` }),
       ondescribe: (text) => {
@@ -181,7 +182,7 @@ const panel = new GraphPanel(state, {
 offerOrigins($('origins'), { state, change, tableRequest: () => ['/api/v1/top', topParameters(state.values, nowMs)] });
 explainWidth($('flame'));
 offerSkipLink($('graph-views'));
-shares($('share'), () => linkTo(null));
+attachShare($('share'), () => linkTo(null));
 exportMenu($('export'), {
   parameters: () => graphParameters(state.values, nowMs),
   canvas: () => panel.flame.canvas,
@@ -196,7 +197,7 @@ const diffAddress = (values) => withParameters($('page').dataset.diff, { ...valu
 async function suggestions({ kind, name }, cached) {
   const read = (path, limit) =>
     cached(path, async () => (await getJson(path, { parameters: { ...range(), ...limit } })).names);
-  if (kind === 'name') return (await read('/api/v1/labels')).filter((one) => !one.startsWith('__'));
+  if (kind === 'name') return (await read('/api/v1/labels')).filter((label) => !label.startsWith('__'));
   return kind === 'value' && name
     ? read(`/api/v1/labels/${encodeURIComponent(name)}/values`, { limit: MAX_LISTED })
     : [];
@@ -221,8 +222,8 @@ function setNotices(part, list) {
   notices.set(part, list.filter(Boolean));
   const old = failures.has('graph') && shownAt ? `${staleText(shownAt)} ` : '';
   const parts = Object.keys(PARTS)
-    .filter((one) => failures.has(one))
-    .map((one) => [PARTS[one][1], failures.get(one)]);
+    .filter((name) => failures.has(name))
+    .map((name) => [PARTS[name][1], failures.get(name)]);
   const failed = failureTexts(parts).map(([what, error]) => failure(old + what, error, retry));
   showNotices([...notices.values(), failed].flat());
 }
@@ -271,7 +272,7 @@ async function fetchPart(loader, path, parameters) {
 }
 
 function retry() {
-  for (const one of Object.values(loaders)) if (!one.controller) one.forget();
+  for (const loader of Object.values(loaders)) if (!loader.controller) loader.forget();
   load();
 }
 
@@ -293,7 +294,7 @@ async function load() {
   if (!graph) {
     if (!(await listed)) return;
     if (!chooseInitial()) {
-      if (!(await openRecent(values))) loaded();
+      if (!(await openRecent(values))) showUpdated();
       return;
     }
     graph = loadGraph();
@@ -304,7 +305,7 @@ async function load() {
   const done = await Promise.all([listed, graph, line]);
   if (!values.query && done[1]?.profiles === 0 && (await openRecent(values))) return;
   if (done.every(Boolean)) {
-    loaded();
+    showUpdated();
     $('page').dataset.state = 'loaded';
   } else if ($('status').dataset.state === 'loading' && !loaders.graph.controller && !loaders.calls.controller)
     showStatus('cancelled');
@@ -315,7 +316,7 @@ async function load() {
   queryBounds().then(offerRanges);
 }
 
-const loaded = () => showStatus('loaded', `Updated ${clock(Date.now())}`);
+const showUpdated = () => showStatus('loaded', `Updated ${clock(Date.now())}`);
 
 /**
  * Select the initial service and profile type.
@@ -534,8 +535,8 @@ function markReleases({ label, releases }) {
   const { values } = state,
     { from, until } = range(),
     { query } = values;
-  timeline.mark(releases.map((one) => ({ time: one.first_seen_ms, text: one.value })));
-  const address = (one) => diffAddress(releaseComparison(values, nowMs, label, one));
+  timeline.mark(releases.map((release) => ({ time: release.first_seen_ms, text: release.value })));
+  const address = (release) => diffAddress(releaseComparison(values, nowMs, label, release));
   showReleases($('releases'), { releases, query, length: until - from, address });
 }
 
@@ -568,7 +569,7 @@ async function showPlaces() {
   placesKey = key;
   const found = await getPartial('/api/v1/functions', placesParameters(state.values, nowMs)).catch(() => null);
   if (placesKey !== key) return;
-  keepPlaces(found ?? { files: [], functions: [] });
+  setPlaces(found ?? { files: [], functions: [] });
   panel.table.list.refresh();
 }
 
@@ -628,7 +629,7 @@ function controls() {
   $('inner').hidden = !selected;
   $('inner-text').textContent = selected ? `${inner ? '' : 'Not on the timeline: '}${rangeText(selected)}` : '';
   showChoiceNotices();
-  if (values.query) keepInMenu(values);
+  if (values.query) storeMenuQuery(values);
   document.title = `${serviceOf(values.query) || 'Explore'} · phlareweb`;
 }
 

@@ -1,6 +1,6 @@
 // The export menu: the formats that the server exports, and a PNG of the canvas. The formats are in
 // templates/ingest/export_menu.html.
-import { opens } from '../../controls/menu.js';
+import { attachPanel } from '../../controls/menu.js';
 import { $, element } from '../../lib/dom.js';
 import { request } from '../../lib/requests.js';
 
@@ -23,7 +23,7 @@ export function exportMenu(button, { parameters, canvas, onfail }) {
       onfail(error);
     }
   }
-  const close = opens(
+  const close = attachPanel(
     button,
     (panel) => {
       panel.append($('export-formats').content.cloneNode(true));

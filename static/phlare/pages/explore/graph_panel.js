@@ -1,14 +1,14 @@
 // The profile panel of the explore page: flame graph, table and call tree, with search and transforms. The page loads
 // the data.
-import { opens } from '../../controls/menu.js';
+import { attachPanel } from '../../controls/menu.js';
 import { FlameGraph } from '../../flame/flame.js';
 import { functions, literally } from '../../flame/flame_data.js';
 import { zoomedOn } from '../../flame/flame_trail.js';
 import { PRESETS } from '../../flame/flame_transforms.js';
 import { $, element } from '../../lib/dom.js';
-import { counted, percent, quantity } from '../../lib/format.js';
+import { formatCount, percent, quantity } from '../../lib/format.js';
 import { CallTree } from '../../views/call_tree.js';
-import { FunctionPanel, written as writtenName } from '../../views/function_panel.js';
+import { FunctionPanel, nameForUrl as writtenName } from '../../views/function_panel.js';
 import { FunctionTable } from '../../views/function_table.js';
 
 const VIEWS = {
@@ -83,12 +83,12 @@ export class GraphPanel {
       this.state.set({ colour: $('colour').value });
       this.applyOptions();
     });
-    opens($('hide'), (panel) => this.presets(panel), { label: 'Hide frames' });
+    attachPanel($('hide'), (panel) => this.presets(panel), { label: 'Hide frames' });
     addEventListener('keydown', (event) => this.key(event));
   }
 
   presets(panel) {
-    const taken = new Set(this.flame.transforms.map((one) => one.preset));
+    const taken = new Set(this.flame.transforms.map((step) => step.preset));
     const item = (text, transform, isTaken) =>
       element(
         'li',
@@ -171,7 +171,7 @@ export class GraphPanel {
   changed() {
     if (!this.ready) return;
     const { transforms } = this.flame;
-    if (!this.restoring) this.state.set({ steps: written(transforms) });
+    if (!this.restoring) this.state.set({ steps: serialiseSteps(transforms) });
     this.trail();
     this.views();
     if (this.found) this.search();
@@ -179,9 +179,9 @@ export class GraphPanel {
   }
 
   /** Move the focus to the first visible part, because the focused element was removed. */
-  takeFocus() {
+  restoreFocus() {
     [...$('graph-views').querySelectorAll('[tabindex="0"]')]
-      .find((one) => one.checkVisibility())
+      .find((view) => view.checkVisibility())
       ?.focus({ preventScroll: true });
   }
 
@@ -207,7 +207,7 @@ export class GraphPanel {
     const held = document.activeElement.closest('#trail button, #undo');
     $('trail').replaceChildren(...(trail.length ? [whole, ...steps] : []));
     $('undo').disabled = !trail.length;
-    if (held && ((!$('trail').contains(held) && held !== $('undo')) || !trail.length)) this.takeFocus();
+    if (held && ((!$('trail').contains(held) && held !== $('undo')) || !trail.length)) this.restoreFocus();
   }
 
   setView(view) {
@@ -221,7 +221,7 @@ export class GraphPanel {
    */
   stateOf({ name, path }) {
     if (!path) return { fn: writtenName(name) };
-    const steps = written(zoomedOn(this.flame.steps, path).steps.map(({ transform }) => transform));
+    const steps = serialiseSteps(zoomedOn(this.flame.steps, path).steps.map(({ transform }) => transform));
     return encodeURIComponent(steps).length > MAX_STEPS_CHARS ? { q: `^${literally(name)}$` } : { steps };
   }
 
@@ -233,7 +233,7 @@ export class GraphPanel {
     const held = document.activeElement.closest('#graph-views > *');
     for (const id of new Set(Object.values(VIEWS).flat())) $(id).hidden = !VIEWS[view].includes(id);
     $('graph-views').dataset.view = view;
-    if (held?.hidden) this.takeFocus();
+    if (held?.hidden) this.restoreFocus();
     if (!this.response) return;
     const { profile, drawn } = this.flame.part; // of the zoomed subtree
     const { whole } = this.flame;
@@ -269,7 +269,7 @@ export class GraphPanel {
     const text = this.state.values.q;
     this.found = this.flame.search(text);
     $('search-result').textContent = this.found
-      ? `${counted(this.found.functions, 'function')} · ${percent(this.found.share)}`
+      ? `${formatCount(this.found.functions, 'function')} · ${percent(this.found.share)}`
       : '';
     this.table.filter(text);
     this.tree.search(text);
@@ -321,10 +321,10 @@ export class GraphPanel {
   facts() {
     const { response } = this;
     const nodes = response.levels.reduce((sum, level) => sum + level.length, 0) / 4 - 1;
-    let scope = `${response.in_use ? 'in use on average, from' : 'in'} ${counted(response.profiles, 'profile')}`;
-    if (response.basis) scope = `per call in ${counted(Math.round(response.basis.calls), 'call')}`;
+    let scope = `${response.in_use ? 'in use on average, from' : 'in'} ${formatCount(response.profiles, 'profile')}`;
+    if (response.basis) scope = `per call in ${formatCount(Math.round(response.basis.calls), 'call')}`;
     else if (this.state.values.trace) scope = 'in this trace'; // `profiles` counts all that were searched
-    return `${quantity(response.total, response.unit)} ${scope} · ${counted(nodes, 'frame')}`;
+    return `${quantity(response.total, response.unit)} ${scope} · ${formatCount(nodes, 'frame')}`;
   }
 }
 
@@ -340,7 +340,7 @@ const KINDS = {
 };
 
 /** Serialise transforms for the URL. */
-const written = (transforms) => (transforms.length ? JSON.stringify(transforms) : '');
+const serialiseSteps = (transforms) => (transforms.length ? JSON.stringify(transforms) : '');
 
 /** The view of this name, or the default for an invalid one. */
 export const viewOf = (name) => (Object.hasOwn(VIEWS, name) ? name : 'both');
@@ -353,7 +353,7 @@ export function isStep(step) {
   return (
     KINDS[step.kind] === null ||
     (KINDS[step.kind] === 'path'
-      ? Array.isArray(value) && value.every((one) => typeof one === 'string')
+      ? Array.isArray(value) && value.every((frame) => typeof frame === 'string')
       : typeof value === 'string')
   );
 }

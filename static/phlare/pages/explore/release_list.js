@@ -18,7 +18,7 @@ export function releaseComparison(values, nowMs, label, { service_name: service,
     serviceOf(values.query) === service
       ? values.query
       : groupQuery({ query: values.query, group: 'service_name' }, service);
-  const sides = [before, value].map((one) => groupQuery({ query, group: label }, one));
+  const sides = [before, value].map((release) => groupQuery({ query, group: label }, release));
   return comparison({ ...values, sel: '' }, nowMs, ...sides);
 }
 

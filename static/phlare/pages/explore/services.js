@@ -1,7 +1,7 @@
 // The list of services, favourites first, each with a sparkline and its total for the selected profile type (the
 // average for gauges). Only visible rows are rendered. Narrow screens show a select instead.
 import { element, refill } from '../../lib/dom.js';
-import { counted, quantity } from '../../lib/format.js';
+import { formatCount, quantity } from '../../lib/format.js';
 import { sortServices, readFavourites, writeFavourites } from '../../query/favourites.js';
 
 const ROW = 48; // pixels, as in explore.css
@@ -111,8 +111,8 @@ export class ServiceList {
     const value = amount
       ? quantity(amount, this.unit)
       : isAll
-        ? counted(this.names.length, 'service')
-        : counted(this.types.get(name).size, 'type');
+        ? formatCount(this.names.length, 'service')
+        : formatCount(this.types.get(name).size, 'type');
     const isFavourite = this.favourites.has(name);
     const pick = element(
       'button',

@@ -20,7 +20,7 @@ export function labelsToCompare({ labels, truncated }) {
 }
 
 /** Add a matcher to a query. It is inserted as text, because the query may use syntax that the page cannot parse. */
-export function narrowed(query, name, value) {
+export function narrowQuery(query, name, value) {
   const before = query.includes('{') ? query.replace(/[\s,]*\}\s*$/, '') : `${query}{`;
   return `${before}${before.endsWith('{') ? '' : ', '}${formatSelector([{ name, op: '=', value }]).slice(1)}`;
 }
@@ -38,7 +38,7 @@ export const columnsOf = (chosen, largestFirst) =>
  */
 export function sharesAcross(columns, measure) {
   const byName = columns.map(({ rows }) => new Map(rows.map((row) => [row.name, row[measure]])));
-  return [...new Set(byName.flatMap((one) => [...one.keys()]))]
+  return [...new Set(byName.flatMap((column) => [...column.keys()]))]
     .map((name) => {
       const values = columns.map(({ total, isCut }, at) => byName[at].get(name) ?? (total && !isCut ? 0 : null));
       const shares = values.map((value, at) => (value === null ? null : value / columns[at].total));

@@ -1,10 +1,10 @@
 // Releases, pods or the values of any other label side by side: a table with the share of each function in each, and
 // their flame graphs. Static parts are in templates/ingest/side_by_side.html.
-import { MAX_COLUMNS, columnsOf, inOrder, labelsToCompare, narrowed, sharesAcross } from './shares_across.js';
+import { MAX_COLUMNS, columnsOf, inOrder, labelsToCompare, narrowQuery, sharesAcross } from './shares_across.js';
 import { decode, functions, matcher } from '../../flame/flame_data.js';
 import { visible } from '../../flame/frame_name.js';
 import { element, headCell, refill } from '../../lib/dom.js';
-import { counted, percent, quantity } from '../../lib/format.js';
+import { formatCount, percent, quantity } from '../../lib/format.js';
 import { Loader } from '../../lib/loader.js';
 import { failure, showNotices } from '../../lib/notices.js';
 import { getPartial } from '../../lib/requests.js';
@@ -96,7 +96,7 @@ export class SideBySide {
     const columns = [];
     // Load sequentially, so that one page does not occupy a dozen server threads.
     for (const value of columnsOf(chosen, offered))
-      columns.push(await this.column(value, { ...parameters, query: narrowed(query, label, value) }, signal));
+      columns.push(await this.column(value, { ...parameters, query: narrowQuery(query, label, value) }, signal));
     return { labels, label, offered, columns };
   }
 
@@ -115,7 +115,7 @@ export class SideBySide {
       total: (top ?? response).total,
       rows: top?.functions ?? functions(graph),
       isCut: top?.count > MAX_FUNCTIONS,
-      isPartial: [response, top].some((one) => one?.sources.complete === false),
+      isPartial: [response, top].some((result) => result?.sources.complete === false),
     };
   }
 
@@ -128,7 +128,7 @@ export class SideBySide {
     const toggle = (value) =>
       this.change({
         across: label,
-        columns: values.includes(value) ? values.filter((one) => one !== value) : [...values, value],
+        columns: values.includes(value) ? values.filter((chosen) => chosen !== value) : [...values, value],
       });
     refill(
       this.offered,
@@ -165,7 +165,7 @@ export class SideBySide {
 
   figure({ value, graph, unit }, at) {
     const hover = (frame) => {
-      for (const one of this.graphs) one.hover(frame?.node > 0 && frame.frames === 1 ? frame.name : null);
+      for (const flame of this.graphs) flame.hover(frame?.node > 0 && frame.frames === 1 ? frame.name : null);
     };
     const flame = (this.graphs[at] ??= this.page.graphIn(element('div'), hover));
     flame.show(graph, { unit, title: `Flame graph of ${visible(value)}` });
@@ -186,7 +186,7 @@ export class SideBySide {
         'tr',
         {},
         head('Function'),
-        ...columns.map((one, at) => head(...this.heading(one, columns[at - 1]))),
+        ...columns.map((column, at) => head(...this.heading(column, columns[at - 1]))),
         head('Spread'),
       ),
     );
@@ -211,7 +211,7 @@ export class SideBySide {
       );
     return [
       element('strong', {}, visible(value)),
-      element('small', { title: counted(profiles, 'profile') }, total ? quantity(total, unit) : 'no data'),
+      element('small', { title: formatCount(profiles, 'profile') }, total ? quantity(total, unit) : 'no data'),
       link,
     ];
   }

@@ -1,9 +1,9 @@
 // The pages about services. The server renders them; this script operates their controls and filters their rows.
-import { isReaderBusy, keepPlace } from './reading_place.js';
+import { isReaderBusy, preservePlace } from './reading_place.js';
 import { drawCharts } from './service_charts.js';
 import { linkMenu } from '../../controls/menu_links.js';
 import { RangePicker } from '../../controls/range_picker.js';
-import { shares } from '../../controls/share.js';
+import { attachShare } from '../../controls/share.js';
 import { $, element } from '../../lib/dom.js';
 import { Loader } from '../../lib/loader.js';
 import { nameQuery } from '../../lib/requests.js';
@@ -15,9 +15,9 @@ const { from, until } = $('range').dataset;
 const isHome = document.body.dataset.page === 'home';
 const REFRESH_MS = isHome ? 30_000 : 60_000,
   TIMEOUT_MS = 120_000;
-const given = () => Object.fromEntries(new URLSearchParams(location.search));
+const urlParameters = () => Object.fromEntries(new URLSearchParams(location.search));
 const path = isHome ? document.querySelector('.page-tabs a').pathname : location.pathname; // `/` takes no parameters
-const link = (changes) => withParameters(path, { ...given(), ...changes });
+const link = (changes) => withParameters(path, { ...urlParameters(), ...changes });
 const pageLoader = new Loader($('deferred') ?? $('main'));
 let verdictLoader;
 let shown; // the absolute range of the content
@@ -29,8 +29,8 @@ function filter({ target }) {
     row.hidden = !words.every((word) => text.includes(word));
   }
   history.replaceState(null, '', link({ q: target.value }));
-  for (const one of document.querySelectorAll('thead a'))
-    one.href = link({ sort: new URLSearchParams(one.search).get('sort') });
+  for (const anchor of document.querySelectorAll('thead a'))
+    anchor.href = link({ sort: new URLSearchParams(anchor.search).get('sort') });
 }
 
 /**
@@ -68,12 +68,16 @@ async function loadVerdicts(isSilent) {
 /** Draw the charts, and load the verdicts unless the page has stored ones. */
 function activateContent(isRefresh) {
   const { query } = $('range').dataset;
-  linkMenu({ ...range, ...(query && { query, type: '', code: given().code === 'all' ? '' : 'own' }) });
+  linkMenu({ ...range, ...(query && { query, type: '', code: urlParameters().code === 'all' ? '' : 'own' }) });
   // A selected bump is compared with the time before it, unless the user has chosen another baseline that is no
   // release.
   drawCharts((chosen) =>
     location.assign(
-      link({ ...chosen, baseline: given().baseline?.startsWith('@') ? given().baseline : '@before', release: '' }),
+      link({
+        ...chosen,
+        baseline: urlParameters().baseline?.startsWith('@') ? urlParameters().baseline : '@before',
+        release: '',
+      }),
     ),
   );
   verdictLoader?.cancel();
@@ -84,7 +88,7 @@ function activateContent(isRefresh) {
 
 /** Replace the heading, its controls and the content. */
 function show(page, isRefresh) {
-  keepPlace(() => {
+  preservePlace(() => {
     const content = 'main > :not(.page-head, #outdated, template, dialog)',
       controls = '.page-head .controls > :is(label, a)';
     for (const old of document.querySelectorAll(`${content}, ${controls}`)) old.remove();
@@ -134,7 +138,7 @@ const range = rangeError({ from, until }, serverNow()) ? { from: 'now-1h', until
 new RangePicker($('range'), $('range-panel'), { onrange: (chosen) => location.assign(link(chosen)) }).show(range);
 activateContent(false);
 if ($('deferred')) loadDeferred();
-if ($('share')) shares($('share'), () => location.origin + link(shown));
+if ($('share')) attachShare($('share'), () => location.origin + link(shown));
 $('main').addEventListener('change', (event) => {
   const target = /** @type {PageElement} */ (event.target);
   if (target.matches('.page-head select')) location.assign(`${link({ [target.name]: target.value })}#${target.id}`);

@@ -24,7 +24,7 @@ export function isReaderBusy() {
 }
 
 /** Call `replaceContent`, and return the reader to the same place. */
-export function keepPlace(replaceContent) {
+export function preservePlace(replaceContent) {
   const places = [...landmarks()].map(([key, element]) => ({
     key,
     top: element.checkVisibility() ? element.getBoundingClientRect().top : -1,

@@ -17,7 +17,7 @@ import { labelList } from '../../controls/label_list.js';
 import { linkMenu } from '../../controls/menu_links.js';
 import { RangePicker } from '../../controls/range_picker.js';
 import { $, cell, element, numberCell } from '../../lib/dom.js';
-import { counted, exact } from '../../lib/format.js';
+import { formatCount, exact } from '../../lib/format.js';
 import { allowedScopes } from '../../lib/identity.js';
 import { Loader } from '../../lib/loader.js';
 import { failure, showNotices, showStatus } from '../../lib/notices.js';
@@ -120,7 +120,7 @@ async function namesOf(path, metric = '', signal = undefined) {
 async function suggestions({ kind, name, metric }, cached) {
   const read = (path) => cached(`${path} ${metric}`, () => namesOf(path, metric));
   if (kind === 'metric') return [...(await read('label/__name__/values')), ...FUNCTIONS];
-  if (kind === 'name' || kind === 'grouping') return (await read('labels')).filter((one) => !one.startsWith('__'));
+  if (kind === 'name' || kind === 'grouping') return (await read('labels')).filter((label) => !label.startsWith('__'));
   return kind === 'value' && name ? read(`label/${encodeURIComponent(name)}/values`) : [];
 }
 
@@ -169,7 +169,7 @@ async function runQuery(query) {
   showPart(isEmpty ? 'no-data' : 'series');
   showTable(rows);
   $('chart-panel').hidden = !hasChart;
-  const notes = (field) => [...new Set(responses.flatMap((one) => one[field] ?? []))];
+  const notes = (field) => [...new Set(responses.flatMap((response) => response[field] ?? []))];
   showNotices([
     ...(hasChart ? showChart(overTime, step) : [failure('No chart', overTime, load)]),
     ...notes('warnings').map((text) => [
@@ -202,7 +202,7 @@ function showChart(response, step) {
       'info',
       `The chart shows the ${chart.series.length} largest of ${result.length} series.`,
     ],
-    result.some((one) => one.histograms) && [
+    result.some((series) => series.histograms) && [
       'info',
       'Native histograms are not drawn. Apply a function such as histogram_quantile() or histogram_count().',
     ],
@@ -218,7 +218,7 @@ function showTable(rows) {
   const { common, names } = splitLabels(rows.map(({ labels }) => labels));
   const columns = rows.length === 1 ? Object.keys(common) : names;
   const head = (text, style) => element('th', { scope: 'col', class: style }, text);
-  $('table-time').textContent = `${counted(rows.length, 'series', 'series')} at ${dateTime(range.until)}`;
+  $('table-time').textContent = `${formatCount(rows.length, 'series', 'series')} at ${dateTime(range.until)}`;
   $('common-labels').replaceChildren((rows.length > 1 && labelList(common)) || '');
   $('table').hidden = !rows.length;
   $('no-rows').hidden = rows.length > 0;

@@ -1,5 +1,5 @@
 // Calculations of the metrics page, as pure functions.
-import { masked } from './promql_completion.js';
+import { maskLiterals } from './promql_completion.js';
 import { formatSelector } from '../../lib/selector.js';
 
 const SERVICE_LABELS = ['service_name', 'service', 'app', 'container', 'job']; // of metrics, the most specific first
@@ -21,7 +21,7 @@ export function rangeParameters(query, { from, until }, step) {
 /** Split the label sets of series into the labels that all share, and the sorted names of the others. */
 export function splitLabels(sets) {
   const common = Object.fromEntries(
-    Object.entries(sets[0] ?? {}).filter(([name, value]) => sets.every((one) => one[name] === value)),
+    Object.entries(sets[0] ?? {}).filter(([name, value]) => sets.every((labels) => labels[name] === value)),
   );
   const names = [...new Set(sets.flatMap(Object.keys))].filter((name) => !Object.hasOwn(common, name)).sort();
   return { common, names };
@@ -81,13 +81,15 @@ export function splitAtError(query, { start, end }) {
 export function profilesOf(labels, profiled) {
   // OTLP's job is namespace/service.
   const named = SERVICE_LABELS.flatMap((name) => (labels[name] ? [labels[name], labels[name].split('/').at(-1)] : []));
-  const service = named.find((name) => profiled.some((one) => one.service_name === name));
+  const service = named.find((name) => profiled.some((series) => series.service_name === name));
   const found = (pairs) => ({
     query: formatSelector(pairs.map(([name, value]) => ({ name, op: '=', value }))),
     name: pairs.at(-1)[1],
   });
-  for (const name of PROCESS_LABELS.filter((one) => labels[one])) {
-    const process = profiled.find((one) => one[name] === labels[name] && (!service || one.service_name === service));
+  for (const name of PROCESS_LABELS.filter((label) => labels[label])) {
+    const process = profiled.find(
+      (series) => series[name] === labels[name] && (!service || series.service_name === service),
+    );
     if (process)
       return found([
         ['service_name', process.service_name ?? ''],
@@ -99,7 +101,7 @@ export function profilesOf(labels, profiled) {
 
 /** A rule file with one alert on `query`. A query without a condition is compared with `threshold`. */
 export function ruleFile(query, threshold) {
-  const code = masked(query).replace(/\{[^}]*\}/g, '');
+  const code = maskLiterals(query).replace(/\{[^}]*\}/g, '');
   const hasCondition = /[<>]|[=!]=|\babsent(?:_over_time)?\s*\(/.test(code);
   const names = code
     .replace(/\b(?:by|without|on|ignoring)\s*\([^)]*\)/gi, '')

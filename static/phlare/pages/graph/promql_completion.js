@@ -1,5 +1,5 @@
 // What can be completed at the caret of a PromQL expression: metric and function names, label names, label values.
-import { complete as completeMatcher, completionAt as matcherAt, quoted } from '../../lib/selector.js';
+import { complete as completeMatcher, completionAt as matcherAt, quote } from '../../lib/selector.js';
 
 // Strings, possibly unterminated, and comments.
 const LITERAL = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)|#.*/g;
@@ -11,14 +11,14 @@ const AFTER_KEYWORD =
   /\b(?:and|or|unless|atan2|bool|group_left|group_right)\s+$|\b(?:on|ignoring|group_left|group_right)\s*\([^()]*\)\s*$/i;
 
 /** Replace the contents of strings and comments, so that their brackets are not mistaken for syntax. */
-export const masked = (text) => text.replace(LITERAL, (literal) => '"'.repeat(literal.length));
+export const maskLiterals = (text) => text.replace(LITERAL, (literal) => '"'.repeat(literal.length));
 
 /**
  * The completion context at `caret`: {kind, typed, from, until}. `kind` is 'metric', 'grouping' (a label in a list such
  * as `by (...)`), 'none', or inside braces one of the kinds of selector.js; the context then also has the `metric`.
  */
 export function completionAt(text, caret) {
-  const before = masked(text.slice(0, caret));
+  const before = maskLiterals(text.slice(0, caret));
   const selector = SELECTOR.exec(before);
   if (selector) {
     const brace = before.lastIndexOf('{'),
@@ -39,20 +39,20 @@ export function completionAt(text, caret) {
 }
 
 /** The selector for a metric name, which needs quotes if it has characters such as dots. */
-export const metricSelector = (name) => (new RegExp(`^${NAME}$`).test(name) ? name : `{${quoted(name)}}`);
+export const metricSelector = (name) => (new RegExp(`^${NAME}$`).test(name) ? name : `{${quote(name)}}`);
 
 /** Replace the typed prefix with a suggestion; returns the new text and caret position. Functions end in "(". */
 export function complete(text, at, suggestion) {
   const before = text.slice(0, at.from),
     after = text.slice(at.until);
   if (at.kind === 'name' || at.kind === 'value') {
-    const end = at.until + masked(after).search(/[{)]|$/); // a later selector's brace does not close this one
+    const end = at.until + maskLiterals(after).search(/[{)]|$/); // a later selector's brace does not close this one
     const done = completeMatcher(text.slice(0, end), at, suggestion);
     return { text: done.text + text.slice(end), caret: done.caret };
   }
   const isCall = at.kind === 'metric' && suggestion.endsWith('(');
   const name =
-    at.kind === 'metric' ? metricSelector(suggestion) : /^\w+$/.test(suggestion) ? suggestion : quoted(suggestion);
+    at.kind === 'metric' ? metricSelector(suggestion) : /^\w+$/.test(suggestion) ? suggestion : quote(suggestion);
   const put = isCall ? suggestion : name;
   return { text: before + put + (isCall ? after.replace(/^\(/, '') : after), caret: at.from + put.length };
 }

@@ -7,7 +7,7 @@ import { Lookup } from './ring_lookup.js';
 import { showPushes } from './ring_outcomes.js';
 import { QueueHistory } from './ring_queues.js';
 import { $, cell, element, setText } from '../../lib/dom.js';
-import { age, counted, percent, quantity, rate } from '../../lib/format.js';
+import { age, formatCount, percent, quantity, rate } from '../../lib/format.js';
 import { Poller, showFigures } from '../../lib/poller.js';
 import { getJson } from '../../lib/requests.js';
 import { PageState } from '../../lib/state.js';
@@ -38,7 +38,8 @@ let laidOut = '';
 const lookup = new Lookup(state, () => show());
 
 /** A heartbeat alone does not make an ingester healthy. */
-const healthyCount = (instances) => instances.filter((one) => one.healthy && one.condition !== 'stalled').length;
+const healthyCount = (instances) =>
+  instances.filter((instance) => instance.healthy && instance.condition !== 'stalled').length;
 
 /** Data for cards and rows. While no updates arrive, heartbeats do not age. */
 function scene() {
@@ -69,12 +70,12 @@ function withAbsent({ instances, absent = [], zones, ...rest }) {
   };
   return {
     ...rest,
-    instances: [...instances, ...absent.map((one) => ({ ...one, ...unknown }))],
-    zones: [...new Set([...zones, ...absent.map((one) => one.zone)])].sort(),
+    instances: [...instances, ...absent.map((instance) => ({ ...instance, ...unknown }))],
+    zones: [...new Set([...zones, ...absent.map((instance) => instance.zone)])].sort(),
   };
 }
 
-async function take(response, signal) {
+async function receiveRing(response, signal) {
   ring = withAbsent(response);
   showHealth(ring.verdict);
   if (!ring.stale_seconds) queues.note(ring.instances);
@@ -88,7 +89,7 @@ async function followChanges(signal) {
   const { revision } = ring;
   if (revision !== tokensRevision) {
     const whole = await getJson('/api/v1/ring', { parameters: { tokens: 'true' }, signal });
-    donut.setTokens(whole.instances.map((one) => one.token_list));
+    donut.setTokens(whole.instances.map((instance) => instance.token_list));
     tokensRevision = whole.revision;
     showTokens(whole);
     show();
@@ -121,17 +122,17 @@ function show() {
   setText($('healthy'), `${healthyCount(ring.instances)} / ${ring.instances.length}`);
   setText(
     $('replication'),
-    `replication ${ring.replication_factor}${ring.zone_awareness_enabled ? ` · ${counted(ring.zones.length, 'zone')}` : ''}`,
+    `replication ${ring.replication_factor}${ring.zone_awareness_enabled ? ` · ${formatCount(ring.zones.length, 'zone')}` : ''}`,
   );
   setText($('donut-description'), describeRing(ring, healthyCount(ring.instances)));
 }
 
 function showSums() {
-  const sum = (pick) => ring.instances.reduce((total, one) => total + (pick(one) || 0), 0);
+  const sum = (pick) => ring.instances.reduce((total, instance) => total + (pick(instance) || 0), 0);
   const isLive =
-    !ring.stale_seconds && (!ring.instances.length || ring.instances.some((one) => one.queue_depth !== null));
+    !ring.stale_seconds && (!ring.instances.length || ring.instances.some((instance) => instance.queue_depth !== null));
   const live = (text) => (isLive ? text : 'unknown');
-  const oldest = Math.max(...ring.instances.map((one) => one.oldest_message_seconds ?? -1));
+  const oldest = Math.max(...ring.instances.map((instance) => instance.oldest_message_seconds ?? -1));
   const wrong = (isWrong) => (isWrong ? 'wrong' : '');
   showFigures([
     [
@@ -143,30 +144,34 @@ function showSums() {
     [
       'Replication factor',
       String(ring.replication_factor),
-      ring.zone_awareness_enabled ? `in ${counted(ring.zones.length, 'zone')}` : '',
+      ring.zone_awareness_enabled ? `in ${formatCount(ring.zones.length, 'zone')}` : '',
     ],
     ['Writable series', percent(Math.floor(ring.writable_share * 1000) / 1000), '', wrong(ring.writable_share < 1)],
     [
       'Ingest rate',
-      live(rate(sum((one) => one.status.stored_profiles_per_second))),
+      live(rate(sum((instance) => instance.status.stored_profiles_per_second))),
       isLive ? 'profiles, all replicas' : '',
     ],
-    ['Queued pushes', live(quantity(sum((one) => one.queue_depth))), oldest >= 0 ? `oldest ${age(oldest)}` : ''],
+    [
+      'Queued pushes',
+      live(quantity(sum((instance) => instance.queue_depth))),
+      oldest >= 0 ? `oldest ${age(oldest)}` : '',
+    ],
     [
       'Head size',
       live(
         quantity(
-          sum((one) => one.status.head_bytes),
+          sum((instance) => instance.status.head_bytes),
           'bytes',
         ),
       ),
-      isLive ? `${quantity(sum((one) => one.status.head_series))} series, all replicas` : '',
+      isLive ? `${quantity(sum((instance) => instance.status.head_series))} series, all replicas` : '',
     ],
     [
       'WAL size',
       live(
         quantity(
-          sum((one) => one.status.wal_bytes),
+          sum((instance) => instance.status.wal_bytes),
           'bytes',
         ),
       ),
@@ -179,7 +184,7 @@ function showSums() {
 function layOut() {
   if (!ring) return;
   const { view, group } = state.values;
-  const key = JSON.stringify([view, group, ring.instances.map((one) => [one.id, one.zone])]);
+  const key = JSON.stringify([view, group, ring.instances.map((instance) => [instance.id, instance.zone])]);
   if (key !== laidOut) {
     laidOut = key;
     const kind = view === 'table' ? 'row' : 'card';
@@ -196,7 +201,7 @@ function layOut() {
   $('tokens-panel').hidden = !state.values.tokens;
   $('show-tokens').ariaPressed = String(Boolean(state.values.tokens));
   const now = scene();
-  for (const one of ring.instances) parts.get(one.id).update(one, now);
+  for (const instance of ring.instances) parts.get(instance.id).update(instance, now);
   for (const [zone, node] of zoneCounts()) setText(node, zone);
   const linked = parts.get(linkedId)?.node;
   linked?.scrollIntoView({ block: 'center' });
@@ -205,18 +210,18 @@ function layOut() {
 }
 
 function groupsOf(group) {
-  if (group !== 'zone') return [holder(ring.instances)];
+  if (group !== 'zone') return [memberList(ring.instances)];
   return ring.zones.map((zone) =>
     element(
       'section',
       { class: 'zone', 'data-zone': zone, 'aria-label': zone || 'no zone' },
       element('h2', {}, zone || 'no zone', ' ', element('small')),
-      holder(ring.instances.filter((one) => one.zone === zone)),
+      memberList(ring.instances.filter((instance) => instance.zone === zone)),
     ),
   );
 }
 
-function holder(instances) {
+function memberList(instances) {
   const nodes = instances.map(({ id }) => parts.get(id).node);
   if (state.values.view !== 'table') return element('div', { class: 'cards' }, nodes);
   const table = $('table').content.cloneNode(true);
@@ -226,41 +231,46 @@ function holder(instances) {
 
 function* zoneCounts() {
   for (const section of $('members').querySelectorAll('.zone')) {
-    const members = ring.instances.filter((one) => one.zone === section.dataset.zone);
+    const members = ring.instances.filter((instance) => instance.zone === section.dataset.zone);
     yield [`${healthyCount(members)} of ${members.length} healthy`, section.querySelector('small')];
   }
 }
 
 function showTokens(whole) {
   $('tokens').replaceChildren(
-    ...whole.instances.map((one) =>
+    ...whole.instances.map((instance) =>
       element(
         'details',
-        { open: whole.instances.length < 5 && one.tokens < 200 },
-        element('summary', {}, `${one.id}: ${counted(one.tokens, 'token')}`),
-        element('p', { class: 'token-list' }, one.token_list.join(' ')),
+        { open: whole.instances.length < 5 && instance.tokens < 200 },
+        element('summary', {}, `${instance.id}: ${formatCount(instance.tokens, 'token')}`),
+        element('p', { class: 'token-list' }, instance.token_list.join(' ')),
       ),
     ),
   );
 }
 
 function showHistory({ changes }) {
-  const change = (one) =>
-    one.before === one.after ? one.after : `${one.before || 'absent'} → ${one.after || 'absent'}`;
+  const change = (entry) =>
+    entry.before === entry.after ? entry.after : `${entry.before || 'absent'} → ${entry.after || 'absent'}`;
   if (!changes.length)
     $('history').tBodies[0].replaceChildren(
       element('tr', {}, element('td', { colspan: '4', class: 'dim' }, 'No changes yet.')),
     );
   else
     $('history').tBodies[0].replaceChildren(
-      ...changes.map((one) =>
+      ...changes.map((entry) =>
         element(
           'tr',
           {},
-          cell(element('time', { datetime: new Date(one.at_ms).toISOString() }, dateTime(one.at_ms))),
-          cell(one.instance_id),
-          element('td', { class: one.after }, element('span', { class: 'dot', 'aria-hidden': 'true' }), change(one)),
-          cell(one.reason),
+          cell(element('time', { datetime: new Date(entry.at_ms).toISOString() }, dateTime(entry.at_ms))),
+          cell(entry.instance_id),
+          element(
+            'td',
+            { class: entry.after },
+            element('span', { class: 'dot', 'aria-hidden': 'true' }),
+            change(entry),
+          ),
+          cell(entry.reason),
         ),
       ),
     );
@@ -269,7 +279,7 @@ function showHistory({ changes }) {
 /** Update the ages every second. */
 function tick() {
   const now = scene();
-  for (const one of ring.instances) parts.get(one.id)?.tick(one, now);
+  for (const instance of ring.instances) parts.get(instance.id)?.tick(instance, now);
 }
 
 $('views').addEventListener('click', (event) => {
@@ -296,7 +306,7 @@ const poller = new Poller({
   host: $('waiting'),
   seconds: PERIOD_SECONDS,
   request: (signal) => getJson('/api/v1/ring', { signal }),
-  show: take,
+  show: receiveRing,
   notices: ({ verdict, notices }) => [
     ...(verdict.causes.length ? healthNotices(verdict) : []),
     ...notices.map((text) => ['info', text]),

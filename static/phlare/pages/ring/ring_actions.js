@@ -15,25 +15,25 @@ export class ActionBar {
     this.node = $('actions')?.content.firstElementChild.cloneNode(true) ?? null;
     this.node?.setAttribute('aria-label', `Actions for ${id}`);
     this.node?.addEventListener('click', ({ target }) => {
-      if (target.closest('button')) confirm(this.one, target);
+      if (target.closest('button')) confirm(this.instance, target);
     });
   }
 
-  update(one) {
-    this.one = one;
+  update(instance) {
+    this.instance = instance;
     if (!this.node) return;
     const flags = {
-      healthy: one.healthy,
-      absent: one.isAbsent,
-      readOnly: one.read_only,
-      prepared: one.status.shutdown_prepared,
+      healthy: instance.healthy,
+      absent: instance.isAbsent,
+      readOnly: instance.read_only,
+      prepared: instance.status.shutdown_prepared,
     };
-    const holds = (name) => !name || (name.startsWith('!') ? !flags[name.slice(1)] : Boolean(flags[name]));
+    const isMet = (name) => !name || (name.startsWith('!') ? !flags[name.slice(1)] : Boolean(flags[name]));
     const focused = document.activeElement;
     for (const button of this.node.children) {
       const { shown, enabled, disabledReason } = button.dataset; // each is a flag, optionally negated with "!"
-      button.hidden = !holds(shown);
-      button.disabled = !holds(enabled);
+      button.hidden = !isMet(shown);
+      button.disabled = !isMet(enabled);
       button.title = button.disabled ? disabledReason : '';
     }
     if (this.node.contains(focused) && (focused.hidden || focused.disabled))
@@ -59,25 +59,25 @@ export function showShutDown(ids) {
 }
 
 function confirm(
-  one,
+  instance,
   { textContent: title, dataset: { method, path, consequence, forecast, typed, style = 'primary' } },
 ) {
   const dialog = $('confirm');
   const field = $('confirm-typed');
   const go = $('confirm-go');
   const plain = title.replace('…', '');
-  const held = one.status.head_bytes
-    ? `${quantity(one.status.head_bytes, 'bytes')} of data in memory`
+  const held = instance.status.head_bytes
+    ? `${quantity(instance.status.head_bytes, 'bytes')} of data in memory`
     : 'its data in memory';
-  $('confirm-title').textContent = `${plain}: ${one.id}`;
-  $('confirm-text').textContent = consequence.replace('{id}', one.id).replace('{held}', held);
+  $('confirm-title').textContent = `${plain}: ${instance.id}`;
+  $('confirm-text').textContent = consequence.replace('{id}', instance.id).replace('{held}', held);
   $('confirm-type').hidden = !typed;
-  $('confirm-id').textContent = one.id;
+  $('confirm-id').textContent = instance.id;
   go.textContent = plain;
   go.className = `push ${style}`;
   field.value = '';
   const check = () => {
-    go.disabled = typed && field.value.trim() !== one.id;
+    go.disabled = typed && field.value.trim() !== instance.id;
   };
   field.oninput = check;
   check();
@@ -89,11 +89,11 @@ function confirm(
     }
   };
   const controller = new AbortController();
-  showForecast(one.id, forecast, controller.signal);
+  showForecast(instance.id, forecast, controller.signal);
   dialog.onclose = async () => {
     controller.abort();
     if (dialog.returnValue !== 'go') return;
-    await act(`${plain}: ${one.id}`, method, `${pathOf(one.id)}/${path}`);
+    await act(`${plain}: ${instance.id}`, method, `${pathOf(instance.id)}/${path}`);
     document.dispatchEvent(new Event('ringacted'));
   };
   dialog.returnValue = '';

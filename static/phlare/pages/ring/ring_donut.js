@@ -59,7 +59,7 @@ export class Donut {
    */
   show(ring, highlighted = null) {
     const key = JSON.stringify([
-      ring.instances.map((one) => [one.id, one.zone, one.ownership, one.shown_state]),
+      ring.instances.map((instance) => [instance.id, instance.zone, instance.ownership, instance.shown_state]),
       highlighted && [...highlighted],
     ]);
     if (key === this.key) return;
@@ -84,30 +84,37 @@ export class Donut {
       context.stroke();
     };
     const style = getComputedStyle(canvas);
-    const opacityOf = (one) => (!highlighted ? shadeOf(one) : highlighted.has(one.id) ? 1 : FADED);
-    const arcOf = (one, radius, width, from, to) =>
-      arc(radius, width, from, to, style.getPropertyValue(STATE_COLOURS[one.shown_state] ?? '--dim'), opacityOf(one));
+    const opacityOf = (instance) => (!highlighted ? shadeOf(instance) : highlighted.has(instance.id) ? 1 : FADED);
+    const arcOf = (instance, radius, width, from, to) =>
+      arc(
+        radius,
+        width,
+        from,
+        to,
+        style.getPropertyValue(STATE_COLOURS[instance.shown_state] ?? '--dim'),
+        opacityOf(instance),
+      );
     const middle = OUTER - OUTER_WIDTH / 2;
     if (!circle.tokens.length) arc(middle, OUTER_WIDTH, 0, 1, style.getPropertyValue('--raised'), 1); // an empty ring
     const steps = Math.max(360, Math.round(2 * Math.PI * OUTER * half));
     for (const [owner, start, end] of runs(bands(circle, steps))) {
-      const one = ring.instances[owner];
-      if (one) arcOf(one, middle, OUTER_WIDTH, start / steps, end / steps);
+      const instance = ring.instances[owner];
+      if (instance) arcOf(instance, middle, OUTER_WIDTH, start / steps, end / steps);
     }
     const width = INNER_WIDTH / ring.zones.length;
     ring.zones.forEach((zone, number) => {
       let from = 0;
-      for (const one of ring.instances) {
-        if (one.zone !== zone || !one.ownership) continue;
-        const gap = Math.min(GAP, one.ownership / 4);
+      for (const instance of ring.instances) {
+        if (instance.zone !== zone || !instance.ownership) continue;
+        const gap = Math.min(GAP, instance.ownership / 4);
         arcOf(
-          one,
+          instance,
           INNER - (number + 0.5) * width,
           Math.max(1 / half, width - (2 * devicePixelRatio) / half),
           from + gap,
-          from + one.ownership - gap,
+          from + instance.ownership - gap,
         );
-        from += one.ownership;
+        from += instance.ownership;
       }
     });
   }
@@ -126,16 +133,16 @@ export class Donut {
     if (radius > INNER || radius < INNER - INNER_WIDTH || !zones.length) return '';
     const zone = zones[Math.min(zones.length - 1, Math.floor(((INNER - radius) / INNER_WIDTH) * zones.length))];
     let left = turnOf(tokenAt(x, y));
-    const one = instances.find((candidate) => candidate.zone === zone && (left -= candidate.ownership) < 0);
-    return one ? `${one.id} owns ${percent(one.ownership)}${zone ? ` of ${zone}` : ''}.` : '';
+    const instance = instances.find((candidate) => candidate.zone === zone && (left -= candidate.ownership) < 0);
+    return instance ? `${instance.id} owns ${percent(instance.ownership)}${zone ? ` of ${zone}` : ''}.` : '';
   }
 }
 
 /** A description of the ring for screen readers. */
 export function describeRing(ring, healthyCount) {
   const shares = ring.instances.map(
-    (one) =>
-      `${one.id} ${percent(one.ownership)}${one.zone ? ` of ${one.zone}` : ''}${one.healthy ? '' : ', unhealthy'}`,
+    (instance) =>
+      `${instance.id} ${percent(instance.ownership)}${instance.zone ? ` of ${instance.zone}` : ''}${instance.healthy ? '' : ', unhealthy'}`,
   );
   return `${healthyCount} of ${ring.instances.length} ingesters are healthy. Ownership: ${shares.join('; ') || 'none'}.`;
 }

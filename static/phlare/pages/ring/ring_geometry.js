@@ -9,7 +9,7 @@ export const RING_SIZE = 2 ** 32;
 export function circleOf(lists) {
   const pairs = lists
     .flatMap((list, owner) => list.map((token) => [token, owner]))
-    .sort((one, other) => one[0] - other[0]);
+    .sort((entry, other) => entry[0] - other[0]);
   return {
     tokens: Float64Array.from(pairs, ([token]) => token),
     owners: Uint16Array.from(pairs, ([, owner]) => owner),

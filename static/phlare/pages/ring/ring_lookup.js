@@ -1,6 +1,6 @@
 // Finds the ingesters of a tenant or a series and highlights them on the ring. The search is in the URL.
 import { $, terms } from '../../lib/dom.js';
-import { counted } from '../../lib/format.js';
+import { formatCount } from '../../lib/format.js';
 import { whoAmI } from '../../lib/identity.js';
 import { Loader } from '../../lib/loader.js';
 import { showNotices } from '../../lib/notices.js';
@@ -23,7 +23,7 @@ export class Lookup {
     this.loader = new Loader($('lookup-result'));
     $('lookup').addEventListener('submit', (event) => {
       event.preventDefault();
-      this.take();
+      this.submitSearch();
     });
     $('lookup-clear').addEventListener('click', () => {
       state.set({ shard: '', series: '' });
@@ -42,7 +42,7 @@ export class Lookup {
     if (again) this.refresh(null);
   }
 
-  take() {
+  submitSearch() {
     this.state.set({ shard: $('lookup-tenant').value.trim(), series: $('lookup-series').value.trim() });
     this.key = '';
     this.refresh(null);
@@ -51,7 +51,11 @@ export class Lookup {
   /** Repeat the lookup if the ring's revision or the health of its members changed. */
   async refresh(ring) {
     const { shard, series } = this.state.values;
-    const key = JSON.stringify([shard, series, ring && [ring.revision, ring.instances.map((one) => one.healthy)]]);
+    const key = JSON.stringify([
+      shard,
+      series,
+      ring && [ring.revision, ring.instances.map((instance) => instance.healthy)],
+    ]);
     if (key === this.key) return;
     this.key = key;
     $('lookup-clear').hidden = !shard && !series;
@@ -112,7 +116,7 @@ export class Lookup {
 }
 
 function ownerTerms({ token, instances, absent, max_errors: errors, why_not: rejection }) {
-  const stored = ['Stored by', `${names(instances)}; tolerates ${counted(errors, 'failure')}`];
+  const stored = ['Stored by', `${names(instances)}; tolerates ${formatCount(errors, 'failure')}`];
   return [
     ['Token', token],
     ...(rejection ? [] : [stored]),
@@ -123,7 +127,7 @@ function ownerTerms({ token, instances, absent, max_errors: errors, why_not: rej
 const shardTerms = ({ tenant: whose, size, members, reasons }) => [
   [
     $('lookup-tenant').parentElement.hidden ? 'Shard' : `Shard of ${whose}`,
-    size > 0 ? `${counted(members.length, 'ingester')}: ${names(members)}` : 'all ingesters',
+    size > 0 ? `${formatCount(members.length, 'ingester')}: ${names(members)}` : 'all ingesters',
   ],
   ['Reason', reasons.join(' ')],
 ];

@@ -38,14 +38,14 @@ function showComponents({ verdict, version, uptime_seconds: up, python_version: 
     ['Python', python],
   ]);
   $('components').tBodies[0].replaceChildren(
-    ...components.map((one) =>
+    ...components.map((component) =>
       element(
         'tr',
-        { class: `health-${one.health}` },
-        headCell(one.name),
-        cell(badge(one.health)),
-        numberCell(one.latency_ms === null ? '—' : `${one.latency_ms.toFixed(1)} ms`),
-        cell(one.detail),
+        { class: `health-${component.health}` },
+        headCell(component.name),
+        cell(badge(component.health)),
+        numberCell(component.latency_ms === null ? '—' : `${component.latency_ms.toFixed(1)} ms`),
+        cell(component.detail),
       ),
     ),
   );
@@ -81,21 +81,22 @@ function showSettings() {
   if (!settings) return;
   const wanted = state.values.find.trim().toLowerCase();
   const rows = settings.filter(
-    (one) =>
-      (state.values.set === 'all' || one.is_set || wanted) && `${one.name} ${one.value}`.toLowerCase().includes(wanted),
+    (setting) =>
+      (state.values.set === 'all' || setting.is_set || wanted) &&
+      `${setting.name} ${setting.value}`.toLowerCase().includes(wanted),
   );
   $('settings-summary').textContent =
-    `web process: ${settings.filter((one) => one.is_set).length} of ${settings.length} settings set explicitly; secrets are hidden`;
+    `web process: ${settings.filter((setting) => setting.is_set).length} of ${settings.length} settings set explicitly; secrets are hidden`;
   $('settings-none').hidden = rows.length > 0;
   $('settings').hidden = !rows.length;
   $('settings').tBodies[0].replaceChildren(
-    ...rows.map((one) =>
+    ...rows.map((setting) =>
       element(
         'tr',
-        { class: one.is_set ? 'is-set' : null },
-        headCell(element('code', {}, one.name)),
-        cell(one.value || '—'),
-        element('td', { class: 'dim' }, one.default || '—'),
+        { class: setting.is_set ? 'is-set' : null },
+        headCell(element('code', {}, setting.name)),
+        cell(setting.value || '—'),
+        element('td', { class: 'dim' }, setting.default || '—'),
       ),
     ),
   );

@@ -9,10 +9,10 @@ const kindOf = (id) => id.split(':').slice(1, 3).join(':');
  */
 function labelOf(profile, all) {
   const label = typeTitle(profile.profile_type);
-  const alike = all.filter((one) => typeTitle(one.profile_type) === label);
+  const alike = all.filter((other) => typeTitle(other.profile_type) === label);
   if (alike.length < 2) return label;
   const distinguishing = Object.entries(profile.labels).filter(
-    ([label, value]) => !label.startsWith('__') && alike.some((one) => one.labels[label] !== value),
+    ([label, value]) => !label.startsWith('__') && alike.some((other) => other.labels[label] !== value),
   );
   return [
     label,
@@ -49,22 +49,22 @@ export function pairsOf(a, b) {
     taken = new Set(),
     pairs = [];
   const pair = (same) => {
-    for (const one of left) {
-      if (pairs.some(({ graphs }) => graphs[0] === one.graph)) continue;
-      const other = right.find((candidate) => !taken.has(candidate) && same(one.type, candidate.type));
+    for (const profile of left) {
+      if (pairs.some(({ graphs }) => graphs[0] === profile.graph)) continue;
+      const other = right.find((candidate) => !taken.has(candidate) && same(profile.type, candidate.type));
       if (!other) continue;
       taken.add(other);
       pairs.push({
-        label: one.label,
-        type: one.type,
-        unit: one.unit,
-        total: one.total + other.total,
-        graphs: [one.graph, other.graph],
+        label: profile.label,
+        type: profile.type,
+        unit: profile.unit,
+        total: profile.total + other.total,
+        graphs: [profile.graph, other.graph],
       });
     }
   };
-  pair((one, other) => one === other);
-  pair((one, other) => kindOf(one) === kindOf(other));
+  pair((first, other) => first === other);
+  pair((first, other) => kindOf(first) === kindOf(other));
   return pairs;
 }
 

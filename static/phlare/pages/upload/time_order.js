@@ -2,7 +2,7 @@
 // templates/ingest/upload.html.
 import { visible } from '../../flame/frame_name.js';
 import { element } from '../../lib/dom.js';
-import { counted, percent, quantity } from '../../lib/format.js';
+import { formatCount, percent, quantity } from '../../lib/format.js';
 import { failure, showNotices } from '../../lib/notices.js';
 import { sendJson } from '../../lib/requests.js';
 
@@ -41,7 +41,7 @@ export function caveats({ threads, has_pauses: hasPauses, left_out_threads: othe
     !hasPauses &&
       'This file records the order of its samples but no timestamps. Pauses are not shown, and threads are not aligned.',
     shortest && `The file has too many calls: calls of ${quantity(shortest, NANOSECONDS)} or less are not drawn.`,
-    others && `${counted(others, 'thread')} with the least activity ${others === 1 ? 'is' : 'are'} not drawn.`,
+    others && `${formatCount(others, 'thread')} with the least activity ${others === 1 ? 'is' : 'are'} not drawn.`,
   ].filter(Boolean);
 }
 

@@ -2,14 +2,14 @@
 // Two files are compared in the browser, so the server stores neither.
 import { firstTab, pairsOf, serviceNameOf, tabsOf } from './file_pairs.js';
 import { step } from '../../controls/menu.js';
-import { functionRows, joined } from '../../flame/diff_data.js';
+import { functionRows, joinGraphs } from '../../flame/diff_data.js';
 import { FlameGraph } from '../../flame/flame.js';
 import { decode, functions, literally } from '../../flame/flame_data.js';
 import { explainWidth } from '../../flame/width_hint.js';
 import { $, element } from '../../lib/dom.js';
-import { counted, percent, quantity } from '../../lib/format.js';
+import { formatCount, percent, quantity } from '../../lib/format.js';
 import { Loader } from '../../lib/loader.js';
-import { complain, failure, noticeElement, showNotices, showStatus } from '../../lib/notices.js';
+import { showFieldError, failure, noticeElement, showNotices, showStatus } from '../../lib/notices.js';
 import { onDemand } from '../../lib/on_demand.js';
 import { getJson, sendJson } from '../../lib/requests.js';
 import { PageState } from '../../lib/state.js';
@@ -58,7 +58,7 @@ function act(action, frame) {
 
 /** The file and the index of one of its profiles, for the function panel. */
 function sideOf(profile) {
-  const { file, response } = files.find((one) => one.response?.profiles.includes(profile));
+  const { file, response } = files.find((upload) => upload.response?.profiles.includes(profile));
   return { file, parameters: { ...hints(), profile: response.profiles.indexOf(profile) } };
 }
 
@@ -68,14 +68,14 @@ function search(text) {
   const found = flame.search(text);
   table.filter(text);
   times?.search(text);
-  $('found').textContent = found ? `${counted(found.functions, 'function')}, ${percent(found.share)}` : '';
+  $('found').textContent = found ? `${formatCount(found.functions, 'function')}, ${percent(found.share)}` : '';
 }
 
 /** Options for files that do not specify them. */
 const hints = () => ({ type: $('kind').value, sample_rate: $('rate').value });
 
 /** Add files: two replace the current ones, a single one is added to them. */
-function take(chosen) {
+function addFiles(chosen) {
   const brought = [...chosen].slice(0, MAX_FILES).map((file) => ({ file, response: null, error: null }));
   if (!brought.length) return;
   state.set({ fn: '' }, { replace: true });
@@ -89,26 +89,26 @@ function take(chosen) {
 /** Upload the files that have not been parsed yet. */
 async function read() {
   drawFiles();
-  const open = files.filter((one) => !one.response && !one.error);
+  const open = files.filter((upload) => !upload.response && !upload.error);
   if (open.length) showStatus('loading');
-  const done = await loader.run((signal) => Promise.all(open.map((one) => inspect(one, signal))));
+  const done = await loader.run((signal) => Promise.all(open.map((upload) => inspect(upload, signal))));
   if (done === undefined && loader.controller) return; // more files were added, so all are read again
-  if (done === undefined) for (const one of open) if (!one.response) one.error ??= new Error('Cancelled.');
+  if (done === undefined) for (const upload of open) if (!upload.response) upload.error ??= new Error('Cancelled.');
   drawFiles();
   draw();
-  if (files.some((one) => one.error)) showStatus('failed');
+  if (files.some((upload) => upload.error)) showStatus('failed');
   else if (files.length) showStatus('loaded', `Loaded ${clock(Date.now())}`);
   else showStatus('empty', '');
 }
 
-async function inspect(one, signal) {
-  const { file } = one;
+async function inspect(upload, signal) {
+  const { file } = upload;
   try {
     if (file.size > maxBytes)
       throw new Error(
         `The file is too large: ${quantity(file.size, 'bytes')}, the limit is ${quantity(maxBytes, 'bytes')}.`,
       );
-    const response = (one.response = await sendJson('POST', '/api/v1/inspect', {
+    const response = (upload.response = await sendJson('POST', '/api/v1/inspect', {
       parameters: { ...hints(), max_nodes: MAX_NODES },
       body: file,
       headers: { 'Content-Type': 'application/octet-stream' },
@@ -117,7 +117,7 @@ async function inspect(one, signal) {
     if (!response.profiles.length)
       throw new Error(`The file has no samples with a positive value. ${negativeText(response)}`.trim());
   } catch (error) {
-    if (!signal.aborted) Object.assign(one, { response: null, error });
+    if (!signal.aborted) Object.assign(upload, { response: null, error });
   }
   return true;
 }
@@ -130,7 +130,7 @@ function drawFiles() {
   $('swap').hidden = files.length < MAX_FILES;
   const letter = (at) => (files.length > 1 ? element('strong', { class: 'letter' }, 'AB'[at]) : null);
   $('file-list').replaceChildren(
-    ...files.map((one, at) =>
+    ...files.map((upload, at) =>
       element(
         'li',
         { class: files.length > 1 ? `side-${at}` : null },
@@ -138,20 +138,20 @@ function drawFiles() {
           'div',
           { class: 'controls' },
           letter(at),
-          element('span', { class: 'file-name' }, one.file.name),
-          element('span', { class: 'dim' }, factsOf(one)),
+          element('span', { class: 'file-name' }, upload.file.name),
+          element('span', { class: 'dim' }, factsOf(upload)),
           element(
             'span',
             { class: 'push file-actions' },
-            one.response ? element('button', { onclick: () => openSaveDialog(one) }, 'Save…') : null,
-            element('button', { 'aria-label': `Remove ${one.file.name}`, onclick: () => remove(one) }, 'Remove'),
+            upload.response ? element('button', { onclick: () => openSaveDialog(upload) }, 'Save…') : null,
+            element('button', { 'aria-label': `Remove ${upload.file.name}`, onclick: () => remove(upload) }, 'Remove'),
           ),
         ),
-        one.error ? wrong(one) : null,
-        ...(one.response ? [negativeText(one.response), ...one.response.notes] : [])
+        upload.error ? errorNotice(upload) : null,
+        ...(upload.response ? [negativeText(upload.response), ...upload.response.notes] : [])
           .filter(Boolean)
           .map((note) => noticeElement(['warn', note])),
-        one.saved ?? null,
+        upload.saved ?? null,
       ),
     ),
   );
@@ -161,7 +161,7 @@ function factsOf({ file, response, error }) {
   const size = quantity(file.size, 'bytes');
   if (!response) return error ? size : `${size}, loading`;
   const more = response.left_out ? `, ${response.left_out} more not shown` : '';
-  return `${size}, format ${response.format}, ${counted(response.profiles.length, 'profile')}${more}${droppedText(response)}`;
+  return `${size}, format ${response.format}, ${formatCount(response.profiles.length, 'profile')}${more}${droppedText(response)}`;
 }
 
 /** Describe the data that was dropped from the file, such as unsupported events. */
@@ -173,20 +173,20 @@ function droppedText({ dropped: { negative_samples: _, ...others } }) {
 /** Files that are the difference of two profiles have negative values, which a flame graph cannot show. */
 function negativeText({ dropped: { negative_samples: count } }) {
   return count
-    ? `${counted(count, 'negative sample')} ignored. This looks like a diff: upload its two source profiles to compare them.`
+    ? `${formatCount(count, 'negative sample')} ignored. This looks like a diff: upload its two source profiles to compare them.`
     : '';
 }
 
-function wrong(one) {
+function errorNotice(upload) {
   const again = () => {
-    one.error = null;
+    upload.error = null;
     read();
   };
-  return noticeElement(failure('Could not open this file', one.error, again), ALERT);
+  return noticeElement(failure('Could not open this file', upload.error, again), ALERT);
 }
 
-function remove(one) {
-  files = files.filter((other) => other !== one);
+function remove(upload) {
+  files = files.filter((other) => other !== upload);
   showNotices([]);
   read();
 }
@@ -222,12 +222,12 @@ const kinds = (response) => [...new Set(tabsOf(response).map(({ label }) => labe
 
 function showOne({ graph, unit }) {
   const decoded = decode(graph);
-  const { file, response } = files.find((one) => one.response);
+  const { file, response } = files.find((upload) => upload.response);
   flame.show(decoded, { unit, title: file.name });
   const rows = functions(decoded);
   table.show(rows, graph.total, unit);
   panel.show({ graph: decoded, unit, sides: [sideOf(graph)], initial: () => rows[0]?.name ?? '' });
-  $('single-total').textContent = `${quantity(graph.total, unit)} in ${counted(graph.samples, 'unique stack')}`;
+  $('single-total').textContent = `${quantity(graph.total, unit)} in ${formatCount(graph.samples, 'unique stack')}`;
   search(state.values.q);
   showOrder(file, response.may_have_times);
 }
@@ -254,72 +254,72 @@ async function showOrder(file, hasTimes) {
 }
 
 function showPair({ graphs, unit }) {
-  const graph = joined(decode(graphs[0]), decode(graphs[1]));
+  const graph = joinGraphs(decode(graphs[0]), decode(graphs[1]));
   compare.set(Object.fromEntries(Object.keys(VIEW_DEFAULTS).map((name) => [name, state.values[name]])));
   compare.show({ graph, unit, sides: graphs.map(sideOf), rows: functionRows(functions(graph)) });
 }
 
 function drawTabs() {
   $('tabs').hidden = tabs.length < 2;
-  const choose = (one) => {
-    state.set({ tab: one.label, q: '' });
+  const choose = (picked) => {
+    state.set({ tab: picked.label, q: '' });
     draw();
     $('tabs').querySelector('[aria-selected="true"]').focus();
   };
   $('tabs').replaceChildren(
-    ...tabs.map((one) =>
+    ...tabs.map((candidate) =>
       element(
         'button',
         {
           role: 'tab',
-          title: one.type,
-          'aria-selected': one === tab,
-          tabindex: one === tab ? '0' : '-1',
-          onclick: () => choose(one),
+          title: candidate.type,
+          'aria-selected': candidate === tab,
+          tabindex: candidate === tab ? '0' : '-1',
+          onclick: () => choose(candidate),
           onkeydown: (event) =>
             step(event, [...$('tabs').children], ['ArrowRight', 'ArrowLeft'], (button) => button.click()),
         },
-        one.label,
+        candidate.label,
         ' ',
-        element('span', { class: 'dim' }, quantity(one.total, one.unit)),
+        element('span', { class: 'dim' }, quantity(candidate.total, candidate.unit)),
       ),
     ),
   );
 }
 
-function openSaveDialog(one) {
+function openSaveDialog(upload) {
   const form = $('save-form');
-  $('save-file').textContent = one.file.name;
-  form.elements.service_name.value = serviceNameOf(one.file.name);
+  $('save-file').textContent = upload.file.name;
+  form.elements.service_name.value = serviceNameOf(upload.file.name);
   form.onsubmit = () => {
-    save(one, form.elements.service_name.value, form.elements.now.checked);
+    save(upload, form.elements.service_name.value, form.elements.now.checked);
   };
   $('save').showModal();
 }
 
-async function save(one, service, now) {
+async function save(upload, service, now) {
   try {
     const parameters = { ...hints(), service_name: service, time: now ? 'now' : '' };
     // The key deduplicates a retry after an error.
-    one.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-');
-    const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': one.uploadKey };
-    const response = await sendJson('POST', '/api/v1/upload', { parameters, body: one.file, headers });
+    upload.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-');
+    const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': upload.uploadKey };
+    const response = await sendJson('POST', '/api/v1/upload', { parameters, body: upload.file, headers });
     const stored = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
     const rejection = response.rejected.map(({ message }) => message).join(' ');
     const link = withParameters($('pages').dataset.explore, {
       query: queryOf(service),
-      type: one.response.profiles[0].profile_type,
+      type: upload.response.profiles[0].profile_type,
     });
-    one.saved = noticeElement(
+    upload.saved = noticeElement(
       [
         'ok',
-        `Saved ${counted(stored, 'profile')} to ${service}. ${rejection}`.trim(),
+        `Saved ${formatCount(stored, 'profile')} to ${service}. ${rejection}`.trim(),
         element('a', { class: 'button', href: link }, 'Open in Explore'),
       ],
       { role: 'status' },
     );
   } catch (error) {
-    one.saved = noticeElement(failure('Could not save the file', error), ALERT);
+    upload.saved = noticeElement(failure('Could not save the file', error), ALERT);
   }
   drawFiles();
 }
@@ -334,7 +334,7 @@ async function readLimit() {
 
 $('choose').addEventListener('click', () => $('picker').click());
 $('picker').addEventListener('change', () => {
-  take($('picker').files);
+  addFiles($('picker').files);
   $('picker').value = '';
 });
 $('search').addEventListener('input', () => search($('search').value));
@@ -353,7 +353,7 @@ for (const name of ['kind', 'rate'])
   $(name).addEventListener('change', () => {
     const wrong = noCount($('rate').value);
     if (wrong) {
-      complain($('rate'), wrong);
+      showFieldError($('rate'), wrong);
       return;
     }
     files = files.map(({ file }) => ({ file, response: null, error: null }));
@@ -363,8 +363,8 @@ $('save-cancel').addEventListener('click', () => $('save').close());
 addEventListener('paste', (event) => {
   if (event.target.closest('input, textarea')) return;
   const text = event.clipboardData.getData('text/plain');
-  if (event.clipboardData.files.length) take(event.clipboardData.files);
-  else if (text) take([new File([text], 'pasted text')]);
+  if (event.clipboardData.files.length) addFiles(event.clipboardData.files);
+  else if (text) addFiles([new File([text], 'pasted text')]);
 });
 for (const kind of ['dragenter', 'dragover'])
   addEventListener(kind, (event) => {
@@ -376,7 +376,7 @@ for (const kind of ['dragleave', 'drop'])
     event.preventDefault();
     if (kind === 'drop' || !event.relatedTarget) $('drop').classList.remove('over');
   });
-addEventListener('drop', (event) => take(event.dataTransfer.files));
+addEventListener('drop', (event) => addFiles(event.dataTransfer.files));
 searchBySlash();
 explainWidth($('flame'));
 readLimit();
