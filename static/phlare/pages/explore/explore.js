@@ -22,6 +22,7 @@ import {
 } from './explore_query.js';
 import { exportMenu } from './export_menu.js';
 import { GraphPanel } from './graph_panel.js';
+import { Part } from './part.js';
 import { denominatorParameters, perCall, perCallNotice, withinCalls } from './per_call.js';
 import { firstWithData } from './recent_data.js';
 import { releaseComparison, releasesParameters, showReleases } from './release_list.js';
@@ -38,7 +39,6 @@ import { decode, follow } from '../../flame/flame_data.js';
 import { setPlaces } from '../../flame/function_places.js';
 import { hasHidden, withSubtree } from '../../flame/subtree.js';
 import { explainWidth } from '../../flame/width_hint.js';
-import { CachedLoader } from '../../lib/cached_loader.js';
 import { copyText } from '../../lib/clipboard.js';
 import { $, element, setText } from '../../lib/dom.js';
 import { queryBounds } from '../../lib/longest_range.js';
@@ -76,31 +76,22 @@ import {
 const MAX_PATH_CHARS = 6000; // of a frame's path in a URL; proxies limit the length of URLs
 
 const state = new PageState(DEFAULTS, load);
-const notices = new Map(); // part of the page -> its notices
-const responses = new Map(); // part of the page -> its response
-const turns = new Map(); // part of the page -> number of requests so far
-const failures = new Map(); // part of the page -> the error of its last request
-/** Each part of the page: ID of the element that shows progress, name, and text of the progress. */
-const PARTS = {
-  services: ['services', 'services'],
-  timeline: ['chart', 'the timeline'],
-  metric: ['metric-chart', 'the metric'],
-  graph: ['graph-views', 'the flame graph', 'Merging profiles'],
-  calls: ['graph-views', 'call counts'],
-  top: ['functions', 'the function table'],
-  deep: ['flame', 'small frames'],
-  labels: ['labels', 'labels'],
-  lines: ['services', 'service totals'],
-  releases: ['releases', 'releases'],
+const notices = new Map(); // topic -> its notices
+const parts = {
+  services: new Part('services', 'services'),
+  timeline: new Part('chart', 'the timeline'),
+  metric: new Part('metric-chart', 'the metric'),
+  graph: new Part('graph-views', 'the flame graph', { what: 'Merging profiles' }),
+  calls: new Part('graph-views', 'call counts'),
+  top: new Part('functions', 'the function table'),
+  deep: new Part('flame', 'small frames'),
+  labels: new Part('labels', 'labels', { get: loadLabels }),
+  lines: new Part('services', 'service totals'),
+  releases: new Part('releases', 'releases'),
 };
-const MAIN = ['services', 'timeline', 'graph']; // if one of these fails, the page is stale
-const DIVIDED = ['graph', 'top', 'deep']; // parts whose values can be per call
-const loaders = Object.fromEntries(
-  Object.entries(PARTS).map(([part, [id, of, what = `Loading ${of}`]]) => [
-    part,
-    new CachedLoader($(id), { what, get: part === 'labels' ? loadLabels : undefined }),
-  ]),
-);
+const ALL = Object.values(parts);
+const MAIN = [parts.services, parts.timeline, parts.graph]; // if one of these fails, the page is stale
+const DIVIDED = [parts.graph, parts.top, parts.deep]; // parts whose values can be per call
 let nowMs = serverNow();
 state.set(aroundSelection(state.values, nowMs), { replace: true });
 // A trace crosses services.
@@ -109,8 +100,8 @@ const isComplete = () => Boolean(state.values.query && state.values.type);
 // Requested early, because building the page takes as long as the response. load() uses the results and reports errors.
 if (!refreshSeconds(state.values) && !rangeError(state.values, nowMs)) {
   if (isComplete() && !state.values.per)
-    loaders.graph.load('/api/v1/flamegraph', graphParameters(state.values, nowMs)).catch(() => {});
-  loaders.services.load('/api/v1/series', servicesParameters(state.values, nowMs)).catch(() => {});
+    parts.graph.load('/api/v1/flamegraph', graphParameters(state.values, nowMs)).catch(() => {});
+  parts.services.load('/api/v1/series', servicesParameters(state.values, nowMs)).catch(() => {});
 }
 let shownAt = 0;
 let deepened = new Set(); // paths of the shown graph whose small frames were loaded
@@ -168,7 +159,7 @@ const sideBySide = onDemand(
 const panel = new GraphPanel(state, {
   onsteps: deepen,
   onaction: act,
-  wantsTop: () => responses.get('top')?.functions,
+  wantsTop: () => parts.top.response?.functions,
   side: () => ({
     parameters: withinCalls(graphParameters(state.values, nowMs), panel.response.basis),
     note: sourceNote(state.values),
@@ -218,38 +209,40 @@ const choosePart = (part) =>
 /** Show another query, with the current profile type if the query's service has it. */
 const lookAt = (query, more = {}) => change({ query, type: typeOf(services.types, query, state.values.type), ...more });
 
-function setNotices(part, list) {
-  notices.set(part, list.filter(Boolean));
-  const old = failures.has('graph') && shownAt ? `${staleText(shownAt)} ` : '';
-  const parts = Object.keys(PARTS)
-    .filter((name) => failures.has(name))
-    .map((name) => [PARTS[name][1], failures.get(name)]);
-  const failed = failureTexts(parts).map(([what, error]) => failure(old + what, error, retry));
+function setNotices(topic, list) {
+  notices.set(topic, list.filter(Boolean));
+  const old = parts.graph.error && shownAt ? `${staleText(shownAt)} ` : '';
+  const errors = ALL.filter((part) => part.error).map((part) => [part.name, part.error]);
+  const failed = failureTexts(errors).map(([what, error]) => failure(old + what, error, retry));
   showNotices([...notices.values(), failed].flat());
 }
 
 /**
  * Load and show one part. Errors become notices with a retry.
+ * @param {Part} part
+ * @param {string} path
+ * @param {Record<string, any>} parameters
+ * @param {(response: any, view: any) => unknown} show
  * @param {Function} [script] from on_demand.js; `show` receives its view after the response
  * @returns the data, or undefined if there is none
  */
 async function loadPart(part, path, parameters, show, script) {
-  const turn = turns.set(part, (turns.get(part) ?? 0) + 1).get(part);
+  const generation = ++part.generation;
   try {
     const view = script && (await script());
     const counting = DIVIDED.includes(part) ? denominatorParameters(state.values, nowMs) : null;
-    const basis = counting && (await loaders.calls.load('/api/v1/calls/denominator', counting));
-    if (turns.get(part) !== turn || basis === undefined) return undefined;
-    const totals = await fetchPart(loaders[part], path, withinCalls(parameters, basis));
+    const basis = counting && (await parts.calls.load('/api/v1/calls/denominator', counting));
+    if (part.generation !== generation || basis === undefined) return undefined;
+    const totals = await fetchPart(part, path, withinCalls(parameters, basis));
     if (totals === undefined) return undefined;
     const response = perCall(totals, basis);
-    if (part === 'graph') notices.set('calls', [perCallNotice(state.values, basis)].filter(Boolean));
-    responses.set(part, response);
+    if (part === parts.graph) notices.set('calls', [perCallNotice(state.values, basis)].filter(Boolean));
+    part.response = response;
     await show(response, view);
-    failures.delete(part);
+    part.error = null;
     return response;
   } catch (error) {
-    failures.set(part, error);
+    part.error = error;
     if (MAIN.includes(part)) {
       $('graph-views').classList.remove('skeleton');
       if (shownAt) showStatus('stale', `Stale · data from ${clock(shownAt)}`);
@@ -257,7 +250,12 @@ async function loadPart(part, path, parameters, show, script) {
     }
     return undefined;
   } finally {
-    setNotices('missing', [missingNotice([...responses.values()], refresh)]);
+    setNotices('missing', [
+      missingNotice(
+        ALL.flatMap((part) => part.response ?? []),
+        refresh,
+      ),
+    ]);
   }
 }
 
@@ -272,7 +270,7 @@ async function fetchPart(loader, path, parameters) {
 }
 
 function retry() {
-  for (const loader of Object.values(loaders)) if (!loader.controller) loader.forget();
+  for (const part of ALL) if (!part.controller) part.forget();
   load();
 }
 
@@ -288,9 +286,9 @@ async function load() {
     return;
   }
   showStatus('loading');
-  const loadGraph = () => loadPart('graph', '/api/v1/flamegraph', graphParameters(state.values, nowMs), showGraph);
+  const loadGraph = () => loadPart(parts.graph, '/api/v1/flamegraph', graphParameters(state.values, nowMs), showGraph);
   let graph = isComplete() ? loadGraph() : null; // does not depend on the list of services, so it starts first
-  const listed = loadPart('services', '/api/v1/series', servicesParameters(values, nowMs), showServices);
+  const listed = loadPart(parts.services, '/api/v1/series', servicesParameters(values, nowMs), showServices);
   if (!graph) {
     if (!(await listed)) return;
     if (!chooseInitial()) {
@@ -301,18 +299,18 @@ async function load() {
   }
   showMetric();
   const [path, parameters] = chartRequest(state.values, nowMs);
-  const line = loadPart('timeline', path, parameters, showChart, parameters.counted && heatmap);
+  const line = loadPart(parts.timeline, path, parameters, showChart, parameters.counted && heatmap);
   const done = await Promise.all([listed, graph, line]);
   if (!values.query && done[1]?.profiles === 0 && (await openRecent(values))) return;
   if (done.every(Boolean)) {
     showUpdated();
     $('page').dataset.state = 'loaded';
-  } else if ($('status').dataset.state === 'loading' && !loaders.graph.controller && !loaders.calls.controller)
+  } else if ($('status').dataset.state === 'loading' && !parts.graph.controller && !parts.calls.controller)
     showStatus('cancelled');
   if (!done[1]) return;
-  loadPart('labels', '/api/v1/series', { ...range(), ...selectionOf(state.values) }, showLabels);
-  loadPart('lines', '/api/v1/timeline', linesParameters(state.values, nowMs), showLines);
-  loadPart('releases', '/api/v1/releases', releasesParameters(state.values, nowMs), markReleases);
+  loadPart(parts.labels, '/api/v1/series', { ...range(), ...selectionOf(state.values) }, showLabels);
+  loadPart(parts.lines, '/api/v1/timeline', linesParameters(state.values, nowMs), showLines);
+  loadPart(parts.releases, '/api/v1/releases', releasesParameters(state.values, nowMs), markReleases);
   queryBounds().then(offerRanges);
 }
 
@@ -397,12 +395,12 @@ function showMetric() {
   const { metric } = state.values;
   $('metric-chart').hidden = $('metric-remove').hidden = !metric;
   if (!metric) {
-    failures.delete('metric');
-    loaders.metric.cancel();
+    parts.metric.error = null;
+    parts.metric.cancel();
     return;
   }
   const parameters = metricParameters(metric, range());
-  loadPart('metric', '/prometheus/api/v1/query_range', parameters, (response) => {
+  loadPart(parts.metric, '/prometheus/api/v1/query_range', parameters, (response) => {
     strip.show({ response, ...range(), step: 1000 * parameters.step });
     strip.select(innerRange(state.values.sel, range()));
   });
@@ -421,15 +419,17 @@ async function offerMetrics() {
 function showGraph(response) {
   if (response !== panel.response) {
     deepened = new Set();
-    for (const part of ['top', 'deep']) {
-      responses.delete(part);
-      failures.delete(part);
-    } // of the previous graph
+    // These belong to the previous graph.
+    for (const part of [parts.top, parts.deep]) {
+      part.response = null;
+      part.error = null;
+    }
     panel.show(response);
     // After it is painted.
     if (!shownAt) requestAnimationFrame(() => setTimeout(() => performance.mark('phlare-first-graph')));
     shownAt = Date.now();
-    if (response.hidden_nodes) loadPart('top', '/api/v1/top', topParameters(state.values, nowMs), () => panel.relist());
+    if (response.hidden_nodes)
+      loadPart(parts.top, '/api/v1/top', topParameters(state.values, nowMs), () => panel.relist());
   } else panel.restore();
   $('facts').textContent = panel.facts();
   showChoiceNotices();
@@ -555,10 +555,15 @@ async function deepen(flame) {
     return;
   deepened.add(key);
   const { response } = panel;
-  await loadPart('deep', '/api/v1/flamegraph', { ...graphParameters(state.values, nowMs), call_site: path }, (deep) => {
-    if (panel.response === response && JSON.stringify(flame.zoomed) === key)
-      panel.show(response, withSubtree(flame.graph, path, decode(deep)));
-  });
+  await loadPart(
+    parts.deep,
+    '/api/v1/flamegraph',
+    { ...graphParameters(state.values, nowMs), call_site: path },
+    (deep) => {
+      if (panel.response === response && JSON.stringify(flame.zoomed) === key)
+        panel.show(response, withSubtree(flame.graph, path, decode(deep)));
+    },
+  );
 }
 
 /** Load the source locations of functions when the user first points at one. Failures are ignored. */
@@ -639,7 +644,7 @@ function controls() {
  */
 async function refresh() {
   nowMs = serverNow();
-  for (const loader of Object.values(loaders)) loader.forget();
+  for (const part of ALL) part.forget();
   await load();
   return $('status').dataset.state === 'loaded';
 }
