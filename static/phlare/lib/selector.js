@@ -2,11 +2,6 @@
 // cannot be parsed here is still sent unchanged, only without chips.
 
 const STRING = /"(?:[^"\\]|\\[ntr\\"'])*"|'(?:[^'\\]|\\[ntr\\"'])*'|`[^`]*`/.source;
-// Marked as pure, so that bundles which parse no selector leave it out.
-const CONDITION = /* @__PURE__ */ new RegExp(
-  `\\s*([a-zA-Z_]\\w*|${STRING})\\s*(=~|!~|!=|=)\\s*(${STRING})\\s*(?:,|$)`,
-  'sy',
-);
 // With any escapes; the last string may be unterminated.
 const QUOTED = /"(?:[^"\\]|\\.?)*(?:"|$)|'(?:[^'\\]|\\.?)*(?:'|$)|`[^`]*(?:`|$)/gs;
 const ESCAPES = { n: '\n', t: '\t', r: '\r' };
@@ -20,9 +15,10 @@ const ESCAPES = { n: '\n', t: '\t', r: '\r' };
 export function parseSelector(text) {
   const inner = /^\s*\{(.*)\}\s*$/s.exec(text)?.[1].trim();
   if (inner === undefined) return null;
+  const condition = new RegExp(`\\s*([a-zA-Z_]\\w*|${STRING})\\s*(=~|!~|!=|=)\\s*(${STRING})\\s*(?:,|$)`, 'sy');
   const matchers = [];
-  for (CONDITION.lastIndex = 0; CONDITION.lastIndex < inner.length;) {
-    const [, name, op, value] = CONDITION.exec(inner) ?? [];
+  while (condition.lastIndex < inner.length) {
+    const [, name, op, value] = condition.exec(inner) ?? [];
     if (!op) return null;
     matchers.push({ name: unquote(name), op, value: unquote(value) });
   }
