@@ -27,7 +27,10 @@ class Coverage:
     def union(cls, several: Iterable[Coverage]) -> Coverage:
         """Return the union of all coverages in ``several``."""
         each = [cls.from_bytes(b""), *several]
-        return cls.of(np.concatenate([one.start_ns for one in each]), np.concatenate([one.end_ns for one in each]))
+        return cls.of(
+            np.concatenate([coverage.start_ns for coverage in each]),
+            np.concatenate([coverage.end_ns for coverage in each]),
+        )
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Coverage:

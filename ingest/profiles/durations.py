@@ -38,19 +38,19 @@ class DurationHistogram:
         if not (self.buckets and other.buckets):
             return self if self.buckets else other
         merged = dict(self.buckets)
-        for bound, one in other.buckets.items():
+        for bound, bucket in other.buckets.items():
             calls, sum_ns = merged.get(bound, (0, 0))
-            merged[bound] = DurationBucket(calls + one.calls, sum_ns + one.sum_ns)
+            merged[bound] = DurationBucket(calls + bucket.calls, sum_ns + bucket.sum_ns)
         return DurationHistogram(merged)
 
     @property
     def calls(self) -> int:
         """The number of calls."""
-        return sum(one.calls for one in self.buckets.values())
+        return sum(bucket.calls for bucket in self.buckets.values())
 
     def calls_above(self, duration_ns: float) -> int:
         """Return the number of calls in the buckets whose upper bound exceeds ``duration_ns``."""
-        return sum(one.calls for bound, one in self.buckets.items() if bound > duration_ns)
+        return sum(bucket.calls for bound, bucket in self.buckets.items() if bound > duration_ns)
 
     def quantile(self, q: float) -> float | None:
         """Return the duration in nanoseconds that the fraction ``q`` of the calls did not exceed; None without calls.

@@ -185,10 +185,10 @@ class FastPathDecoder:
             label_sets = of_sets
         else:
             each = of_sets.split(BETWEEN_SETS)
-            series = [one for of_set in each if (one := self._cached_series(of_set, is_gauge))]
-            if len({one.placement for one in series}) < len(each):  # groups need dropping or merging
+            series = [cached for of_set in each if (cached := self._cached_series(of_set, is_gauge))]
+            if len({cached.placement for cached in series}) < len(each):  # groups need dropping or merging
                 return None
-            label_sets = label_sets_within(sender.labels, [one.labels for one in series]) if sender else b""
+            label_sets = label_sets_within(sender.labels, [cached.labels for cached in series]) if sender else b""
         if sender and label_sets:
             series, counts = [sender], [numbers[kernels.AT_ROWS]]
             digests = [digest_label_sets(np.frombuffer(label_sets, np.uint8), rows)]

@@ -39,7 +39,7 @@ class FrameFilter:
                 f"the frame filter has {count} names and regular expressions, at most {MAX_CONDITIONS} are allowed"
             )
         for pattern in regexes:
-            _compiled(pattern)
+            _compile_pattern(pattern)
 
     @property
     def included(self) -> list[NameTest]:
@@ -53,11 +53,11 @@ class FrameFilter:
 
 
 def _tests(names: tuple[str, ...], regexes: tuple[str, ...]) -> list[NameTest]:
-    return [*(name.encode().__eq__ for name in names), *(_compiled(pattern).search for pattern in regexes)]
+    return [*(name.encode().__eq__ for name in names), *(_compile_pattern(pattern).search for pattern in regexes)]
 
 
 @lru_cache(maxsize=MAX_CONDITIONS)
-def _compiled(pattern: str) -> Any:
+def _compile_pattern(pattern: str) -> Any:
     if len(pattern) > MAX_REGEX_CHARS:
         raise ValueError(f"a regular expression has {len(pattern)} characters, at most {MAX_REGEX_CHARS} are allowed")
     options = re2.Options()

@@ -42,10 +42,10 @@ def by_instance(sums: Sequence[FunctionSums], columns: Mapping[str, int]) -> F64
 
 
 def _observed(sums: Sequence[FunctionSums], columns: Mapping[str, int], of_instances: bool) -> F64:
-    chosen = [(one, (one.cell < 0) == of_instances) for one in sums]
-    cells = np.unique(np.concatenate([np.zeros(0, np.int64), *(one.cell[mine] for one, mine in chosen)]))
+    chosen = [(part, (part.cell < 0) == of_instances) for part in sums]
+    cells = np.unique(np.concatenate([np.zeros(0, np.int64), *(part.cell[mine] for part, mine in chosen)]))
     values = np.zeros((len(cells), len(columns) + 1))
-    for one, mine in chosen:
-        column = np.array([*(columns[name] for name in one.names), len(columns)], np.int64)
-        np.add.at(values, (np.searchsorted(cells, one.cell[mine]), column[one.function[mine]]), one.total[mine])
+    for part, mine in chosen:
+        column = np.array([*(columns[name] for name in part.names), len(columns)], np.int64)
+        np.add.at(values, (np.searchsorted(cells, part.cell[mine]), column[part.function[mine]]), part.total[mine])
     return values

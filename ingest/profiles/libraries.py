@@ -142,4 +142,4 @@ def _folder(file: str) -> str:
     hosts.
     """
     *folders, base = (part for part in file.split("/") if part.strip("."))
-    return next((one for one in reversed(folders) if one not in _ANY_PROJECT), base.partition(".")[0])
+    return next((folder for folder in reversed(folders) if folder not in _ANY_PROJECT), base.partition(".")[0])

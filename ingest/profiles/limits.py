@@ -180,11 +180,11 @@ def strictest(limits: Sequence[Limits]) -> Limits:
     if len(limits) == 1:
         return limits[0]
     numbers = {
-        one.name: [getattr(of_tenant, one.name) for of_tenant in limits]
-        for one in fields(Limits)
-        if isinstance(getattr(limits[0], one.name), int)
+        limit_field.name: [getattr(of_tenant, limit_field.name) for of_tenant in limits]
+        for limit_field in fields(Limits)
+        if isinstance(getattr(limits[0], limit_field.name), int)
     }
     smallest: dict[str, Any] = {
-        name: min((one for one in found if one > 0), default=0) for name, found in numbers.items()
+        name: min((number for number in found if number > 0), default=0) for name, found in numbers.items()
     }
     return replace(limits[0], **smallest)

@@ -139,7 +139,7 @@ def prepare_message(
     if isinstance(relabeling, Rejection):
         return relabeling
     language = language_of(decoded, series_labels)
-    normalized = _normalized(decoded, checked, language, series_labels, relabeling.sample_types, limits)
+    normalized = _normalize_profile(decoded, checked, language, series_labels, relabeling.sample_types, limits)
     if isinstance(normalized, Rejection):
         return normalized
     if len(normalized.label_sets) > limits.max_label_groups_per_profile:
@@ -148,10 +148,10 @@ def prepare_message(
             f"the samples have {len(normalized.label_sets)} different sets of labels, at most "
             f"{limits.max_label_groups_per_profile} are allowed (max_label_groups_per_profile)",
         )
-    return _prepared(normalized, checked, language, tenant, series_labels, limits, now_ns, label_sets_from_ns)
+    return _split_into_groups(normalized, checked, language, tenant, series_labels, limits, now_ns, label_sets_from_ns)
 
 
-def _normalized(
+def _normalize_profile(
     decoded: DecodedProfile,
     checked: ValidatedProfile,
     language: Language,
@@ -187,7 +187,7 @@ def _with_sample_types(decoded: DecodedProfile, columns: list[int]) -> DecodedPr
     return replace(decoded, types=decoded.types[columns], values=np.ascontiguousarray(values).reshape(-1))
 
 
-def _prepared(
+def _split_into_groups(
     normalized: NormalizedProfile,
     checked: ValidatedProfile,
     language: Language,
@@ -228,7 +228,7 @@ def _prepared(
             dropped[DROPPED_BY_RULES] = dropped_sets
         if checked.time_ns >= label_sets_from_ns and not has_gauge(normalized.sample_types):
             for sender in _series_of_sets([()], tenant, series_labels, False, limits)[0]:
-                label_sets = label_sets_within(sender.labels, [one.labels for one in series])
+                label_sets = label_sets_within(sender.labels, [cached.labels for cached in series])
                 series = [sender] * len(series) if label_sets else series
         if series:
             groups = _groups(normalized, series, group_of_set, checked.time_ns, label_sets)
@@ -329,14 +329,14 @@ def _groups(
         digests = [digest] * len(series)
     else:
         digests = with_head(rows.digests.tolist(), *head)
-    ids = [profile_id_in(one.digest, time_ns, *digest) for one, digest in zip(series, digests, strict=True)]
+    ids = [profile_id_in(cached.digest, time_ns, *digest) for cached, digest in zip(series, digests, strict=True)]
     groups = []
-    for group, one in enumerate(series):
+    for group, cached in enumerate(series):
         first, last = rows.offsets[group], rows.offsets[group + 1]
         spans, traces = rows.spans[first:last], rows.traces[first:last]
         groups.append(
             PreparedGroup(
-                labels=one.labels,
+                labels=cached.labels,
                 profile_id=ids[group],
                 time_ns=time_ns,
                 duration_ns=normalized.duration_ns,
@@ -347,7 +347,7 @@ def _groups(
                 sample_values=rows.values_of(group),
                 sample_span=spans if has_spans and spans.any() else _NO_SPANS,
                 sample_trace=traces if has_traces and traces.any() else traces[:0],
-                placement=one.placement,
+                placement=cached.placement,
             )
         )
     return tuple(groups)

@@ -124,10 +124,10 @@ def path_in_repository(repository: Repository, path: str) -> str | None:
     if not _FILE.fullmatch(path) or _SCHEME.match(path) or _WITHOUT_FOLDER.fullmatch(path) or _LIBRARY.search(path):
         return None
     path = posixpath.normpath(path)
-    return None if path.startswith("../") else _found(repository, path)
+    return None if path.startswith("../") else _path_in_repository(repository, path)
 
 
-def _found(repository: Repository, path: str) -> str | None:
+def _path_in_repository(repository: Repository, path: str) -> str | None:
     is_absolute = path.startswith("/") or path[1:2] == ":"
     name = "" if "{path}" in repository.address else (repository_web_url(repository.address) or "").partition("://")[2]
     if name and f"{name}/" in path:

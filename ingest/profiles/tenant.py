@@ -60,9 +60,9 @@ def validate_tenants(text: str) -> tuple[str, ...] | Rejection:
     if len(named) > MAX_TENANTS:
         return Rejection(Reason.BAD_TENANT, f"at most {MAX_TENANTS} tenants can be read together")
     tenants: set[str] = set()
-    for one in named:
+    for name in named:
         tenant = (
-            validate_tenant(one) if one or len(named) == 1 else Rejection(Reason.BAD_TENANT, "a tenant id is empty")
+            validate_tenant(name) if name or len(named) == 1 else Rejection(Reason.BAD_TENANT, "a tenant id is empty")
         )
         if isinstance(tenant, Rejection):
             return tenant

@@ -56,16 +56,16 @@ def read_upload(data: bytes, limits: Limits, now_ns: int) -> tuple[UploadedProfi
     except ConversionError as error:
         return error.rejection
     imported = import_file(text, ImportHints(now_ns=now_ns), limits)
-    return imported if isinstance(imported, Rejection) else _merged(imported.profiles, limits, now_ns)
+    return imported if isinstance(imported, Rejection) else _merge_by_type(imported.profiles, limits, now_ns)
 
 
-def _merged(
+def _merge_by_type(
     converted: Iterable[ConvertedProfile], limits: Limits, now_ns: int
 ) -> tuple[UploadedProfile, ...] | Rejection:
     """Merge the converted profiles of a file by sample type."""
     found: dict[tuple[SampleType, SampleType], list[StackProfile]] = {}
-    for one in converted:
-        prepared = prepare_profile(one.pprof, _PLACEHOLDER_NAME, _LABELS, limits, now_ns)
+    for profile in converted:
+        prepared = prepare_profile(profile.pprof, _PLACEHOLDER_NAME, _LABELS, limits, now_ns)
         if isinstance(prepared, Rejection):
             return prepared
         for group in prepared.groups:

@@ -66,7 +66,9 @@ def check_profile(decoded: DecodedProfile, limits: Limits, now_ns: int) -> Valid
     """Validate a decoded profile. Truncates long strings and repairs function ids in place."""
     time_ns = int(decoded.header[wire.TIME_NANOS])
     if not 0 < decoded.type_count <= MAX_SAMPLE_TYPES:
-        return _malformed(f"the profile has {decoded.type_count} sample types, but must have 1 to {MAX_SAMPLE_TYPES}")
+        return _reject_malformed(
+            f"the profile has {decoded.type_count} sample types, but must have 1 to {MAX_SAMPLE_TYPES}"
+        )
     rejection = (
         check_window(time_ns, limits, now_ns)
         or check_size(len(decoded.raw), limits)
@@ -162,8 +164,8 @@ def _broken_rule(status: int, index: int, number: int, decoded: DecodedProfile, 
         check.MAPPING_STRING: f"mapping {index} refers to string {number}, but there are only {strings} strings",
         check.FUNCTION_STRING: f"function {index} refers to string {number}, but there are only {strings} strings",
     }
-    return _malformed(messages[status])
+    return _reject_malformed(messages[status])
 
 
-def _malformed(why: str) -> Rejection:
+def _reject_malformed(why: str) -> Rejection:
     return Rejection(Reason.MALFORMED_PROFILE, f"malformed profile: {why}")

@@ -28,10 +28,10 @@ def calls(request: HttpRequest) -> HttpResponse:
     given = request.GET.dict()
     parsed = parse_selector(given.get("query") or "{}")
     matchers = () if isinstance(parsed, Rejection) else parsed
-    named = next((one for one in matchers if (one.name, one.op) == (LABEL_SERVICE_NAME, "=")), None)
+    named = next((matcher for matcher in matchers if (matcher.name, matcher.op) == (LABEL_SERVICE_NAME, "=")), None)
     if named is None:
         return redirect(reverse("overview", query=given))
-    others = tuple(one for one in matchers if one != named)
+    others = tuple(matcher for matcher in matchers if matcher != named)
     given |= {"service": named.value, "query": selector_text(others) if others else ""}
     return redirect(reverse("service", query={name: value for name, value in given.items() if value}))
 
@@ -45,11 +45,11 @@ def cost_table(scope: ServiceScope) -> dict[str, Any]:
     table = reader.log.value(get_call_costs().table(scope.whole, reader.release_label))
     rows = [
         {
-            "cost": one,
-            "share": shown_share(one.cpu_ns, table.cpu_ns),
-            "address": scope.explore(narrowed(scope.whole, *Handler(one.label, one.name).matchers), kind, per="call"),
+            "cost": cost,
+            "share": shown_share(cost.cpu_ns, table.cpu_ns),
+            "address": scope.explore(narrowed(scope.whole, *Handler(cost.label, cost.name).matchers), kind, per="call"),
         }
-        for one in table.rows
+        for cost in table.rows
     ]
-    notes = [*table.notes, *[ROUGH_NOTE] * any(one.is_rough for one in table.rows)]
+    notes = [*table.notes, *[ROUGH_NOTE] * any(cost.is_rough for cost in table.rows)]
     return {"rows": rows, "release": table.release, "notes": notes}

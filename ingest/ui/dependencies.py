@@ -78,15 +78,17 @@ def _row(scope: ServiceScope, dependency: Dependency, service: str, period_ms: i
 
 
 def _server_row(server: dict[str, Any]) -> dict[str, Any]:
-    errors = [one for one in server["statuses"] if one["status_class"] in (StatusClass.REJECTED, StatusClass.FAILED)]
+    errors = [
+        status for status in server["statuses"] if status["status_class"] in (StatusClass.REJECTED, StatusClass.FAILED)
+    ]
     return server | {
         "count": shown_number(server["count"]),
         "rejected": shown_share(server["rejected"], server["count"]),
         "failed": shown_share(server["failed"], server["count"]),
         "is_failing": server["failed"] >= 0.01 * server["count"],
         "errors": [
-            f"{shown_number(one['count'])} \N{MULTIPLICATION SIGN} {explained(one['status'])}"
-            for one in errors[:_MAX_ERRORS]
+            f"{shown_number(error['count'])} \N{MULTIPLICATION SIGN} {explained(error['status'])}"
+            for error in errors[:_MAX_ERRORS]
         ],
     }
 

@@ -33,7 +33,7 @@ CREATED_BY = {
 def file_context() -> dict[str, Any]:
     """Return the context of the template."""
     return {
-        "formats": [(one.value, CREATED_BY[one]) for one in FileFormat],
+        "formats": [(file_format.value, CREATED_BY[file_format]) for file_format in FileFormat],
         "kinds": sorted(KIND_OF_SUFFIX),
         "text_factor": TEXT_BYTES_PER_BYTE,
     }

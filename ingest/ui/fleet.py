@@ -94,7 +94,7 @@ class FleetPage:
         Raises UnavailableError if an incomplete result has no data.
         """
         check_complete(result.sources, accepts_partial=bool(result.profiles))
-        missing = [one.name for one in result.sources.missing]
+        missing = [source.name for source in result.sources.missing]
         if not result.sources.complete:
             self.notices.append(f"The numbers may be wrong. These sources did not respond: {', '.join(missing)}.")
         elif any(name.startswith(f"{ROLLUPS}/") for name in missing):

@@ -54,7 +54,7 @@ def _findings(request: HttpRequest) -> dict[str, Any]:
     person = caller_of(request)
     is_admin = person.may(tenant, Scope.ADMIN)
     found, now_ms = get_findings(tenant, person.name, may_silence=is_admin), unix_ms()
-    rows = {finding.id: _shown(finding, tenant, now_ms) for finding in found.findings if not finding.is_silenced}
+    rows = {finding.id: _finding_row(finding, tenant, now_ms) for finding in found.findings if not finding.is_silenced}
     of_server = [row for row in rows.values() if row["kind"] == "server"]  # first, because all else depends on it
     symptoms = [symptom for incident in found.incidents for symptom in incident.symptoms]
     # A death is listed for hours, but stays in its incident for as long as that lasts.
@@ -69,10 +69,11 @@ def _findings(request: HttpRequest) -> dict[str, Any]:
         "troubled_services": [*(symptom.service for symptom in symptoms), *(row["service"] for row in rows.values())],
         "notifies_no_one": found.has_profiles and notifies_no_one(tenant),
         "receiver_address": with_tenant(reverse("alerts", query={"new": "receiver"}), tenant),
-        "silenced": [_shown(finding, tenant, now_ms) for finding in found.findings if finding.is_silenced],
-        "aside": [_shown(one, tenant, now_ms) for one in found.aside],
+        "silenced": [_finding_row(finding, tenant, now_ms) for finding in found.findings if finding.is_silenced],
+        "aside": [_finding_row(finding, tenant, now_ms) for finding in found.aside],
         "waiting": [
-            (one.text, with_tenant(reverse("service", query={"service": one.service}), tenant)) for one in found.waiting
+            (release.text, with_tenant(reverse("service", query={"service": release.service}), tenant))
+            for release in found.waiting
         ],
         "unknown": found.unknown,
         "has_profiles": found.has_profiles,
@@ -107,42 +108,42 @@ def _tenant(request: HttpRequest, scope: Scope) -> str | Rejection:
     return tenants if isinstance(tenants, Rejection) else only_one(tenants)
 
 
-def _shown(one: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
+def _finding_row(finding: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
     def address(path: str) -> str:
         if not path.startswith("/"):  # a runbook
             return path
         return settings.BASE_PATH + (path if "tenant=" in path else with_tenant(path, tenant))
 
-    kind = FINDING_LABELS[one.kind]
-    if one.is_unconfirmed:
+    kind = FINDING_LABELS[finding.kind]
+    if finding.is_unconfirmed:
         kind = "silent"
-    elif one.is_failing:
-        kind = "down" if one.kind is FindingKind.DOWN else "failing"
-    since = as_datetime(one.since_ms)
+    elif finding.is_failing:
+        kind = "down" if finding.kind is FindingKind.DOWN else "failing"
+    since = as_datetime(finding.since_ms)
     return {
-        "id": one.id,
+        "id": finding.id,
         "kind": kind,
-        "text": one.text,
-        "service": one.service,
-        "handler": one.evidence[0].handler if one.evidence else None,
-        "is_release": one.kind is FindingKind.RELEASE,
-        "title": one.title,
-        "change": one.change,
-        "cause": one.cause,
-        "badge": "silenced" if one.is_silenced else one.severity or kind,
-        "level": one.level,
-        "details": one.details,
-        "advice": one.advice,
-        "address": address(one.path),
-        "more": [(link.text, address(link.path)) for link in one.more],
-        "since": since if one.since_ms else None,
-        "age": shown_age(now_ms - one.since_ms),
-        "chart": None if one.chart is None else _drawn(one.chart),
+        "text": finding.text,
+        "service": finding.service,
+        "handler": finding.evidence[0].handler if finding.evidence else None,
+        "is_release": finding.kind is FindingKind.RELEASE,
+        "title": finding.title,
+        "change": finding.change,
+        "cause": finding.cause,
+        "badge": "silenced" if finding.is_silenced else finding.severity or kind,
+        "level": finding.level,
+        "details": finding.details,
+        "advice": finding.advice,
+        "address": address(finding.path),
+        "more": [(link.text, address(link.path)) for link in finding.more],
+        "since": since if finding.since_ms else None,
+        "age": shown_age(now_ms - finding.since_ms),
+        "chart": None if finding.chart is None else _draw_sparkline(finding.chart),
     }
 
 
-def _drawn(chart: Sparkline) -> dict[str, Any]:
-    most = max((one for one in (*chart.values, *chart.usual) if one is not None), default=0.0)
+def _draw_sparkline(chart: Sparkline) -> dict[str, Any]:
+    most = max((value for value in (*chart.values, *chart.usual) if value is not None), default=0.0)
     lines = {"line": sparklines.line(chart.values, most), "usual": sparklines.line(chart.usual, most)}
     return {"label": chart.label, "top": _amount(most, chart.unit), "size": sparklines.VIEW_BOX, **lines}
 

@@ -33,10 +33,10 @@ _MAX_OPEN_ROWS: Final = 4
 @require_safe
 def incidents(request: HttpRequest) -> HttpResponse:
     """Show the incidents of a time range, or the one that a message links to."""
-    return fleet_page(request, "incidents", partial(_filled, request), default_start="now-24h")
+    return fleet_page(request, "incidents", partial(_build_context, request), default_start="now-24h")
 
 
-def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
+def _build_context(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
     if isinstance(tenant := only_one(page.tenants), Rejection):
         raise RequestRejectedError(tenant)
     if "id" in page.given:

@@ -34,10 +34,10 @@ _PRESERVED_PARAMETERS: Final = ("from", "until", "service", "order")
 @require_safe
 def libraries(request: HttpRequest) -> HttpResponse:
     """Show the CPU cost of all libraries or functions. If one is selected, show its services, functions and callers."""
-    return fleet_page(request, "libraries", _filled, default_start="now-24h")
+    return fleet_page(request, "libraries", _build_context, default_start="now-24h")
 
 
-def _filled(page: FleetPage) -> dict[str, Any]:
+def _build_context(page: FleetPage) -> dict[str, Any]:
     is_of_one = "library" in page.given
     instead: dict[str, Any] = {"limit": page.given.get("limit", _ROWS_OF_ONE if is_of_one else _ROWS)}
     if page.given.get("by") == "function" and not is_of_one:
@@ -50,8 +50,8 @@ def _filled(page: FleetPage) -> dict[str, Any]:
     shown = _RowFormatter(page, query, report)
     language, name = language_and_name(query.choice.library)
     lists = {
-        kind: {"rows": [shown.row(kind, row) for row in one.rows], "count": one.count}
-        for kind, one in report.lists.items()
+        kind: {"rows": [shown.row(kind, row) for row in cost_list.rows], "count": cost_list.count}
+        for kind, cost_list in report.lists.items()
     }
     first = next(iter(report.lists["libraries"].rows), None) if "libraries" in report.lists else report.chosen
     return {
@@ -100,40 +100,40 @@ class _RowFormatter:
             "/libraries", {**{name: self.page.given.get(name) for name in _PRESERVED_PARAMETERS}, **parameters}
         )
 
-    def row(self, kind: str, one: Cost) -> dict[str, Any]:
+    def row(self, kind: str, cost: Cost) -> dict[str, Any]:
         """Format one table row for the template."""
-        language, library = language_and_name(one.library)
-        cores = one.total_cores if kind == "callers" or self.query.order == "total" else one.self_cores
-        of_library = {"library": one.library or UNKNOWN_LIBRARY}
-        details = self.own(**of_library, function=one.function) if one.function else ""
+        language, library = language_and_name(cost.library)
+        cores = cost.total_cores if kind == "callers" or self.query.order == "total" else cost.self_cores
+        of_library = {"library": cost.library or UNKNOWN_LIBRARY}
+        details = self.own(**of_library, function=cost.function) if cost.function else ""
         if kind == "libraries":
             name, note, address = library, language, self.own(**of_library)
         elif kind == "services":
-            name, address = one.service, self._explore(one)
-            note = one.function if self.query.choice.function is None else ""
+            name, address = cost.service, self._explore(cost)
+            note = cost.function if self.query.choice.function is None else ""
         elif self.query.choice.view is CostView.FUNCTIONS:
-            name, note, address = one.function or "(no name)", f"{library} {language}", details
+            name, note, address = cost.function or "(no name)", f"{library} {language}", details
         else:
-            name = one.function or ("(none: the stack begins here)" if kind == "callers" else "(no name)")
-            note, address = "", self._explore(one)
+            name = cost.function or ("(none: the stack begins here)" if kind == "callers" else "(no name)")
+            note, address = "", self._explore(cost)
         return {
             "name": name,
             "note": note,
             "address": address,
             "details": details if kind == "functions" else "",
             "is_hidden": self.page.hides(f"{name} {note}"),
-            "self": shown_cores(one.self_cores),
-            "total": shown_cores(one.total_cores),
+            "self": shown_cores(cost.self_cores),
+            "total": shown_cores(cost.total_cores),
             "share": shown_share(cores, self.report.cores),
             "percent": f"{100 * cores / (self.report.cores or 1):.1f}",
             "money": _money(cores),
-            "services": one.services,
-            "service": one.service,
+            "services": cost.services,
+            "service": cost.service,
         }
 
-    def _explore(self, one: Cost) -> str:
+    def _explore(self, cost: Cost) -> str:
         """Return the Explore URL for a row's function, in the service where that function uses the most CPU."""
-        selector = selector_text((Matcher(LABEL_SERVICE_NAME, "=", one.service),))
+        selector = selector_text((Matcher(LABEL_SERVICE_NAME, "=", cost.service),))
         times = {"from": self.report.from_ms, "until": self.query.selection.end_ms}
-        place = {"fn": one.function} if one.function else {}
-        return self.page.link("/explore", {"query": selector, "type": one.profile_type, **times, **place})
+        place = {"fn": cost.function} if cost.function else {}
+        return self.page.link("/explore", {"query": selector, "type": cost.profile_type, **times, **place})

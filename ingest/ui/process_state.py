@@ -94,15 +94,15 @@ def _running_row(scope: ServiceScope, calls: RunningCalls) -> dict[str, Any]:
         "calls": calls.calls,
         "stuck": calls.stuck,
         "is_stream": calls.oldest.is_stream,
-        "age": _shown_age(calls.oldest.age_seconds),
+        "age": _format_call_age(calls.oldest.age_seconds),
         "usual": shown_duration(calls.limit.usual_ns) if calls.stuck and calls.limit.usual_ns else "",
         "stack": lines[0].stack if lines else CodeStack(),
-        "lines": [(line, _shown_age(line.age_seconds), process_title(line.process)) for line in lines],
+        "lines": [(line, _format_call_age(line.age_seconds), process_title(line.process)) for line in lines],
         "unlisted": calls.calls - sum(line.calls for line in lines),
     }
 
 
-def _shown_age(seconds: int) -> str:
+def _format_call_age(seconds: int) -> str:
     return elapsed(seconds) if seconds else "< 1 s"
 
 

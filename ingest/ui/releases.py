@@ -88,15 +88,15 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
         "verdict": _VERDICTS[found.verdict],
         "summary": summary_lines(found, service.main_type, SMALLEST_CHANGE)[len(found.handlers or ()) :],
         "caveat": f"{found.why_unsure} {caveat(found)}".strip(),
-        "changes": [_change(scope, one, verdict) for one in found.handlers or ()],
+        "changes": [_change(scope, change, verdict) for change in found.handlers or ()],
         "functions": [
             {
-                "name": one.function,
-                "before": shown_share(one.left_share),
-                "now": shown_share(one.right_share),
-                "address": page.link("/diff", {**sides, "service": service.name, "fn": one.function}),
+                "name": finding.function,
+                "before": shown_share(finding.left_share),
+                "now": shown_share(finding.right_share),
+                "address": page.link("/diff", {**sides, "service": service.name, "fn": finding.function}),
             }
-            for one in further_causes(found)
+            for finding in further_causes(found)
         ],
         "upgrades": [(upgrade, upgrade in blamed_upgrades(found)) for upgrade in found.upgrades],
         "diff_address": page.link("/diff", {**sides, "service": service.name}),
@@ -140,15 +140,19 @@ def handler_verdicts(
         )
     tab = scope.link(tab="releases")
     verdicts = {
-        one.handler: {"brief": "not compared", "text": one.reason, "address": tab} for one in found.not_compared
+        skipped.handler: {"brief": "not compared", "text": skipped.reason, "address": tab}
+        for skipped in found.not_compared
     }
     for increase in found.discounted:
         [text] = describe_discounted([increase], str)
         verdicts[increase.handler] = {"brief": "slower, cause unclear", "text": text, "address": tab}
-    verdicts |= {one.handler: _change(scope, one, verdict) for one in found.changes or ()}
+    verdicts |= {change.handler: _change(scope, change, verdict) for change in found.changes or ()}
     brief = "not compared" if found.changes is None else "no significant change"
     usual = verdicts.get(WHOLE_SERVICE, {"brief": brief, "text": found.problem, "address": tab})
-    shown = {one: verdicts.get(one) or verdicts.get(Handler(one.label, one.name), usual) for one in handlers}
+    shown = {
+        handler: verdicts.get(handler) or verdicts.get(Handler(handler.label, handler.name), usual)
+        for handler in handlers
+    }
     if verdict is not None and found.changes is not None:
         text, address = "There were no such calls when the release was judged.", judged_range(scope, verdict)["address"]
         later = {"brief": "not compared", "text": text, "address": address}
@@ -175,14 +179,18 @@ def outside_verdict(scope: ServiceScope, comparison: Comparison) -> dict[str, st
     return {"brief": _VERDICTS[verdict], "trend": trend, "text": text, "address": scope.link(tab="releases")}
 
 
-def _change(scope: ServiceScope, one: HandlerChange, verdict: ReleaseVerdict | None) -> dict[str, str]:
-    change = {"trend": "worse" if one.is_worse else "better", "text": describe_handler(one)}
-    if one.handler == WHOLE_SERVICE:
+def _change(scope: ServiceScope, handler_change: HandlerChange, verdict: ReleaseVerdict | None) -> dict[str, str]:
+    change = {"trend": "worse" if handler_change.is_worse else "better", "text": describe_handler(handler_change)}
+    if handler_change.handler == WHOLE_SERVICE:
         return change | {"brief": f"{change['trend']} as a whole", "address": scope.link(tab="releases")}
-    line = f"{one.cause.site.file}:{one.cause.site.line}" if one.cause and one.cause.site.file else None
-    show = "failed" if one.signs.get(Measure.FAILURES, 0) > 0 else ""
-    brief = "new" if one.is_new else ", ".join(islice(_differences(one), _MAX_DIFFERENCES))
-    address = scope.endpoint(one.handler, line=line, show=show)
+    line = (
+        f"{handler_change.cause.site.file}:{handler_change.cause.site.line}"
+        if handler_change.cause and handler_change.cause.site.file
+        else None
+    )
+    show = "failed" if handler_change.signs.get(Measure.FAILURES, 0) > 0 else ""
+    brief = "new" if handler_change.is_new else ", ".join(islice(_differences(handler_change), _MAX_DIFFERENCES))
+    address = scope.endpoint(handler_change.handler, line=line, show=show)
     if verdict is not None and verdict.end_ms < scope.whole.start_ms:  # the page's range may not show the change
         judged = {
             "from": verdict.start_ms,
@@ -190,7 +198,7 @@ def _change(scope: ServiceScope, one: HandlerChange, verdict: ReleaseVerdict | N
             "release": scope.release,
             "baseline": scope.baseline,
         }
-        address = scope.endpoint(one.handler, line=line, show=show, **judged)
+        address = scope.endpoint(handler_change.handler, line=line, show=show, **judged)
     return change | {"brief": brief, "address": address}
 
 

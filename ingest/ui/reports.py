@@ -49,7 +49,7 @@ def report(request: HttpRequest) -> HttpResponse:
         found = get_report(tenant, query["service"], period)
         names = UsageReader(processes.get_querier(), (tenant,), (), "").names(period)
     except _FAILURES as error:
-        return _failed(request, context, error)
+        return _render_failure(request, context, error)
     context["services"] = [(name, visible(name)) for name in sorted({*names, query["service"]} - {""})]
     # Use absolute times in download links, so that a later download covers the same period.
     shown = {"service": query["service"], "from": period.from_ms, "until": period.until_ms}
@@ -64,7 +64,7 @@ def comparison(request: HttpRequest) -> HttpResponse:
         tenants = _tenants(request)
         found = get_explanation(*sides_of(tenants, _read(request, ComparisonFileQuery)))
     except _FAILURES as error:
-        return _failed(request, context, error)
+        return _render_failure(request, context, error)
     return _respond(request, context, {}, "|".join(tenants), lambda style: comparison_document(found, style))
 
 
@@ -85,7 +85,7 @@ def _respond(
     return render(request, "ingest/report.html", context | more)
 
 
-def _failed(request: HttpRequest, context: dict[str, Any], error: Exception) -> HttpResponse:
+def _render_failure(request: HttpRequest, context: dict[str, Any], error: Exception) -> HttpResponse:
     """Render the page with the status and message that the API would return for ``error``."""
     response = handle(error, request)
     more = {"problem": json.loads(response.content)["message"], "tenant": request.GET.get("tenant", "")}

@@ -93,7 +93,7 @@ def start(request: HttpRequest) -> HttpResponse:
     context = {
         "nav": "start",
         "origin": origin(request),
-        "snippets": [one._replace(code=fill(one.code)) for one in SNIPPETS],
+        "snippets": [snippet._replace(code=fill(snippet.code)) for snippet in SNIPPETS],
         # Not the token that the page may create, which can only push.
         "agent_command": fill(AGENT_COMMAND).replace("@TOKEN@", "YOUR_QUERY_TOKEN"),
     }

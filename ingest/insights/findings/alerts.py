@@ -48,12 +48,12 @@ def of_alerts(
     as silenced and has the lowest severity.
     """
     for group in groups:
-        firing = [one for one in group.alerts if one.alert.state is AlertState.FIRING]
+        firing = [alert for alert in group.alerts if alert.alert.state is AlertState.FIRING]
         if not firing:
             continue
-        unsilenced = [one for one in firing if one.silence is None]
+        unsilenced = [active for active in firing if active.silence is None]
         shown = unsilenced or firing
-        alerts, first = [one.alert for one in shown], shown[0]
+        alerts, first = [active.alert for active in shown], shown[0]
         page = f"/alerts?{urlencode({'rule': group.id})}"
         service = dict(common_pairs([alert.labels for alert in alerts])).get("service_name", "")
         yield Finding(

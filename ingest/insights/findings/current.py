@@ -83,7 +83,9 @@ def _is_ongoing(row: Row, taken_ms: int, now_ms: int) -> bool:
 def _rejection_chart(reason: str, hours: Sequence[HourCount], now_ms: int) -> Sparkline:
     """Chart the hourly number of profiles rejected for ``reason``, across all senders."""
     counts = {
-        one.hour_ms: float(one.count) for one in hours if one.verdict is PushStatus.REJECTED and one.reason == reason
+        hour.hour_ms: float(hour.count)
+        for hour in hours
+        if hour.verdict is PushStatus.REJECTED and hour.reason == reason
     }
     last_ms = now_ms // MS_PER_HOUR * MS_PER_HOUR
     times = range(last_ms - (_CHART_HOURS - 1) * MS_PER_HOUR, last_ms + 1, MS_PER_HOUR)

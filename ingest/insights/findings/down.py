@@ -80,7 +80,9 @@ class _DownCheck:
         self._now_ms = self._recent.end_ms
         self._known = last.by_subject
         # A service that fell silent while uploads were lost stays a suspect, however long that takes.
-        self._since_ms = {one.service: one.since_ms for one in last.suppressed if one.last_ms >= scope.succeeded_ms}
+        self._since_ms = {
+            change.service: change.since_ms for change in last.suppressed if change.last_ms >= scope.succeeded_ms
+        }
         self._since_ms |= {service: finding.since_ms for service, finding in self._known.items()}
 
     def run(self) -> CheckResult[None]:
@@ -118,7 +120,7 @@ class _DownCheck:
             return known or SuppressedChange(
                 service=service, subject=service, text=text, rules=(rule.name,), since_ms=outage.since_ms
             )
-        if outage.kind is OutageKind.VANISHED and (unconfirmed := self._unconfirmed(service, outage)):
+        if outage.kind is OutageKind.VANISHED and (unconfirmed := self._silence_finding(service, outage)):
             return unconfirmed
         return _finding(reader, sel, service, outage, outage.since_ms)
 
@@ -129,7 +131,7 @@ class _DownCheck:
         if self._scope.sources.may_be_delayed(service):
             yield SuppressionRule.UPLOADS_DELAYED
 
-    def _unconfirmed(self, service: str, outage: Outage) -> Finding | None:
+    def _silence_finding(self, service: str, outage: Outage) -> Finding | None:
         """Return the finding that a service has stopped uploading, or None if that proves that it is down."""
         around = replace(self._recent, start_ms=outage.silent_ms - OUTAGE_MS, end_ms=outage.silent_ms + OUTAGE_MS)
         silence = Silence.of(service, read_uploaders(self._reader, around), self._current_uploaders)

@@ -32,14 +32,14 @@ class HourlyProfiles:
     tenant: str
     until_ms: int
 
-    def selection(self, one: ProfileType, matchers: tuple[Matcher, ...], first: int, last: int = 0) -> Selection:
+    def selection(self, kind: ProfileType, matchers: tuple[Matcher, ...], first: int, last: int = 0) -> Selection:
         """Return a selection that starts ``first`` hours before ``until_ms`` and ends ``last`` hours before it."""
         ends = self.until_ms - first * MS_PER_HOUR, self.until_ms - last * MS_PER_HOUR
-        return Selection((self.tenant,), matchers, one, *ends)
+        return Selection((self.tenant,), matchers, kind, *ends)
 
-    def recent(self, one: ProfileType, hours: int) -> dict[str, Hours]:
+    def recent(self, kind: ProfileType, hours: int) -> dict[str, Hours]:
         """Return each service's hourly CPU usage, in cores. Hours without profiles are NaN."""
-        selection = replace(self.selection(one, (), hours), end_ms=self.until_ms - 1)
+        selection = replace(self.selection(kind, (), hours), end_ms=self.until_ms - 1)
         # The tenant's lookback limit may cut off the first hours.
         skipped = -(-(self.querier.bounds(selection)[0] - selection.start_ms) // MS_PER_HOUR)
         if skipped >= hours:
@@ -52,7 +52,7 @@ class HourlyProfiles:
             label_value(totals.groups[at], LABEL_SERVICE_NAME): cores[at] for at in np.unique(totals.group).tolist()
         }
 
-    def earlier(self, one: ProfileType, first: int, last: int, service: str | None = None) -> dict[str, Hours]:
+    def earlier(self, kind: ProfileType, first: int, last: int, service: str | None = None) -> dict[str, Hours]:
         """Return each service's hourly CPU usage, in cores, from ``first`` hours ago to ``last`` hours ago.
 
         The values come from roll-ups, which are retained longer than profiles. Hours with incomplete roll-ups are NaN.
@@ -61,7 +61,7 @@ class HourlyProfiles:
         matchers = () if service is None else (Matcher(LABEL_SERVICE_NAME, "=", service),)
         by = (LABEL_SERVICE_NAME,)
         sums = self.history.of(
-            HistoryQuery((self.tenant,), None, matchers, one, from_ms, until_ms - 1, MS_PER_HOUR, group_by=by)
+            HistoryQuery((self.tenant,), None, matchers, kind, from_ms, until_ms - 1, MS_PER_HOUR, group_by=by)
         )
         found = {}
         for line in sums.lines:
@@ -75,4 +75,4 @@ class HourlyProfiles:
 
 def drawn(hours: Hours) -> Values:
     """Convert hourly values for a sparkline: four significant digits, and None for NaN."""
-    return tuple(None if np.isnan(one) else float(f"{one:.4g}") for one in hours.tolist())
+    return tuple(None if np.isnan(value) else float(f"{value:.4g}") for value in hours.tolist())

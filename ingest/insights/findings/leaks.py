@@ -79,7 +79,7 @@ def find_leaks(processes: Sequence[StepSeries], load: ProcessLoad, now_ms: int) 
 
     ``processes`` has the memory series, in bytes, of each process of one service.
     """
-    runs = [_runs(one) for one in processes]
+    runs = [_runs(process) for process in processes]
     by_end = sorted((run for own in runs for run in own), key=lambda run: run.series.last_ms)
     restarts = _Restarts(by_end, np.array([run.series.last_ms for run in by_end]))
     for process, own in zip(processes, runs, strict=True):
@@ -112,16 +112,20 @@ class _Restarts:
         # In a rolling restart, the old process ends after the new one has started.
         first, end = self.ends_ms.searchsorted((own.first_ms - run.gap_ms, own.first_ms + MAX_PROCESS_GAP_MS + 1))
         near = [
-            one
-            for one in self.runs[first:end]
-            if one.series.first_ms < own.first_ms
-            and one.series.last_ms < own.last_ms - (0 if one.series.last_ms < own.first_ms else one.gap_ms)
-            and (one.series.labels == own.labels or not (one.ends_in_drop or run.follows_drop))
+            earlier_run
+            for earlier_run in self.runs[first:end]
+            if earlier_run.series.first_ms < own.first_ms
+            and earlier_run.series.last_ms
+            < own.last_ms - (0 if earlier_run.series.last_ms < own.first_ms else earlier_run.gap_ms)
+            and (earlier_run.series.labels == own.labels or not (earlier_run.ends_in_drop or run.follows_drop))
         ]
         host = host_of(own.labels)
         return min(
             near,
-            key=lambda one: (host_of(one.series.labels) != host, abs(one.series.last_ms - own.first_ms)),
+            key=lambda candidate: (
+                host_of(candidate.series.labels) != host,
+                abs(candidate.series.last_ms - own.first_ms),
+            ),
             default=None,
         )
 
@@ -173,7 +177,7 @@ def _across_restarts(process: StepSeries, run: _Run, restarts: _Restarts, load: 
     is_warm = run.series.last_ms - run.series.first_ms >= max(GROWTH_MINUTES * MS_PER_MINUTE, growth.length_ms / 10)
     if has_stopped or not (len(earlier) > 1 or (grows_again and is_warm)):
         return None
-    return Leak(last.labels, growth, process, tuple(one.series for one in earlier))
+    return Leak(last.labels, growth, process, tuple(candidate.series for candidate in earlier))
 
 
 def _recent_trend(series: StepSeries) -> tuple[float, float]:
@@ -202,8 +206,8 @@ def _within(process: StepSeries, processes: Sequence[StepSeries], load: ProcessL
     if is_from_start and growth.length_ms < SLOW_GROWTH_HOURS * MS_PER_HOUR and growth.added < WARM_UP_BYTES:
         return None
     # Growing to the level that older processes had is a warm-up too.
-    older = [one for one in processes if one.first_ms < process.first_ms - MAX_PROCESS_GAP_MS]
-    levels = [high_level(one.values[: one.times_ms.searchsorted(process.first_ms)]) for one in older]
+    older = [other for other in processes if other.first_ms < process.first_ms - MAX_PROCESS_GAP_MS]
+    levels = [high_level(series.values[: series.times_ms.searchsorted(process.first_ms)]) for series in older]
     if is_from_start and levels and growth.after - growth.added / 3 < statistics.median(levels):
         return None
     return Leak(process.labels, growth, process)

@@ -81,21 +81,21 @@ def _ratios(cores: Hours, usual: Hours) -> StepTotals:
     return StepTotals.regular(0, _WINDOW_HOURS[0] * MS_PER_HOUR, busy_hours, busy_hours * percent)
 
 
-def judge_load(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hours]) -> Iterator[Finding]:
+def judge_load(profiles: HourlyProfiles, kind: ProfileType, cores: Mapping[str, Hours]) -> Iterator[Finding]:
     """Yield a finding for each service with unusually high load. ``cores`` must cover at least the last day."""
-    for service in _to_read(profiles, one, cores):
-        weeks = profiles.earlier(one, (WEEKS + 1) * HOURS_OF_WEEK, 0, service).get(service)
+    for service in _to_read(profiles, kind, cores):
+        weeks = profiles.earlier(kind, (WEEKS + 1) * HOURS_OF_WEEK, 0, service).get(service)
         if weeks is None:
             continue
         weeks[-_HOURS_OF_DAY:] = cores[service][-_HOURS_OF_DAY:]  # recent roll-ups are incomplete
         if (found := unusual(weeks)) is not None:
-            yield _finding(profiles, one, service, weeks, found)
+            yield _finding(profiles, kind, service, weeks, found)
 
 
-def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hours]) -> list[str]:
+def _to_read(profiles: HourlyProfiles, kind: ProfileType, cores: Mapping[str, Hours]) -> list[str]:
     """Preselect the services whose recent load clearly exceeds the median of earlier weeks."""
     ends = [(week * HOURS_OF_WEEK + max(_WINDOW_HOURS), week * HOURS_OF_WEEK) for week in range(1, WEEKS + 1)]
-    weeks = [profiles.earlier(one, first, last) for first, last in ends]
+    weeks = [profiles.earlier(kind, first, last) for first, last in ends]
     more: dict[str, float] = {}
     for (service, of_day), hours in product(cores.items(), _WINDOW_HOURS):
         earlier = np.array([week[service][-hours:].mean() for week in weeks if service in week])
@@ -107,16 +107,16 @@ def _to_read(profiles: HourlyProfiles, one: ProfileType, cores: Mapping[str, Hou
     return sorted(more, key=lambda service: -more[service])[:_MAX_READ]
 
 
-def _finding(profiles: HourlyProfiles, one: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
+def _finding(profiles: HourlyProfiles, kind: ProfileType, service: str, weeks: Hours, found: UnusualLoad) -> Finding:
     """Build a finding about unusual load.
 
     If last week's profiles still exist, the finding names the functions whose share of CPU time has grown.
     """
     matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
-    before = profiles.selection(one, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)
-    now = profiles.selection(one, matchers, found.hours)
+    before = profiles.selection(kind, matchers, HOURS_OF_WEEK + found.hours, HOURS_OF_WEEK)
+    now = profiles.selection(kind, matchers, found.hours)
     changed = slower(whole(FunctionComparer(profiles.querier).compare(before, now, MIN_POINTS / 100)))
-    cause = "" if changed is None else f" {sentence(changed, one, MIN_POINTS / 100)}"
+    cause = "" if changed is None else f" {sentence(changed, kind, MIN_POINTS / 100)}"
     path = difference(before, now) if changed is None else explore(now, function=changed.findings[0].function)
     last_week = weeks[-HOURS_OF_WEEK - _HOURS_OF_DAY : -HOURS_OF_WEEK]
     return Finding(

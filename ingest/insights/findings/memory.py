@@ -106,20 +106,20 @@ class MemoryCheck:
     def _fine_start_ms(self) -> int:
         return (self.now_ms - _FINE_MS) // _COARSE_STEP_MS * _COARSE_STEP_MS
 
-    def _read(self, one: ProfileType, read: _Read) -> dict[Labels, StepSeries]:
+    def _read(self, kind: ProfileType, read: _Read) -> dict[Labels, StepSeries]:
         """Return the series of the last ``GROWTH_HOURS`` hours, keyed by their labels."""
         border_ms = self._fine_start_ms
         start_ms = border_ms + _FINE_MS - GROWTH_HOURS * MS_PER_HOUR
         end_ms = self.now_ms // _FINE_STEP_MS * _FINE_STEP_MS
         ranges = [(border_ms, end_ms, _FINE_STEP_MS)]
         # A range that is entirely older than the tenant's lookback limit would be rejected.
-        if self.querier.reads_all_of(Selection((self.tenant,), (), one, border_ms - _COARSE_STEP_MS, border_ms)):
+        if self.querier.reads_all_of(Selection((self.tenant,), (), kind, border_ms - _COARSE_STEP_MS, border_ms)):
             ranges.insert(0, (start_ms, border_ms, _COARSE_STEP_MS))
         found: dict[Labels, StepSeries] = {}
         for first_ms, last_ms, step_ms in ranges:
             # A point covers the step before its timestamp.
             selection = Selection(
-                (self.tenant,), (Matcher(LABEL_SERVICE_NAME, "=", self.service),), one, first_ms + step_ms, last_ms
+                (self.tenant,), (Matcher(LABEL_SERVICE_NAME, "=", self.service),), kind, first_ms + step_ms, last_ms
             )
             for line in whole(read(selection, step_ms)):
                 found[line.labels] = found[line.labels].followed_by(line) if line.labels in found else line
@@ -129,8 +129,8 @@ class MemoryCheck:
     def _cores(self) -> dict[Labels, StepSeries]:
         """The CPU usage of each instance, in cores. It is queried only if some process's memory has grown."""
         found: dict[Labels, StepSeries] = {}
-        for one in self.cpu_types:
-            for labels, line in self._read(one, partial(self.querier.step_series, group_by=_LOAD_LABELS)).items():
+        for kind in self.cpu_types:
+            for labels, line in self._read(kind, partial(self.querier.step_series, group_by=_LOAD_LABELS)).items():
                 steps_ms = np.where(line.times_ms > self._fine_start_ms, _FINE_STEP_MS, _COARSE_STEP_MS)
                 cores = replace(line, values=line.values / (steps_ms * NS_PER_MS))
                 # Profiles cover only part of the first and the last step.
@@ -176,7 +176,7 @@ class MemoryCheck:
         function = self._allocating_function(ends)
         cause = self._allocating_line(ends) or function
         name = process_name(
-            leak.running.labels, (one.labels for one in processes if one.last_ms >= leak.running.first_ms)
+            leak.running.labels, (process.labels for process in processes if process.last_ms >= leak.running.first_ms)
         )
         text = _describe(leak, f"{name} ({service})" if name else service)
         if cause:
@@ -186,7 +186,7 @@ class MemoryCheck:
         runs = [*reversed(leak.earlier), leak.running]
         since_ms = runs[0].first_ms if len(leak.earlier) > 1 else leak.growth.start_ms
         selection = Selection(
-            (self.tenant,), process_matchers(one.labels for one in runs), memory, since_ms, self.now_ms
+            (self.tenant,), process_matchers(run.labels for run in runs), memory, since_ms, self.now_ms
         )
         return Finding(
             kind=FindingKind.MEMORY,
@@ -231,8 +231,8 @@ def _chart(runs: Sequence[StepSeries], since_ms: int) -> Sparkline:
 
     The chart also shows earlier data, for up to half the length of that period.
     """
-    times_ms, first = np.unique(np.concatenate([one.times_ms for one in runs]), return_index=True)
-    values = np.concatenate([one.values for one in runs])[first]
+    times_ms, first = np.unique(np.concatenate([run.times_ms for run in runs]), return_index=True)
+    values = np.concatenate([run.values for run in runs])[first]
     end_ms = int(times_ms[-1])
     start_ms = max(int(times_ms[0]), since_ms - (end_ms - since_ms) // 2)
     line = np.interp(np.linspace(start_ms, end_ms, _CHART_POINTS), times_ms, values)

@@ -92,14 +92,16 @@ class WaitingRelease(NamedTuple):
 
 def waiting_releases(known: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[WaitingRelease]:
     """Yield the releases that wait for their verdict, each with the reason."""
-    for key, one in sorted(known.items()):
-        if one.is_waiting:
-            value = _release_of(key, one).value
-            minutes = RELEASE_MINUTES - (now_ms - one.first_seen_ms) // MS_PER_MINUTE
+    for key, assessment in sorted(known.items()):
+        if assessment.is_waiting:
+            value = _release_of(key, assessment).value
+            minutes = RELEASE_MINUTES - (now_ms - assessment.first_seen_ms) // MS_PER_MINUTE
             when = f"in {counted(minutes, 'minute')}" if minutes > 0 else "shortly"
-            when = "once there are enough profiles" if one.profiles else when
+            when = "once there are enough profiles" if assessment.profiles else when
             yield WaitingRelease(
-                one.service, value, f"{one.service} {value} will be compared with {one.before} {when}."
+                assessment.service,
+                value,
+                f"{assessment.service} {value} will be compared with {assessment.before} {when}.",
             )
 
 
@@ -108,11 +110,13 @@ def slower(found: Comparison) -> Comparison | None:
 
     Returns None if nothing got slower, or if the verdict is ``unsure``.
     """
-    grown = [one for one in found.findings if one.is_cause and one.code_points >= MIN_POINTS]
-    handlers = tuple(one for one in found.handlers or () if one.is_worse)
+    grown = [finding for finding in found.findings if finding.is_cause and finding.code_points >= MIN_POINTS]
+    handlers = tuple(change for change in found.handlers or () if change.is_worse)
     if found.verdict is ComparisonVerdict.UNSURE or not (grown or handlers):
         return None
-    return replace(found, findings=tuple(sorted(grown, key=lambda one: -one.code_points)), moved=(), handlers=handlers)
+    return replace(
+        found, findings=tuple(sorted(grown, key=lambda finding: -finding.code_points)), moved=(), handlers=handlers
+    )
 
 
 def judge_releases(
@@ -136,8 +140,8 @@ def judge_releases(
     """
     start_ms = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE
     found = dict(known)
-    types = [one for one in whole(querier.profile_types((tenant,), start_ms, now_ms)) if one.is_cpu_time]
-    recent = [Selection((tenant,), matchers, one, start_ms, now_ms) for one in types]
+    types = [kind for kind in whole(querier.profile_types((tenant,), start_ms, now_ms)) if kind.is_cpu_time]
+    recent = [Selection((tenant,), matchers, kind, start_ms, now_ms) for kind in types]
     for every in recent:
         begun = whole(releases.of(every, label)) or whole(
             releases.successions(replace(every, start_ms=now_ms - _RECENT_MS), label)
@@ -175,32 +179,36 @@ def judge_releases(
         is_waiting = last.is_waiting and not has_stopped and release.first_seen_ms >= start_ms
         return msgspec.structs.replace(last, is_withdrawn=has_stopped, is_waiting=is_waiting)
 
-    return {key: assessed(_release_of(key, one), one) for key, one in _current(found, now_ms)}
+    return {key: assessed(_release_of(key, release), release) for key, release in _current(found, now_ms)}
 
 
-def _release_of(key: str, one: ReleaseAssessment) -> Release:
-    return Release(one.service, key.removeprefix(f"{one.service}\0"), one.first_seen_ms, one.before)
+def _release_of(key: str, assessment: ReleaseAssessment) -> Release:
+    return Release(
+        assessment.service, key.removeprefix(f"{assessment.service}\0"), assessment.first_seen_ms, assessment.before
+    )
 
 
-def _is_young(one: ReleaseAssessment, now_ms: int) -> bool:
+def _is_young(assessment: ReleaseAssessment, now_ms: int) -> bool:
     # The start of a release is known only to a step, so a release that was compared could seem young again.
-    return not one.profiles and now_ms - one.first_seen_ms < RELEASE_MINUTES * MS_PER_MINUTE
+    return not assessment.profiles and now_ms - assessment.first_seen_ms < RELEASE_MINUTES * MS_PER_MINUTE
 
 
 def _current(found: Mapping[str, ReleaseAssessment], now_ms: int) -> Iterator[tuple[str, ReleaseAssessment]]:
     """Yield each service's newest release that is old enough to compare, and its newest release that is not."""
     by_age = sorted(found.items(), key=lambda item: item[1].first_seen_ms)
-    for key, one in {(one.service, _is_young(one, now_ms)): (key, one) for key, one in by_age}.values():
-        if 0 <= now_ms - one.first_seen_ms < _REPORTED_MS:
-            yield key, one
+    for key, release in {
+        (release.service, _is_young(release, now_ms)): (key, release) for key, release in by_age
+    }.values():
+        if 0 <= now_ms - release.first_seen_ms < _REPORTED_MS:
+            yield key, release
 
 
-def _sides(one: ProfileType, release: Release, label: str, tenant: str, now_ms: int) -> Iterator[Selection]:
+def _sides(kind: ProfileType, release: Release, label: str, tenant: str, now_ms: int) -> Iterator[Selection]:
     """Yield two selections with the same time range: first the previous release, then ``release``."""
     start_ms = release.first_seen_ms - max(_BEFORE_MS, now_ms - release.first_seen_ms)
     for value in (release.before, release.value):
         matchers = Matcher(LABEL_SERVICE_NAME, "=", release.service_name), Matcher(label, "=", value)
-        yield Selection((tenant,), matchers, one, start_ms, now_ms)
+        yield Selection((tenant,), matchers, kind, start_ms, now_ms)
 
 
 def _slower_destination(change: HandlerChange) -> Cause | None:

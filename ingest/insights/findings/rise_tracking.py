@@ -126,9 +126,9 @@ class RiseTracker:
         """The rises of the series. All but the last are over."""
         ended = list(self._ended)
         if ongoing := next((rise for rise in self.known if not rise.is_over), None):
-            return [*ended, self._followed(ongoing)] if ongoing.is_broken or not self._is_expired(ongoing) else ended
+            return [*ended, self._update_rise(ongoing)] if ongoing.is_broken or not self._is_expired(ongoing) else ended
         current = (_after(rise, ended) for rise in self._candidates() if not self._is_expired(rise))
-        new = next((rise for rise in map(self._followed, filter(None, current)) if not rise.is_over), None)
+        new = next((rise for rise in map(self._update_rise, filter(None, current)) if not rise.is_over), None)
         if new is None:
             return ended
         if ended and new.since_ms - ended[-1].last_ms <= RELAPSE_MS and not self._is_expired(ended[-1]):
@@ -138,7 +138,7 @@ class RiseTracker:
                 since_ms=first.since_ms,
                 detected_ms=first.detected_ms,
                 baseline_ms=first.baseline_ms,
-                episodes=_joined((*first.episodes, *new.episodes)),
+                episodes=_merge_periods((*first.episodes, *new.episodes)),
             )
         return [*ended, new]
 
@@ -171,13 +171,13 @@ class RiseTracker:
 
     @cached_property
     def _steps(self) -> StepTotals:
-        return self._extended(self.history, self.recent)
+        return self._extend_with_history(self.history, self.recent)
 
     @cached_property
     def _uploads(self) -> StepTotals:
         return self.recent if self.is_of_runs else self.read_uploads()
 
-    def _extended(self, history: StepTotals, recent: StepTotals) -> StepTotals:
+    def _extend_with_history(self, history: StepTotals, recent: StepTotals) -> StepTotals:
         """Return the recent steps, after as many hours as a baseline needs. A small failure rate needs many calls."""
         missing = BASELINE_STEPS - (0 if self.measure is Measure.FAILURES else len(recent))
         if recent.calls.sum() < BASELINE_STEPS * MAX_INDEPENDENT_CALLS / 2:  # half of these can be fast by chance
@@ -192,7 +192,7 @@ class RiseTracker:
 
     @cached_property
     def _searched(self) -> StepTotals:
-        return self._extended(self._without_ended(self.history), self._without_ended(self.recent))
+        return self._extend_with_history(self._without_ended(self.history), self._without_ended(self.recent))
 
     @cached_property
     def _sudden(self) -> tuple[ChangePoint, Severity] | None:
@@ -329,7 +329,7 @@ class RiseTracker:
 
     # ------------------------------------------------------------------------------------------------------------ end
 
-    def _followed(self, rise: Rise) -> Rise:
+    def _update_rise(self, rise: Rise) -> Rise:
         """Return a rise with its latest steps, and with its end if it is over."""
         steps = self._steps
         *earlier, (start_ms, _) = rise.episodes or [(rise.since_ms, 0)]
@@ -342,7 +342,7 @@ class RiseTracker:
         is_over = end < len(latest)
         if len(rise.episodes) >= INTERMITTENT_EPISODES:
             runs = true_runs((usual.scores(latest, level) >= CLEAR_SCORE) & (latest.ends >= rise.last_ms))
-            episodes = _joined((*rise.episodes, *(latest[run].period for run in runs)))
+            episodes = _merge_periods((*rise.episodes, *(latest[run].period for run in runs)))
             pause_ms = max((later[0] - episode[1] for episode, later in pairwise(episodes)), default=0)
             is_over &= self.now_ms - episodes[-1][1] > min(RELAPSE_MS, pause_ms + BURST_MS)
         else:
@@ -363,7 +363,7 @@ class RiseTracker:
         if confirmed_ms > high.starts[0]:  # later steps may be the recovery
             high = high[high.starts < confirmed_ms]
         excess = (high.mean - rise.before) * float(high.calls.sum() * MS_PER_MINUTE / (high.ends[-1] - high.starts[0]))
-        followed = self._with_phases(self._escalated(replace(rise, after=high.mean, excess=excess), usual))
+        followed = self._with_phases(self._escalate(replace(rise, after=high.mean, excess=excess), usual))
         if followed.is_severe and not rise.is_severe:
             return replace(
                 followed,
@@ -396,7 +396,7 @@ class RiseTracker:
         confirmed_ms = min(latest.end_ms, self.now_ms)
         return replace(rise, phase=latest, confirmed_ms=confirmed_ms, explained_ms=0 if earlier else rise.explained_ms)
 
-    def _escalated(self, rise: Rise, usual: UsualLevel) -> Rise:
+    def _escalate(self, rise: Rise, usual: UsualLevel) -> Rise:
         """Mark a rise that has become severe, or has been severe for longer than a burst."""
         start_ms = rise.episodes[-1][0]
         if rise.is_severe and (rise.is_lasting or self.now_ms - start_ms < BURST_MS):
@@ -445,7 +445,7 @@ def _after(rise: Rise, ended: Sequence[Rise]) -> Rise | None:
     return replace(rise, since_ms=episodes[0][0], episodes=episodes) if episodes else None
 
 
-def _joined(periods: Sequence[Period]) -> tuple[Period, ...]:
+def _merge_periods(periods: Sequence[Period]) -> tuple[Period, ...]:
     """Merge the periods that touch. They must be ordered by their ends."""
     joined = list(periods[:1])
     for start_ms, end_ms in periods[1:]:

@@ -132,7 +132,7 @@ class RiseCheck:
                 suppressed.append(change)
         rises.sort(key=lambda rise: (rise.measure is not Measure.FAILURES, -rise.excess))
         due = sorted(filter(_needs_cause, rises), key=lambda rise: rise.explained_ms)[:_MAX_EXPLAINED]
-        explained = tuple(self._explained(sel, rise, finds_cause=rise in due) for rise in rises)
+        explained = tuple(self._add_cause(sel, rise, finds_cause=rise in due) for rise in rises)
         return RiseResult(explained, is_suspect, tuple(suppressed))
 
     def _suppressed_change(self, tracker: RiseTracker) -> SuppressedChange | None:
@@ -157,7 +157,7 @@ class RiseCheck:
         sel = dataclasses.replace(sel, matchers=matchers, end_ms=end_ms)
         return count_slow_calls(self.querier, sel, self.release_label, limit_ns)
 
-    def _explained(self, sel: Selection, rise: Rise, finds_cause: bool) -> Rise:
+    def _add_cause(self, sel: Selection, rise: Rise, finds_cause: bool) -> Rise:
         if not _needs_cause(rise) or not self.querier.reads_all_of(self._selection(rise.baseline_ms[0])):
             return rise
         if not rise.release:

@@ -32,8 +32,8 @@ def judge_rollbacks(
     matchers: tuple[Matcher, ...] = (),
 ) -> Iterator[Finding]:
     """Yield a finding per recent rollback. Raises QueryRejectedError and UnavailableError."""
-    for one in cpu:
-        recent = Selection((tenant,), matchers, one, now_ms - LOOK_BACK_MS, now_ms)
+    for kind in cpu:
+        recent = Selection((tenant,), matchers, kind, now_ms - LOOK_BACK_MS, now_ms)
         for service, current in whole(current_releases(querier, recent, label)).items():
             rollback = current.rollback
             if rollback is None or now_ms - rollback.at_ms >= REPORTED_MS:
@@ -61,15 +61,15 @@ def replacing(
     rollback or a withdrawn canary needs no attention by itself. It is listed only to explain why a finding has
     disappeared.
     """
-    shown = {key for key, one in releases.items() if one.finding and not one.is_withdrawn}
-    shown |= {one.subject for one in listed}
-    return tuple(one for one in rollbacks if one.subject in shown)
+    shown = {key for key, assessment in releases.items() if assessment.finding and not assessment.is_withdrawn}
+    shown |= {finding.subject for finding in listed}
+    return tuple(rollback for rollback in rollbacks if rollback.subject in shown)
 
 
 def withdraw(releases: Mapping[str, ReleaseAssessment], rollbacks: Sequence[Finding]) -> dict[str, ReleaseAssessment]:
     """Mark the releases that were rolled back as withdrawn, without waiting for their profiles to stop."""
-    withdrawn = {one.subject for one in rollbacks}
+    withdrawn = {rollback.subject for rollback in rollbacks}
     return {
-        key: msgspec.structs.replace(one, is_withdrawn=True) if key in withdrawn else one
-        for key, one in releases.items()
+        key: msgspec.structs.replace(assessment, is_withdrawn=True) if key in withdrawn else assessment
+        for key, assessment in releases.items()
     }

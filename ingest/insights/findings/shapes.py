@@ -58,7 +58,7 @@ def ongoing_rise(times: F64, levels: F64, cores: F64 | None) -> Rise | None:
     if error_without_rise - errors[best] < TIMES_ERROR**2 * variance:
         return None
     margin = BOUNDED_SHAPE_PENALTY * variance + len(times) * (DRIFT_FRACTION * levels.mean()) ** 2
-    if _fit(_bounded(by_time), values, load)[0].min() + margin < errors[best]:
+    if _fit(_bounded_shapes(by_time), values, load)[0].min() + margin < errors[best]:
         return None
     correlation = float(np.corrcoef(leaks[best], load)[0, 1]) if np.ptp(load) else 0.0
     return Rise(best % len(by_time), float(sizes[best]), correlation)
@@ -73,7 +73,7 @@ def _rises(clock: F64) -> F64:
     return shapes
 
 
-def _bounded(leaks: F64) -> F64:
+def _bounded_shapes(leaks: F64) -> F64:
     """Return the bounded shapes that begin at the same times as the shapes in ``leaks``."""
     starts, ends = np.nonzero((leaks > 0) & (leaks <= 1 - PLATEAU_FRACTION))
     ramps = np.minimum(leaks[starts] / leaks[starts, ends, None], 1)

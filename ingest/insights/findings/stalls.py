@@ -108,15 +108,15 @@ class StallCheck:
         If several releases of a service are running, the finding describes the release that stalls most.
         """
         worst: dict[str, _Stalls] = {}
-        for one in sorted(self._stalls(), key=lambda one: -one.fraction):
-            worst.setdefault(one.release.service, one)
+        for stall in sorted(self._stalls(), key=lambda stall: -stall.fraction):
+            worst.setdefault(stall.release.service, stall)
         yield from map(self._finding, worst.values())
 
     @property
     def _start_ms(self) -> int:
         return (self.now_ms // _STEP_MS + 1 - _STEPS) * _STEP_MS
 
-    def _read(self, one: ProfileType, by: Iterable[str], steps: int = _STEPS) -> dict[Labels, F64]:
+    def _read(self, kind: ProfileType, by: Iterable[str], steps: int = _STEPS) -> dict[Labels, F64]:
         """Return the total of each of the last ``steps`` time steps.
 
         The totals are grouped by instance and by the labels in ``by``.
@@ -124,7 +124,7 @@ class StallCheck:
         end_ms = self._start_ms + _STEPS * _STEP_MS
         first_ms = end_ms - (steps - 1) * _STEP_MS
         names = tuple(filter(None, dict.fromkeys((LABEL_SERVICE_NAME, self.release_label, *INSTANCE_LABELS, *by))))
-        selection = Selection((self.tenant,), self.matchers, one, first_ms, end_ms)
+        selection = Selection((self.tenant,), self.matchers, kind, first_ms, end_ms)
         found = {}
         for line in whole(self.querier.select_series(selection, _STEP_MS, names, None, average=False)):
             found[tuple(pair for pair in line.labels if pair[1])] = values = np.zeros(steps)
@@ -139,8 +139,8 @@ class StallCheck:
         times_ns = self._read(STALL_TIME, sorted(CALL_LABELS))
         # CPU profiles show when an instance ran. Extra steps are read to see whether it ran before the checked period.
         active: dict[Labels, F64] = defaultdict(lambda: np.zeros(_STEPS + _GAP_STEPS + _START_STEPS))
-        for one in self.cpu_types:
-            for labels, line in self._read(one, (), _STEPS + _GAP_STEPS + _START_STEPS).items():
+        for kind in self.cpu_types:
+            for labels, line in self._read(kind, (), _STEPS + _GAP_STEPS + _START_STEPS).items():
                 active[labels] += line
         series: dict[_Release, list[Labels]] = defaultdict(list)
         for labels in times_ns.keys() & counts.keys():
@@ -152,10 +152,10 @@ class StallCheck:
             lines = {labels: np.array([counts[labels], times_ns[labels]]) for labels in series[release]}
             # Stalls during start-up cause no finding. But if other stalls cause a finding, its figures include the
             # start-up stalls.
-            found = _summed(release, {labels: line * warm[instance_of(labels)] for labels, line in lines.items()})
+            found = _sum_stalls(release, {labels: line * warm[instance_of(labels)] for labels, line in lines.items()})
             if found.is_recurring:
                 is_since = np.arange(_STEPS) >= found.first_step
-                yield _summed(release, {labels: line * is_since for labels, line in lines.items()})
+                yield _sum_stalls(release, {labels: line * is_since for labels, line in lines.items()})
 
     def _release_of(self, labels: Labels) -> _Release:
         return _Release(label_value(labels, LABEL_SERVICE_NAME), label_value(labels, self.release_label))
@@ -198,7 +198,7 @@ class StallCheck:
         )
 
 
-def _summed(release: _Release, series: Mapping[Labels, F64]) -> _Stalls:
+def _sum_stalls(release: _Release, series: Mapping[Labels, F64]) -> _Stalls:
     """Add up the stalls of several series.
 
     Each array in ``series`` has two rows: stall counts, and stall durations in nanoseconds.

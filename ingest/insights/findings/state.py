@@ -105,13 +105,13 @@ class FindingsState:
                 findings = tuple(rise_findings(key.service, row.result.state or ()))
             elif key.check == RISES.name:
                 rises[key.service] = [rise for rise in row.result.state or () if not rise.is_over]
-            yield from (self._marked(finding, key) for finding in findings)
+            yield from (self._mark_finding(finding, key) for finding in findings)
         for finding in with_rises(
             [finding for release in self.releases.values() for finding in release.findings], rises
         ):
-            yield self._marked(finding, CheckKey(RISES.name, finding.service))
+            yield self._mark_finding(finding, CheckKey(RISES.name, finding.service))
 
-    def _marked(self, finding: Finding, key: CheckKey) -> Finding:
+    def _mark_finding(self, finding: Finding, key: CheckKey) -> Finding:
         if key.is_staging and self.has_staging(finding.service):  # production may have the same finding
             return msgspec.structs.replace(finding, is_muted=True, subject=f"{finding.subject}\0staging")
         is_muted = key.is_staging or (key.service in self.services and self.services[key.service].muted == {True})

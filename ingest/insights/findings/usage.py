@@ -36,15 +36,15 @@ def check_usage(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]
     cpu = [kind for kind in types if kind.is_cpu_time]
     found: list[Finding] = []
     sent: dict[str, Hours] = {}
-    for one in cpu:
-        cores = profiles.recent(one, _RECENT_HOURS)
-        found += judge_load(profiles, one, {service: np.nan_to_num(line) for service, line in cores.items()})
+    for cpu_type in cpu:
+        cores = profiles.recent(cpu_type, _RECENT_HOURS)
+        found += judge_load(profiles, cpu_type, {service: np.nan_to_num(line) for service, line in cores.items()})
         _merge_into(sent, cores)
 
     def history() -> dict[str, Hours]:
         earlier: dict[str, Hours] = {}
-        for one in cpu:
-            _merge_into(earlier, profiles.earlier(one, HISTORY_HOURS, _RECENT_HOURS))
+        for kind in cpu:
+            _merge_into(earlier, profiles.earlier(kind, HISTORY_HOURS, _RECENT_HOURS))
         return earlier
 
     return last.followed_by([*found, *judge_senders(sent, history, sources.last_pushes_ms(), profiles.until_ms)])

@@ -57,7 +57,7 @@ class CheckRun:
         for last in map(self.state.row, self.due()):
             if (started := monotonic()) >= deadline:
                 break
-            row = self._checked(last, sources)
+            row = self._run_check(last, sources)
             if self._is_new_interval(last) or (row.result, row.problem) != (last.result, last.problem):
                 # A timeout says nothing about the cost of the next attempt.
                 changes[row.key] = replace(row, took_ms=0 if row.problem else round(1000 * (monotonic() - started)))
@@ -101,7 +101,7 @@ class CheckRun:
     def _sent(self, key: CheckKey) -> ServiceInventory:
         return self.state.services.get(key.service) or ServiceInventory()
 
-    def _checked(self, last: CheckRow[Any], sources: CheckSources) -> CheckRow[Any]:
+    def _run_check(self, last: CheckRow[Any], sources: CheckSources) -> CheckRow[Any]:
         check, key, now_ms = self.check, last.key, self.now_ms
         is_late = 0 < last.succeeded_ms < now_ms - self.interval_ms - _INTERRUPTION_MS
         was_interrupted = is_late or last.result.lacks_uploads

@@ -125,7 +125,10 @@ def read_hanging_server(
     """Return the server in whose client a handler is stuck, if it has stopped responding to several services."""
     half = sum(stack.value for stack in stacks) / 2
     for systems, files in _CLIENT_FILES.items():
-        if sum(one.value for one in stacks if any(files.search(frame.file) for frame in one.stack.frames)) <= half:
+        if (
+            sum(stack.value for stack in stacks if any(files.search(frame.file) for frame in stack.stack.frames))
+            <= half
+        ):
             continue
         everyone = replace(_before(sel, symptom), matchers=(environment_matcher(symptom.is_muted),), end_ms=sel.end_ms)
         [rows] = reader.rows(everyone, (DESTINATION_OUTCOMES,), (LABEL_SERVICE_NAME,), MS_PER_MINUTE // 4)

@@ -45,8 +45,8 @@ def track(
     closed = [incident for incident in known if incident.closed_ms]
     unclosed = [incident for incident in known if not incident.closed_ms]
     unclosed.sort(key=lambda incident: (not incident.fired_ms, incident.found_ms, incident.id))
-    assigned = _assigned(unclosed, closed, _carried_over(unclosed, closed, symptoms, now_ms), now_ms)
-    advanced = [_advanced(incident, has_recovered, now_ms) for incident in assigned]
+    assigned = _assign_symptoms(unclosed, closed, _carried_over(unclosed, closed, symptoms, now_ms), now_ms)
+    advanced = [_advance_incident(incident, has_recovered, now_ms) for incident in assigned]
     return [*closed, *(replace(incident, elsewhere=_elsewhere(incident, advanced)) for incident in advanced)]
 
 
@@ -59,10 +59,10 @@ def _carried_over(
     # A victim may stay listed after its incident has closed, if it has too few calls to prove its recovery.
     settled = {(symptom.key, symptom.last_ms) for incident in closed for symptom in incident.symptoms}
     current = (symptom for symptom in symptoms if (symptom.key, symptom.last_ms) not in settled)
-    return [_continued(replace(symptom, found_ms=now_ms), previous.get(symptom.key)) for symptom in current]
+    return [_carry_over_history(replace(symptom, found_ms=now_ms), previous.get(symptom.key)) for symptom in current]
 
 
-def _assigned(
+def _assign_symptoms(
     unclosed: Sequence[Incident], closed: Sequence[Incident], symptoms: Sequence[Symptom], now_ms: int
 ) -> Iterator[Incident]:
     """Yield the incidents with their current symptoms. A group that continues none opens one."""
@@ -73,7 +73,7 @@ def _assigned(
     for group in group_symptoms(symptoms):
         match = next((incident for incident in unclosed if _is_continued_by(incident, group)), None)
         if match is None:
-            incidents.append(match := _opened(group, closed, now_ms))
+            incidents.append(match := _open_incident(group, closed, now_ms))
         for symptom in group:
             owner = match if symptom is group[0] else recovering.get(symptom.key, match)
             members[announced.get(symptom.key, owner).id].append(symptom)
@@ -83,7 +83,7 @@ def _assigned(
             yield _with_symptoms(incident, members[incident.id])
 
 
-def _continued(symptom: Symptom, previous: Symptom | None) -> Symptom:
+def _carry_over_history(symptom: Symptom, previous: Symptom | None) -> Symptom:
     """Add what a finding forgets: its worst phase, its figure before the recovery, or its episodes."""
     if previous is None:
         return symptom
@@ -135,7 +135,7 @@ def _recovering_victims(incident: Incident, symptoms: Sequence[Symptom]) -> Iter
 def _is_continued_by(incident: Incident, group: Sequence[Symptom]) -> bool:
     """Return whether a group has the incident's culprit, or is led by a victim that has not recovered yet."""
     leader, culprit = group[0], incident.culprit
-    if any(_takes_over(symptom, culprit) for symptom in group):
+    if any(_is_successor(symptom, culprit) for symptom in group):
         return True
     is_victim = any(
         symptom.key == leader.key and (not symptom.is_over or symptom.last_ms >= leader.episode_ms)
@@ -145,7 +145,7 @@ def _is_continued_by(incident: Incident, group: Sequence[Symptom]) -> bool:
     return is_victim and bool(incident.fired_ms or culprit.is_over or leader.callee or leader.waits_for_pool)
 
 
-def _takes_over(symptom: Symptom, culprit: Symptom) -> bool:
+def _is_successor(symptom: Symptom, culprit: Symptom) -> bool:
     """Memory that runs out shows as a forecast and as a death in turn, and a crash loop begins with single deaths."""
     if symptom.is_unconfirmed != culprit.is_unconfirmed:
         return False
@@ -157,7 +157,7 @@ def _takes_over(symptom: Symptom, culprit: Symptom) -> bool:
     )
 
 
-def _opened(group: Sequence[Symptom], closed: Sequence[Incident], now_ms: int) -> Incident:
+def _open_incident(group: Sequence[Symptom], closed: Sequence[Incident], now_ms: int) -> Incident:
     culprit = group[0]
     is_relapse = any(symptom.key == culprit.key for incident in closed for symptom in incident.symptoms)
     return Incident(
@@ -173,7 +173,7 @@ def _with_symptoms(incident: Incident, current: Sequence[Symptom]) -> Incident:
     keys, culprit = {symptom.key for symptom in current}, incident.culprit
     past = [replace(symptom, is_over=True) for symptom in incident.symptoms if symptom.key not in keys]
     symptoms = [*current, *past[:_MAX_PAST_SYMPTOMS]]
-    groups = (group for group in group_symptoms(current) if any(_takes_over(own, culprit) for own in group))
+    groups = (group for group in group_symptoms(current) if any(_is_successor(own, culprit) for own in group))
     leader = next(groups, [culprit])[0]
     if (leader.kind, culprit.kind) == (SymptomKind.DYING, SymptomKind.DOWN) and leader.last_ms <= culprit.last_ms:
         leader = culprit  # the deaths of an outage stay listed after it
@@ -200,7 +200,7 @@ def _ongoing(incident: Incident, now_ms: int) -> list[Symptom]:
     return [symptom for symptom in incident.symptoms if _goes_on(symptom, incident.culprit, now_ms)]
 
 
-def _advanced(incident: Incident, has_recovered: Callable[[Symptom], bool], now_ms: int) -> Incident:
+def _advance_incident(incident: Incident, has_recovered: Callable[[Symptom], bool], now_ms: int) -> Incident:
     current = _ongoing(incident, now_ms)
     if not current:
         return _ending(replace(incident, quiet_ms=incident.quiet_ms or now_ms), has_recovered, now_ms)
@@ -208,9 +208,9 @@ def _advanced(incident: Incident, has_recovered: Callable[[Symptom], bool], now_
     if not incident.fired_ms:
         if first_rule(_opening_rules(incident, current, now_ms)) is not None:
             return incident
-        return _announced(replace(incident, fired_ms=now_ms, fired_labels=incident.labels))
+        return _record_announcement(replace(incident, fired_ms=now_ms, fired_labels=incident.labels))
     if incident.announced_harm is None and ("severity", "critical") in incident.fired_labels:
-        return _announced(incident)
+        return _record_announcement(incident)
     if not incident.announced_services:  # an earlier version has announced it
         incident = replace(incident, announced_services=_named_services(incident))
     if incident.announced_failures is None:  # likewise
@@ -218,7 +218,7 @@ def _advanced(incident: Incident, has_recovered: Callable[[Symptom], bool], now_
     worse = [symptom for symptom in current if _is_news(symptom, incident)]
     news = sorted({symptom.service for symptom in (*worse, *_new_failures(incident, current))})
     if news and _may_escalate(incident, now_ms):
-        return _announced(
+        return _record_announcement(
             replace(incident, escalations_ms=(*incident.escalations_ms, now_ms), newly_broken=tuple(news))
         )
     return incident
@@ -231,7 +231,7 @@ def _may_escalate(incident: Incident, now_ms: int) -> bool:
     return sent < _MAX_ESCALATIONS and now_ms - incident.escalations_ms[-1] >= _ESCALATION_PAUSE_MS
 
 
-def _announced(incident: Incident) -> Incident:
+def _record_announcement(incident: Incident) -> Incident:
     """Record what the message that is now due says."""
     current = [symptom for symptom in incident.symptoms if not symptom.is_over]
     harm = max(incident.announced_harm or Harm.MILD, *(symptom.harm for symptom in current))

@@ -46,7 +46,7 @@ def plain(pieces: Iterable[Piece]) -> str:
 
 def headline(incident: Incident) -> Iterator[Piece]:
     """Yield who is in which trouble, as the subject and the rest."""
-    lead, *others = _reported(incident)
+    lead, *others = _symptoms_to_report(incident)
     is_past, dead = bool(incident.quiet_ms), _dead_together(incident)
     if (blaming := _blaming(incident)) and blaming.cause.server:
         yield _name(blaming.callee or blaming.cause.server.title)
@@ -67,12 +67,12 @@ def headline(incident: Incident) -> Iterator[Piece]:
 
 def _blaming(incident: Incident) -> Symptom | None:
     """Return the symptom that blames a server for the incident, if there is one."""
-    lead, *others = _reported(incident)
+    lead, *others = _symptoms_to_report(incident)
     causes = (lead, *(symptom for symptom in others if symptom.key == incident.culprit.key))
     return None if lead.is_death else next((symptom for symptom in causes if symptom.cause.server), None)
 
 
-def _listed(names: Sequence[str]) -> Iterator[Piece]:
+def _list_pieces(names: Sequence[str]) -> Iterator[Piece]:
     for position, name in enumerate(names[:_MAX_DEAD_SERVICES]):
         yield from (_separator(position, len(names)), _name(name))
     yield _words(f" and {unnamed} more" if (unnamed := len(names) - _MAX_DEAD_SERVICES) > 0 else "")
@@ -82,9 +82,9 @@ def _server_toll(symptoms: Sequence[Symptom], is_past: bool) -> Iterator[Piece]:
     broken = sorted({symptom.service for symptom in symptoms if symptom.harm >= Harm.BROKEN})
     affected = sorted({symptom.service for symptom in symptoms}.difference(broken))
     if broken:
-        yield from (_words("It broke " if is_past else "It breaks "), *_listed(broken))
+        yield from (_words("It broke " if is_past else "It breaks "), *_list_pieces(broken))
     if affected:
-        yield from (_words(f"{', and' if broken else 'It'} affect{'ed' if is_past else 's'} "), *_listed(affected))
+        yield from (_words(f"{', and' if broken else 'It'} affect{'ed' if is_past else 's'} "), *_list_pieces(affected))
     yield _words(".")
 
 
@@ -96,7 +96,7 @@ def _subject(incident: Incident, lead: Symptom) -> str:
     return (lead.callee or destination) if is_shared else lead.service
 
 
-def _reported(incident: Incident) -> list[Symptom]:
+def _symptoms_to_report(incident: Incident) -> list[Symptom]:
     """Return the leading symptom and those that go on, or all once the incident has ended."""
     lead, *others = incident.described
     return [lead, *(symptom for symptom in others if incident.quiet_ms or not symptom.is_over)]
@@ -104,7 +104,7 @@ def _reported(incident: Incident) -> list[Symptom]:
 
 def _dead_together(incident: Incident) -> list[Symptom]:
     """Return the symptoms about dead processes if the incident is about those of several services."""
-    symptoms = _reported(incident)
+    symptoms = _symptoms_to_report(incident)
     dead = [symptom for symptom in symptoms if symptom.is_death]
     return dead if symptoms[0].is_death and len({symptom.service for symptom in dead}) > 1 else []
 
@@ -124,7 +124,7 @@ def _death_toll(dead: Sequence[Symptom]) -> Iterator[Piece]:
 
 def effects(incident: Incident) -> Iterator[Piece]:
     """Yield the sentences about the other routes and services, if there are any."""
-    (culprit, *others), is_past, dead = _reported(incident), bool(incident.quiet_ms), _dead_together(incident)
+    (culprit, *others), is_past, dead = _symptoms_to_report(incident), bool(incident.quiet_ms), _dead_together(incident)
     if _blaming(incident):
         yield from _server_toll([culprit, *others], is_past)
         return
@@ -206,7 +206,7 @@ def cause(symptom: Symptom) -> Iterator[Piece]:
 
 def summary(incident: Incident) -> Iterator[Piece]:
     """Yield the whole message, without its link."""
-    lead, is_past = _reported(incident)[0], bool(incident.quiet_ms)
+    lead, is_past = _symptoms_to_report(incident)[0], bool(incident.quiet_ms)
     subject, *predicate = headline(incident)
     yield from (subject, *predicate, _words(f" {_period(incident, lead)}: "))
     if subject.text != lead.service or len(predicate) > 1:
@@ -222,7 +222,7 @@ def summary(incident: Incident) -> Iterator[Piece]:
 
 def _culprit_details(incident: Incident) -> Iterator[Piece]:
     """Yield the sentences about the culprit, unless it leads, and about other symptoms of the leading handler."""
-    lead, *others = _reported(incident)
+    lead, *others = _symptoms_to_report(incident)
     culprit, is_past = incident.culprit, bool(incident.quiet_ms)
     for symptom in others:
         if symptom.key == culprit.key and not (symptom.is_death and lead.is_death):
@@ -238,7 +238,7 @@ def _culprit_details(incident: Incident) -> Iterator[Piece]:
 
 def _victim_details(incident: Incident) -> Iterator[Piece]:
     """Yield the figures of the worst victim in each service, for a few services. Those that are news are preferred."""
-    lead, *others = _reported(incident)
+    lead, *others = _symptoms_to_report(incident)
     is_past = bool(incident.quiet_ms)
     victims = [other for other in others if _needs_figures(incident, lead, other)]
     victims.sort(key=lambda victim: (victim.harm, victim.added))
@@ -257,7 +257,7 @@ def _other_failures(incident: Incident, worst: Sequence[Symptom], shown: Sequenc
 
     ``worst`` has the worst victim of each service, and ``shown`` those of them that already have a sentence.
     """
-    lead, *others = reported = _reported(incident)
+    lead, *others = reported = _symptoms_to_report(incident)
     is_past = bool(incident.quiet_ms)
     of_lead = [
         other
@@ -276,7 +276,7 @@ def _other_failures(incident: Incident, worst: Sequence[Symptom], shown: Sequenc
             failure.title if failure.service == lead.service else f"{failure.service} {failure.title}"
             for failure in rest
         ]
-        yield from (_words(f" Also {'failed' if is_past else 'failing'}: "), *_listed(titles), _words("."))
+        yield from (_words(f" Also {'failed' if is_past else 'failing'}: "), *_list_pieces(titles), _words("."))
 
 
 def _victim_sentence(lead: Symptom, victim: Symptom, is_past: bool, has_cause: bool) -> Iterator[Piece]:

@@ -65,7 +65,7 @@ class CallCosts:
         Without ``by_method``, each route has one row.
         """
         log = QueryLog()
-        counted = with_zeros(self._counted(sel, (release_label,) if release_label else (), list(Measure), log))
+        counted = with_zeros(self._read_counts(sel, (release_label,) if release_label else (), list(Measure), log))
         if counted.source is CallSource.NONE:
             return log.result(CallTable(counted.source, counted.start_ms, counted.end_ms, notes=(counted.problem,)))
         table = CallTable(
@@ -92,9 +92,11 @@ class CallCosts:
             note = "This profile type measures an amount in use, so it cannot be divided by calls."
             return QueryResult(Denominator(None, sel, (note,)), SourceReport(), 0)
         log = QueryLog()
-        return log.result(denominator_of(self._counted(sel, (), (), log), sel))
+        return log.result(denominator_of(self._read_counts(sel, (), (), log), sel))
 
-    def _counted(self, sel: Selection, by: Sequence[str], measures: Sequence[Measure], log: QueryLog) -> CountedCalls:
+    def _read_counts(
+        self, sel: Selection, by: Sequence[str], measures: Sequence[Measure], log: QueryLog
+    ) -> CountedCalls:
         """Read the call counts of a selection.
 
         For CPU time, only the part of the range that has profiles is read, so that the steps are as short as possible.

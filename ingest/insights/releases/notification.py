@@ -75,10 +75,10 @@ class ReleaseWatch:
         """
         now_ms = self._now_ms()
         start_ms = now_ms - LOOK_BACK_MS
-        for one in self._querier.profile_types((tenant,), start_ms, now_ms).value:
-            if not one.is_cpu_time:
+        for kind in self._querier.profile_types((tenant,), start_ms, now_ms).value:
+            if not kind.is_cpu_time:
                 continue
-            every = Selection((tenant,), (), one, start_ms, now_ms)
+            every = Selection((tenant,), (), kind, start_ms, now_ms)
             for release in self._releases.of(every, label).value:
                 if now_ms - release.first_seen_ms >= WARM_UP_MS and not self._outbox.is_sent(tenant, release):
                     self._notify(every, release, label)
@@ -121,8 +121,8 @@ def message_of(
         "before": release.before,
         "first_seen_ms": release.first_seen_ms,
         "verdict": found.verdict.value,
-        "findings": [function_document(one) for one in found.findings[:_MAX_FINDINGS]],
-        "handlers": [handler_document(one) for one in (found.handlers or ())[:_MAX_FINDINGS]],
+        "findings": [function_document(finding) for finding in found.findings[:_MAX_FINDINGS]],
+        "handlers": [handler_document(change) for change in (found.handlers or ())[:_MAX_FINDINGS]],
         "is_withdrawn": status.is_withdrawn,
         "is_rollback": status.is_rollback,
     }

@@ -32,13 +32,13 @@ _SIDES: Final = (
     Column("Side", "name"),
     Column("Labels"),
     Column("Time"),
-    *(Column(one, "number") for one in ("Profiles", "Total")),
+    *(Column(title, "number") for title in ("Profiles", "Total")),
 )
 
 
-def comparison_document(one: Explanation, style: Style) -> Document:
+def comparison_document(explanation: Explanation, style: Style) -> Document:
     """Return a comparison as a standalone document."""
-    kind = one.right.profile_type
+    kind = explanation.right.profile_type
     assert kind is not None
     rows: list[list[Content]] = [
         [
@@ -48,14 +48,17 @@ def comparison_document(one: Explanation, style: Style) -> Document:
             str(size.profiles),
             quantity(size.total, kind.sample_unit),
         ]
-        for name, selection, size in (("A, before", one.left, one.found.left), ("B, after", one.right, one.found.right))
+        for name, selection, size in (
+            ("A, before", explanation.left, explanation.found.left),
+            ("B, after", explanation.right, explanation.found.right),
+        )
     ]
     return Document(
         title="Comparison",
         subtitle=style.escape(kind.id) + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
-        file_name=f"comparison-{format_time(one.right.end_ms, '%Y-%m-%d-%H%M', style.zone)}",
+        file_name=f"comparison-{format_time(explanation.right.end_ms, '%Y-%m-%d-%H%M', style.zone)}",
         sections=[
-            comparison_section("What changed", one, ("A, before", "B, after"), style),
+            comparison_section("What changed", explanation, ("A, before", "B, after"), style),
             Section("What was compared", table=table(_SIDES, rows)),
         ],
         footnotes=[SHARES],
@@ -63,29 +66,33 @@ def comparison_document(one: Explanation, style: Style) -> Document:
 
 
 def comparison_section(
-    title: str, one: Explanation, captions: tuple[str, str], style: Style, cores: float | None = None
+    title: str, explanation: Explanation, captions: tuple[str, str], style: Style, cores: float | None = None
 ) -> Section:
     """Return a report section with a comparison's summary, functions and flame graphs.
 
     ``cores`` is the CPU usage of the comparison's right side.
     """
-    others = (describe_handler(other, escape=style.escape) for other in (one.found.handlers or ())[MAX_DESCRIBED:])
+    others = (
+        describe_handler(other, escape=style.escape) for other in (explanation.found.handlers or ())[MAX_DESCRIBED:]
+    )
     return Section(
         title,
-        verdict=one.found.verdict.value,
-        lead=comparison_summary(one, style),
-        sentences=list(filter(None, (one.found.why_unsure, caveat(one.found, style.escape), *others))),
-        table=_functions(one, style, cores),
-        flames=_pictures(one, captions, style),
-        link=Text("Open the comparison", url) if (url := style.url(difference(one.left, one.right))) else None,
+        verdict=explanation.found.verdict.value,
+        lead=comparison_summary(explanation, style),
+        sentences=list(filter(None, (explanation.found.why_unsure, caveat(explanation.found, style.escape), *others))),
+        table=_functions(explanation, style, cores),
+        flames=_pictures(explanation, captions, style),
+        link=Text("Open the comparison", url)
+        if (url := style.url(difference(explanation.left, explanation.right)))
+        else None,
     )
 
 
-def comparison_summary(one: Explanation, style: Style) -> str:
+def comparison_summary(explanation: Explanation, style: Style) -> str:
     """Summarize a comparison in words."""
-    kind = one.right.profile_type
+    kind = explanation.right.profile_type
     assert kind is not None
-    return sentence(one.found, kind, SMALLEST_CHANGE, escape=style.escape)
+    return sentence(explanation.found, kind, SMALLEST_CHANGE, escape=style.escape)
 
 
 def source_location(line: Line, style: Style) -> str:
@@ -93,11 +100,11 @@ def source_location(line: Line, style: Style) -> str:
     return style.escape(f"{line.file}:{line.line}" if line.line else line.file)
 
 
-def _functions(one: Explanation, style: Style, cores: float | None) -> Table | None:
+def _functions(explanation: Explanation, style: Style, cores: float | None) -> Table | None:
     def row(found: FunctionChange) -> list[Content]:
-        side = one.left if found.change is ChangeKind.GONE else one.right
-        added = cores * one.added_share(found) if cores is not None and found.is_cause else None
-        lines = one.lines.get(found.function, ())
+        side = explanation.left if found.change is ChangeKind.GONE else explanation.right
+        added = cores * explanation.added_share(found) if cores is not None and found.is_cause else None
+        lines = explanation.lines.get(found.function, ())
         return [
             Text(style.escape(found.function), style.url(explore(side, function=found.function))),
             f"{100 * found.left_share:.1f} %",
@@ -111,10 +118,12 @@ def _functions(one: Explanation, style: Style, cores: float | None) -> Table | N
             ("" if found.code_points else "load") if found.is_certain else "may be chance",
         ]
 
-    return table(_COLUMNS, [row(found) for found in one.functions])
+    return table(_COLUMNS, [row(found) for found in explanation.functions])
 
 
-def _pictures(one: Explanation, captions: tuple[str, str], style: Style) -> list[FlameGraphPicture]:
-    marks = {found.function: "grew" if found.points > 0 else "shrank" for found in one.functions if found.is_certain}
-    sides = () if one.graphs is None else zip(one.graphs, captions, strict=True)
+def _pictures(explanation: Explanation, captions: tuple[str, str], style: Style) -> list[FlameGraphPicture]:
+    marks = {
+        found.function: "grew" if found.points > 0 else "shrank" for found in explanation.functions if found.is_certain
+    }
+    sides = () if explanation.graphs is None else zip(explanation.graphs, captions, strict=True)
     return [flames(graph, caption, marks, style.escape) for graph, caption in sides if graph.total > 0]

@@ -53,16 +53,16 @@ Content = str | Text | list[Text] | Chart
 
 def table(columns: Sequence[Column], rows: Sequence[Sequence[Content]]) -> Table | None:
     """Build a table, omitting empty columns. Returns None if there are no rows."""
-    cells = [[_cell(column, one) for column, one in zip(columns, row, strict=True)] for row in rows]
+    cells = [[_cell(column, content) for column, content in zip(columns, row, strict=True)] for row in rows]
     is_used = [any(row[at].lines or row[at].chart for row in cells) for at in range(len(columns))]
-    return Table([[one for one, used in zip(row, is_used, strict=True) if used] for row in cells]) if rows else None
+    return Table([[cell for cell, used in zip(row, is_used, strict=True) if used] for row in cells]) if rows else None
 
 
 def _cell(column: Column, content: Content) -> Cell:
     if isinstance(content, Chart):
         return Cell(column, chart=content)
     lines = content if isinstance(content, list) else [content if isinstance(content, Text) else Text(content)]
-    return Cell(column, [one for one in lines if one.text])
+    return Cell(column, [line for line in lines if line.text])
 
 
 class Figure(NamedTuple):

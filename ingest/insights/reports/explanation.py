@@ -54,23 +54,25 @@ class Explanation:
 
         If no cause was identified, these are the functions that changed most.
         """
-        return ([one for one in self.found.findings if one.is_cause] or list(self.found.findings))[:_MAX_FUNCTIONS]
+        return ([finding for finding in self.found.findings if finding.is_cause] or list(self.found.findings))[
+            :_MAX_FUNCTIONS
+        ]
 
-    def added_share(self, one: FunctionChange) -> float:
+    def added_share(self, change: FunctionChange) -> float:
         """Return the cost that a function added at equal load, as a share of the new total.
 
         The added cost is larger than the plain difference in shares. A function that grows from 10 % to 55 % has added
         50 % of the new total, not 45 %, because its old cost is only 5 % of the new total. The load is estimated from
         the code that did not change.
         """
-        if one.within is not None:
-            return one.right_share * (1 - _odds(one.within.left_share) / _odds(one.within.right_share))
+        if change.within is not None:
+            return change.right_share * (1 - _odds(change.within.left_share) / _odds(change.within.right_share))
         causes = [cause for cause in self.found.findings if cause.is_cause]
         before = 1 - sum(cause.left_share for cause in causes)
         after = 1 - sum(cause.right_share for cause in causes)
         scale = after / before if min(before, after) >= _MIN_UNCHANGED else 1.0
-        added = one.right_share - one.left_share * scale
-        return added if added * one.points > 0 else one.points / 100
+        added = change.right_share - change.left_share * scale
+        return added if added * change.points > 0 else change.points / 100
 
     @property
     def added_by_change(self) -> float | None:
@@ -107,15 +109,15 @@ class Explainer:
         """Compare two selections. The result has no source lines or flame graphs yet."""
         return Explanation(left, right, whole(self.comparer.compare(left, right, SMALLEST_CHANGE)))
 
-    def with_lines(self, one: Explanation) -> Explanation:
+    def with_lines(self, explanation: Explanation) -> Explanation:
         """Add the source lines of the changed functions. For a removed function, the lines come from the baseline."""
-        gone = [found.function for found in one.functions if found.change is ChangeKind.GONE]
-        there = [found.function for found in one.functions if found.change is not ChangeKind.GONE]
-        return replace(one, lines=self._lines(one.left, gone) | self._lines(one.right, there))
+        gone = [found.function for found in explanation.functions if found.change is ChangeKind.GONE]
+        there = [found.function for found in explanation.functions if found.change is not ChangeKind.GONE]
+        return replace(explanation, lines=self._lines(explanation.left, gone) | self._lines(explanation.right, there))
 
-    def with_graphs(self, one: Explanation) -> Explanation:
+    def with_graphs(self, explanation: Explanation) -> Explanation:
         """Add the flame graphs of both sides."""
-        return replace(one, graphs=(self.graph(one.left), self.graph(one.right)))
+        return replace(explanation, graphs=(self.graph(explanation.left), self.graph(explanation.right)))
 
     def graph(self, selection: Selection) -> FlameGraph:
         """Return a flame graph with the tenant's default node limit."""
@@ -130,13 +132,13 @@ class Explainer:
             of = lines_of_function(profile, name, _MAX_LINES)
             found[name] = tuple(
                 Line(
-                    one.file,
-                    one.line,
-                    one.total_value / of.total_value,
-                    (repository and source_address(repository, one.file, one.line)) or "",
+                    line.file,
+                    line.line,
+                    line.total_value / of.total_value,
+                    (repository and source_address(repository, line.file, line.line)) or "",
                 )
-                for one in sorted(of.lines, key=lambda one: -one.total_value)
-                if one.file and one.total_value >= _MIN_OF_A_LINE * of.total_value
+                for line in sorted(of.lines, key=lambda line: -line.total_value)
+                if line.file and line.total_value >= _MIN_OF_A_LINE * of.total_value
             )
         return found
 

@@ -23,10 +23,11 @@ def as_markdown(document: Document) -> str:
 def _blocks(document: Document) -> Iterator[str]:
     yield f"# {document.title}"
     yield document.subtitle
-    yield from (f"> {one}" for one in document.warnings)
-    yield "\n".join(f"- {one}" for one in document.summary)
+    yield from (f"> {warning}" for warning in document.warnings)
+    yield "\n".join(f"- {sentence}" for sentence in document.summary)
     yield " · ".join(
-        f"{one.title}: **{one.value}**" + (f" ({one.note})" if one.note else "") for one in document.figures
+        f"{figure.title}: **{figure.value}**" + (f" ({figure.note})" if figure.note else "")
+        for figure in document.figures
     )
     if document.chart is not None:
         yield f"Cores over time: {document.chart.bars}"
@@ -45,9 +46,9 @@ def _section(section: Section) -> Iterator[str]:
 
 def _table(table: Table) -> str:
     rows = [
-        [one.title for one in table.columns],
-        ["---:" if one.kind == "number" else "---" for one in table.columns],
-        *([_cell(one) for one in row] for row in table.rows),
+        [column.title for column in table.columns],
+        ["---:" if column.kind == "number" else "---" for column in table.columns],
+        *([_cell(cell) for cell in row] for row in table.rows),
     ]
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
@@ -56,5 +57,5 @@ def _cell(cell: Cell) -> str:
     return cell.chart.bars if cell.chart is not None else ", ".join(map(_text, cell.lines)).replace("|", "\\|")
 
 
-def _text(one: Text) -> str:
-    return f"[{one.text}]({quote(one.url, safe='%/:?&=#+,@~;')})" if one.url else one.text
+def _text(text: Text) -> str:
+    return f"[{text.text}]({quote(text.url, safe='%/:?&=#+,@~;')})" if text.url else text.text

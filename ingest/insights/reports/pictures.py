@@ -55,26 +55,28 @@ class FlameGraphPicture:
 
 def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> FlameGraphPicture:
     """Lay out a flame graph. A graph that is too deep is cropped to the rows around its widest highlighted frame."""
-    drawn = [one for one in frames(graph) if one.total > 0 and one.total >= _MIN_DRAWN * graph.total]
-    rows = max((one.depth + 1 for one in drawn), default=0)
-    widest = max((one for one in drawn if one.depth and one.name in marks), key=lambda one: one.total, default=None)
+    drawn = [frame for frame in frames(graph) if frame.total > 0 and frame.total >= _MIN_DRAWN * graph.total]
+    rows = max((frame.depth + 1 for frame in drawn), default=0)
+    widest = max(
+        (frame for frame in drawn if frame.depth and frame.name in marks), key=lambda frame: frame.total, default=None
+    )
     # Without a marked frame, start where the stacks begin to diverge.
-    trunk = max((one.depth for one in drawn if one.total >= (1 - _MIN_NAMED) * graph.total), default=0)
+    trunk = max((frame.depth for frame in drawn if frame.total >= (1 - _MIN_NAMED) * graph.total), default=0)
     wanted = trunk if widest is None else widest.depth + _ROWS_BELOW + 1 - _MAX_ROWS
     first = max(0, min(wanted, rows - _MAX_ROWS))
     boxes = [
         Box(
-            shown(one.name),
-            share(one.total, graph.total),
-            _percent(one.start / graph.total),
-            ROW_PIXELS * (one.depth - first),
-            _percent(one.total / graph.total),
-            one.total >= _MIN_NAMED * graph.total,
-            marks.get(one.name, "") if one.depth else "",
-            "" if marks else colour(one.name),
+            shown(frame.name),
+            share(frame.total, graph.total),
+            _percent(frame.start / graph.total),
+            ROW_PIXELS * (frame.depth - first),
+            _percent(frame.total / graph.total),
+            frame.total >= _MIN_NAMED * graph.total,
+            marks.get(frame.name, "") if frame.depth else "",
+            "" if marks else colour(frame.name),
         )
-        for one in drawn
-        if first <= one.depth < first + _MAX_ROWS
+        for frame in drawn
+        if first <= frame.depth < first + _MAX_ROWS
     ]
     return FlameGraphPicture(caption, boxes, first, max(0, rows - first - _MAX_ROWS))
 
@@ -131,7 +133,7 @@ class Chart:
     def bars(self) -> str:
         """The chart's values as Unicode block characters, for formats without images."""
         parts = np.array([part.mean() for part in np.array_split(np.nan_to_num(self.line), min(self.steps, _MAX_BARS))])
-        return "".join(_BARS[round(one)] for one in (len(_BARS) - 1) * parts / (parts.max() or 1.0))
+        return "".join(_BARS[round(height)] for height in (len(_BARS) - 1) * parts / (parts.max() or 1.0))
 
 
 def _stairs(line: Steps, top: float) -> str:

@@ -81,7 +81,7 @@ class Report:
     @property
     def cores(self) -> float:
         """The total CPU usage of all services in cores, averaged over the period."""
-        return sum(one.cores for one in self.services)
+        return sum(service.cores for service in self.services)
 
     @property
     def cores_before(self) -> float | None:
@@ -115,7 +115,7 @@ class Reporter:
         """
         reader = UsageReader(self.querier, (self.tenant,), _of_service(service) if service else (), self.release_label)
         period, services, before = reader.read(requested)
-        without_cpu = sorted(set(reader.names(requested)) - {one.name for one in services})
+        without_cpu = sorted(set(reader.names(requested)) - {service.name for service in services})
         memory = {
             name: usage.average.value for name, usage in reader.memory(period.from_ms + 1, period.until_ms).items()
         }
@@ -123,18 +123,21 @@ class Reporter:
         report = Report(self.tenant, service, requested, period, services, before, memory, running, without_cpu)
         explainer, failures = Explainer(self.querier, self.comparer, self.repositories), list[str]()
         least = min(MIN_CORES, _PART_OF_ALL * report.cores)
-        candidates = [one for usage in services for one in self._candidates(usage, period, least)]
-        candidates.sort(key=lambda one: -abs(one.rise))
+        candidates = [candidate for usage in services for candidate in self._candidates(usage, period, least)]
+        candidates.sort(key=lambda candidate: -abs(candidate.rise))
         events: list[Event] = []
-        for one in candidates[:MAX_COMPARED]:
+        for candidate in candidates[:MAX_COMPARED]:
             if self.has_time():
                 with _noting(failures):
-                    events.append(self._judged(one) or Event(one, explainer.compared(one.left, one.right)))
+                    events.append(
+                        self._release_event(candidate)
+                        or Event(candidate, explainer.compared(candidate.left, candidate.right))
+                    )
         left_out = len(candidates) - len(events)
         # Do not report a rise separately if a slower release explains it.
-        slower = {one.of.usage.name for one in events if one.of.release and (one.added_cores or 0.0) > 0}
-        events = [one for one in events if one.of.release or one.of.usage.name not in slower]
-        events.sort(key=lambda one: (one.added_cores is None, -(one.added_cores or 0.0), -one.of.rise))
+        slower = {event.of.usage.name for event in events if event.of.release and (event.added_cores or 0.0) > 0}
+        events = [event for event in events if event.of.release or event.of.usage.name not in slower]
+        events.sort(key=lambda event: (event.added_cores is None, -(event.added_cores or 0.0), -event.of.rise))
         for at, event in enumerate(events):
             if event.added_cores is not None and (at == 0 or self.has_time()):
                 with _noting(failures):
@@ -149,7 +152,7 @@ class Reporter:
                     report = replace(report, calls=whole(self.call_costs.table(whole_period, self.release_label)))
         return replace(report, events=events, not_compared=left_out, failures=tuple(dict.fromkeys(failures)))
 
-    def _judged(self, candidate: Candidate) -> Event | None:
+    def _release_event(self, candidate: Candidate) -> Event | None:
         """Return the event of a release that has a stored verdict."""
         if self.verdicts is None or candidate.release is None:
             return None
@@ -160,7 +163,7 @@ class Reporter:
 
     def _candidates(self, usage: Usage, period: Period, least_cores: float) -> Iterator[Candidate]:
         releases = usage.releases(period, period.from_ms)
-        yield from (self._of_release(usage, period, one) for one in releases)
+        yield from (self._of_release(usage, period, release) for release in releases)
         before = usage.line_before
         if before is None:
             return

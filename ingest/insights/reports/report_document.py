@@ -39,7 +39,7 @@ _MAX_LISTED: Final = 5
 _NEARLY_ALL: Final = 0.98
 #: Candidate tick intervals. The shortest that gives at most ``_MAX_TICKS`` ticks is used.
 _TICK_MS: Final = (
-    *(60_000 * one for one in (1, 5, 10, 30, 60, 180, 360, 720)),
+    *(60_000 * minutes for minutes in (1, 5, 10, 30, 60, 180, 360, 720)),
     MS_PER_DAY,
     2 * MS_PER_DAY,
     MS_PER_WEEK,
@@ -62,8 +62,8 @@ def report_document(report: Report, style: Style) -> Document:
     )
     if not report.services:
         return replace(document, summary=["There are no CPU profiles in this period."])
-    caused = [one for one in report.events if one.added_cores is not None]
-    sections = [*(_change(one, report, style) for one in caused), _others(report, style)]
+    caused = [event for event in report.events if event.added_cores is not None]
+    sections = [*(_change(event, report, style) for event in caused), _others(report, style)]
     sections.append(_handlers(report, report.calls, style) if report.calls and report.calls.rows else None)
     sections.append(_functions(report, report.graph, style) if report.graph is not None else None)
     sections.append(None if report.service else _services(report, style))
@@ -74,13 +74,13 @@ def report_document(report: Report, style: Style) -> Document:
         warnings=list(_warnings(report, style)),
         figures=list(_figures(report, style)),
         chart=_chart(
-            added([one.line for one in report.services]),
+            added([service.line for service in report.services]),
             report.before,
             period,
             _marks(caused, period, style, with_service=not report.service),
             style.zone,
         ),
-        sections=[one for one in sections if one is not None],
+        sections=[section for section in sections if section is not None],
         footnotes=list(
             filter(None, ("Cores are the CPU time in the profiles divided by the length of the period.", price, SHARES))
         ),
@@ -88,23 +88,23 @@ def report_document(report: Report, style: Style) -> Document:
 
 
 def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[str]:
-    for one in caused[:_MAX_LISTED]:
+    for event in caused[:_MAX_LISTED]:
         where = ""
-        cause = next((found for found in one.explanation.functions if found.is_cause), None)
-        lines = one.explanation.lines.get(cause.function, ()) if cause is not None else ()
+        cause = next((found for found in event.explanation.functions if found.is_cause), None)
+        lines = event.explanation.lines.get(cause.function, ()) if cause is not None else ()
         # The sentences about routes and tasks name lines of the application, which say more than one of a library.
-        if cause is not None and lines and (is_own_file(lines[0].file) or not one.explanation.found.handlers):
+        if cause is not None and lines and (is_own_file(lines[0].file) or not event.explanation.found.handlers):
             where = f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {source_location(lines[0], style)}."
-        result = f"{comparison_summary(one.explanation, style)} {_cost(one, style)}"
-        yield f"{_title(one, style)}: {result}{where}{_rollback(one, report, style)}"
+        result = f"{comparison_summary(event.explanation, style)} {_cost(event, style)}"
+        yield f"{_title(event, style)}: {result}{where}{_rollback(event, report, style)}"
     if len(caused) > _MAX_LISTED:
         yield f"Not listed: {counted(len(caused) - _MAX_LISTED, 'more change')} with a known cause."
-    unpriced = [one for one in report.events if one.added_cores is None]
-    listed = [one for one in unpriced if one.of.release is None or one.explanation.found.handlers]
-    for one in listed[: max(0, _MAX_LISTED - len(caused))]:
-        yield f"{_title(one, style)}. {comparison_summary(one.explanation, style)}"
-    releases = [one for one in unpriced if one.of.release is not None and not one.explanation.found.handlers]
-    if unsure := sum(one.explanation.found.verdict is ComparisonVerdict.UNSURE for one in releases):
+    unpriced = [event for event in report.events if event.added_cores is None]
+    listed = [event for event in unpriced if event.of.release is None or event.explanation.found.handlers]
+    for event in listed[: max(0, _MAX_LISTED - len(caused))]:
+        yield f"{_title(event, style)}. {comparison_summary(event.explanation, style)}"
+    releases = [event for event in unpriced if event.of.release is not None and not event.explanation.found.handlers]
+    if unsure := sum(release.explanation.found.verdict is ComparisonVerdict.UNSURE for release in releases):
         yield f"{counted(unsure, 'release')} had too few profiles to compare."
     if same := len(releases) - unsure:
         yield f"{counted(same, 'other release' if caused else 'release')} made no function slower or faster by itself."
@@ -121,7 +121,7 @@ def _warnings(report: Report, style: Style) -> Iterator[str]:
     if report.not_compared:
         advice = "Choose a shorter period." if report.service else "Choose one service or a shorter period."
         yield f"{counted(report.not_compared, 'more possible change')} could not be compared. {advice}"
-    yield from (f"Some data is missing: {style.escape(one)}" for one in report.failures)
+    yield from (f"Some data is missing: {style.escape(failure)}" for failure in report.failures)
 
 
 def _figures(report: Report, style: Style) -> Iterator[Figure]:
@@ -171,7 +171,7 @@ def _since(event: Event, period: Period, style: Style) -> str:
         when = style.span(event.of.right.start_ms, event.of.right.end_ms)
         # A release late in the previous period can explain a rise, because it runs throughout this one.
         earlier = event.of.usage.releases(period, period.before.from_ms)
-        last = max(earlier, key=lambda one: one.first_seen_ms, default=None)
+        last = max(earlier, key=lambda release: release.first_seen_ms, default=None)
         began = "No new release was seen"
         if last is not None:
             began = f"Its last release, {style.escape(last.value)}, began {style.time(last.first_seen_ms)}"
@@ -197,12 +197,12 @@ def _change(event: Event, report: Report, style: Style) -> Section:
 def _others(report: Report, style: Style) -> Section | None:
     rows: list[list[Content]] = [
         [
-            Text(_title(one, style), style.url(difference(one.explanation.left, one.explanation.right))),
-            _since(one, report.period, style),
-            comparison_summary(one.explanation, style),
+            Text(_title(event, style), style.url(difference(event.explanation.left, event.explanation.right))),
+            _since(event, report.period, style),
+            comparison_summary(event.explanation, style),
         ]
-        for one in report.events
-        if one.added_cores is None
+        for event in report.events
+        if event.added_cores is None
     ]
     found = table((Column("What", "name"), Column("When"), Column("Result")), rows)
     return None if found is None else Section("Comparisons that found no cause", table=found)
@@ -214,27 +214,27 @@ def _services(report: Report, style: Style) -> Section:
     def cost(of: float) -> list[str]:
         return [number(of), f"{100 * of / (cores or 1):.1f} %", style.money(of, length_ms)]
 
-    def changed(one: Usage) -> str:
-        if one.cores_before is not None:
-            return change(one.cores, one.cores_before)
-        return "new" if report.before is not None and not one.by_release_before else ""
+    def changed(usage: Usage) -> str:
+        if usage.cores_before is not None:
+            return change(usage.cores, usage.cores_before)
+        return "new" if report.before is not None and not usage.by_release_before else ""
 
     rows: list[list[Content]] = [
         [
-            Text(style.service(one.name), style.url(explore(_selection(report, one)))),
-            Chart(one.line),
-            *cost(one.cores),
-            changed(one),
-            quantity(round(report.memory[one.name]), "bytes") if one.name in report.memory else "",
-            style.escape(report.running[one.name]),
+            Text(style.service(service.name), style.url(explore(_selection(report, service)))),
+            Chart(service.line),
+            *cost(service.cores),
+            changed(service),
+            quantity(round(report.memory[service.name]), "bytes") if service.name in report.memory else "",
+            style.escape(report.running[service.name]),
         ]
-        for one in report.services[:_MAX_SERVICES]
+        for service in report.services[:_MAX_SERVICES]
     ]
     if rest := report.services[_MAX_SERVICES:]:
-        line = added([one.line for one in rest])
+        line = added([event.line for event in rest])
         rows.append([counted(len(rest), "more service"), Chart(line), *cost(average(line)), "", "", ""])
     more = Column("Change", "number"), Column("Memory", "number"), Column("Release")
-    names = [style.service(one) for one in report.without_cpu]
+    names = [style.service(service) for service in report.without_cpu]
     listed = ", ".join(names[:_MAX_LISTED]) + (f" and {len(names) - _MAX_LISTED} more" if names[_MAX_LISTED:] else "")
     return Section(
         "What services take",
@@ -250,13 +250,14 @@ def _handlers(report: Report, calls: CallTable, style: Style) -> Section:
         return style.url(per_call(replace(selection, matchers=(*selection.matchers, *handler.matchers))))
 
     rows: list[list[Content]] = [
-        [Text(style.escape(one.title), link(Handler(*one.key))), *one.figures, one.change_text] for one in listed
+        [Text(style.escape(event.title), link(Handler(*event.key))), *event.figures, event.change_text]
+        for event in listed
     ]
     release = calls.release
     changed = "" if release is None else f"From {style.escape(release.before)} to {style.escape(release.value)}"
     figures = (Column(title[0].upper() + title[1:], "number") for title in ("calls per second", *MEAN_TITLES))
     sentences = ["CPU time, waiting and queries are means per call.", *map(style.escape, calls.notes)]
-    if any(one.is_rough for one in listed):
+    if any(event.is_rough for event in listed):
         sentences.append(ROUGH_NOTE)
     if rest := len(calls.rows) - len(listed):
         sentences.append(f"Not listed: {counted(rest, 'other handler')} with less CPU time.")
@@ -304,30 +305,32 @@ def _selection(report: Report, usage: Usage) -> Selection:
 def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Tick], zone: tzinfo) -> Chart:
     chart = Chart(line, before, marks=marks)
     dashed = "" if chart.before is None else f"; the dashed line shows the previous {length(period.length_ms)}"
-    every_ms = next((one for one in _TICK_MS if period.length_ms <= _MAX_TICKS * one), _TICK_MS[-1])
+    every_ms = next((tick_ms for tick_ms in _TICK_MS if period.length_ms <= _MAX_TICKS * tick_ms), _TICK_MS[-1])
     form = "%H:%M" if every_ms < MS_PER_DAY else "%a %d" if every_ms == MS_PER_DAY else "%b %d"
     times = _round_times(period.from_ms, period.until_ms - every_ms // 2, every_ms, zone)
-    ticks = [tick((one - period.from_ms) / period.length_ms, format_time(one, form, zone)) for one in times]
+    ticks = [tick((time - period.from_ms) / period.length_ms, format_time(time, form, zone)) for time in times]
     return replace(chart, caption=f"Cores from 0 to {number(chart.top)}, times in {zone}{dashed}", ticks=ticks)
 
 
 def _round_times(from_ms: int, until_ms: int, every_ms: int, zone: tzinfo) -> list[int]:
     """Return the timestamps in a range whose local time in ``zone`` is a multiple of ``every_ms``."""
     first_ms, last_ms = (
-        round(datetime.fromtimestamp(one / 1000, zone).replace(tzinfo=UTC).timestamp() * 1000)
-        for one in (from_ms, until_ms)
+        round(datetime.fromtimestamp(time_ms / 1000, zone).replace(tzinfo=UTC).timestamp() * 1000)
+        for time_ms in (from_ms, until_ms)
     )
     clocks = range(-(-first_ms // every_ms) * every_ms, last_ms, every_ms)
-    times = {round(datetime.fromtimestamp(one / 1000, UTC).replace(tzinfo=zone).timestamp() * 1000) for one in clocks}
-    return sorted(one for one in times if from_ms <= one < until_ms)
+    times = {
+        round(datetime.fromtimestamp(clock / 1000, UTC).replace(tzinfo=zone).timestamp() * 1000) for clock in clocks
+    }
+    return sorted(time for time in times if from_ms <= time < until_ms)
 
 
 def _marks(events: Sequence[Event], period: Period, style: Style, with_service: bool = False) -> list[Tick]:
     return [
         tick(
             (release.first_seen_ms - period.from_ms) / period.length_ms,
-            _title(one, style) if with_service else style.escape(release.value),
+            _title(event, style) if with_service else style.escape(release.value),
         )
-        for one in events[:_MAX_LISTED]
-        if (release := one.of.release) is not None
+        for event in events[:_MAX_LISTED]
+        if (release := event.of.release) is not None
     ]

@@ -62,11 +62,13 @@ class WeeklyReports:
 def message_of(report: Report, style: Style) -> Mapping[str, Any]:
     """Return the webhook payload of a report. Chat tools show ``text``; names in the data fields are not escaped."""
     document = report_document(report, style)
-    key_figures = [one for one in document.figures if one.title in ("Cores", "Cost")]
-    figures = [f"{one.title}: {one.value}" + (f" ({one.note})" if one.note else "") for one in key_figures]
+    key_figures = [figure for figure in document.figures if figure.title in ("Cores", "Cost")]
+    figures = [
+        f"{figure.title}: {figure.value}" + (f" ({figure.note})" if figure.note else "") for figure in key_figures
+    ]
     link = style.url(report.path)
     lines = [f"{document.title}, {document.subtitle}", " · ".join(figures), *document.warnings]
-    lines += [*(f"• {one}" for one in document.summary), link]
+    lines += [*(f"• {sentence}" for sentence in document.summary), link]
     hours = report.period.length_ms / MS_PER_HOUR
     return {
         "kind": "report",
@@ -80,7 +82,7 @@ def message_of(report: Report, style: Style) -> Mapping[str, Any]:
         "cores": report.cores,
         "cores_before": report.cores_before,
         "cost": report.cores * hours * style.price if style.price else None,
-        "changes": [_change(one) for one in report.events],
+        "changes": [_change(event) for event in report.events],
         "not_compared": report.not_compared,
     }
 
@@ -95,8 +97,8 @@ def _change(event: Event) -> Mapping[str, Any]:
         "verdict": found.found.verdict.value,
         "added_cores": event.added_cores,
         "causes": [
-            {**asdict(one), "lines": [line._asdict() for line in found.lines.get(one.function, ())]}
-            for one in found.functions
-            if one.is_cause
+            {**asdict(function), "lines": [line._asdict() for line in found.lines.get(function.function, ())]}
+            for function in found.functions
+            if function.is_cause
         ],
     }

@@ -47,7 +47,7 @@ class Style:
         cost = abs(cores) * length_ms / MS_PER_HOUR * self.price
         if not self.price:
             return ""
-        return "under 0.01" if 0 < cost < 0.005 else _grouped(cost, 0 if cost >= 100 else 2)
+        return "under 0.01" if 0 < cost < 0.005 else _group_digits(cost, 0 if cost >= 100 else 2)
 
     def time(self, time_ms: int) -> str:
         """Format a timestamp with the name of the time zone."""
@@ -64,7 +64,7 @@ class Style:
 
 def visible(name: str) -> str:
     """Replace unprintable characters, such as bidi controls, in a name. HTML escaping is left to the template."""
-    return "".join(one if one.isprintable() else "\ufffd" for one in name)
+    return "".join(character if character.isprintable() else "\ufffd" for character in name)
 
 
 def number(value: float) -> str:
@@ -73,10 +73,10 @@ def number(value: float) -> str:
     if size < 0.0001:
         return "under 0.0001" if size else "0"
     digits = 3 if size >= 0.1 else 2
-    return _grouped(size, max(0, digits - 1 - math.floor(math.log10(size))))
+    return _group_digits(size, max(0, digits - 1 - math.floor(math.log10(size))))
 
 
-def _grouped(value: float, decimals: int) -> str:
+def _group_digits(value: float, decimals: int) -> str:
     return f"{value:,.{decimals}f}".replace(",", "\u202f")
 
 

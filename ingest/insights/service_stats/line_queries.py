@@ -86,7 +86,7 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
     wall, cpu = _with_counts(wall, wall_counts, WALL_TIME, calls), _with_counts(cpu, cpu_counts, CPU_TIME, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
     cpu = with_compiled_queries(cpu, sql, wall)
-    driver_cpu_ns = sum(one.value for one in cpu if one.is_in_query and sql)
+    driver_cpu_ns = sum(cost.value for cost in cpu if cost.is_in_query and sql)
     costs = split_duration(duration_ns / calls, wall, cpu, sql)
     if fractions := state_fractions(reader.stacks(sel, THREAD_STATES)):
         costs = with_wait_reasons(costs, (cost for cost in wall if not (sql and cost.is_in_query)), fractions)
@@ -138,7 +138,7 @@ def read_exemplars(reader: PageReader, sel: Selection, least_ns: float, most_cal
         for sampled, kind, clock in ((SAMPLED_WALL, CostKind.WAIT, WALL_TIME), (SAMPLED_CPU, CostKind.CPU, CPU_TIME))
     )
     wall = extrapolated(wall, calls)
-    return CallBreakdown(calls, split_duration(sum(one.value for one in wall), wall, cpu, sampled_sql(wall)))
+    return CallBreakdown(calls, split_duration(sum(cost.value for cost in wall), wall, cpu, sampled_sql(wall)))
 
 
 def _longest_spans(reader: PageReader, sel: Selection) -> tuple[int, ...]:

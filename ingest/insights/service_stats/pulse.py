@@ -208,7 +208,7 @@ def read_trends(reader: PageReader, sel: Selection, services: Collection[Service
             calls=np.where(is_whole & calls.any(), calls, np.nan),
             mean_duration=_ratios(*durations[service.name]),
             failure_ratio=_ratios(failures, calls_with_outcome),
-            cpu=np.where(is_whole & has_time, _resampled(service.activity, edges_ms), np.nan),
+            cpu=np.where(is_whole & has_time, _resample(service.activity, edges_ms), np.nan),
         )
     return trends
 
@@ -233,7 +233,7 @@ def _ratios(totals: NDArray[np.float64], calls: NDArray[np.float64]) -> NDArray[
     return totals / np.where(calls > 0, calls, np.nan)
 
 
-def _resampled(activity: ServiceActivity, edges_ms: NDArray[np.int64]) -> NDArray[np.float64]:
+def _resample(activity: ServiceActivity, edges_ms: NDArray[np.int64]) -> NDArray[np.float64]:
     """Return the totals between the edges. Each step of the activity is spread evenly over its length."""
     ends = np.cumsum([total for _, total in activity.totals], dtype=np.float64)
     times_ms, sums = np.ravel([step for step, _ in activity.totals]), np.repeat(np.append(0, ends), 2)[1:-1]

@@ -165,7 +165,7 @@ def bucket_bounds(symbols: Symbols) -> I64:
     while not np.array_equal(further := root[root], root):
         root = further
     roots, index = np.unique(root, return_inverse=True)
-    return np.array([bucket_bound_ns(one.function) or 0 for one in node_sites(symbols, roots)], np.int64)[index]
+    return np.array([bucket_bound_ns(site.function) or 0 for site in node_sites(symbols, roots)], np.int64)[index]
 
 
 def _in_query(symbols: Symbols) -> NDArray[np.bool_]:

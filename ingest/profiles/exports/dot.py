@@ -95,7 +95,7 @@ def dot_graph(profile: StackProfile, unit: str, max_functions: int = 0, title: s
         "digraph profile {",
         'node [style=filled fillcolor="#f8f8f8" shape=box fontname="sans-serif"]',
         'edge [fontname="sans-serif"]',
-        f"legend [shape=note fontsize=16 label={_quoted([part for part in (title, shown) if part])}]",
+        f"legend [shape=note fontsize=16 label={_quote([part for part in (title, shown) if part])}]",
         *(_box(graph, number, unit) for number in range(len(graph.names))),
         *(
             _arrow(graph, call, unit)
@@ -135,7 +135,7 @@ def _box(graph: CallGraph, number: int, unit: str) -> str:
         text.append(f"of {quantity(total, unit)} ({share(total, graph.total)})")
     size = 8 + math.ceil(24 * math.sqrt(own / graph.total))
     return (
-        f"N{number + 1} [label={_quoted(text)} tooltip={_quoted([name])} fontsize={size} "
+        f"N{number + 1} [label={_quote(text)} tooltip={_quote([name])} fontsize={size} "
         f'fillcolor="{_colour(total / graph.total)}"]'
     )
 
@@ -144,9 +144,9 @@ def _arrow(graph: CallGraph, call: tuple[int, int, int, bool], unit: str) -> str
     caller, callee, weight, is_dotted = call
     part = weight / graph.total
     dotted = " style=dotted" if is_dotted else ""
-    tooltip = _quoted([f"{graph.names[caller]} -> {graph.names[callee]}"])
+    tooltip = _quote([f"{graph.names[caller]} -> {graph.names[callee]}"])
     return (
-        f"N{caller + 1} -> N{callee + 1} [label={_quoted([quantity(weight, unit)])} weight={1 + int(100 * part)} "
+        f"N{caller + 1} -> N{callee + 1} [label={_quote([quantity(weight, unit)])} weight={1 + int(100 * part)} "
         f"penwidth={1 + int(5 * part)} tooltip={tooltip}{dotted}]"
     )
 
@@ -157,7 +157,7 @@ def _colour(part: float) -> str:
     return f"#f0{fade:02x}{fade:02x}"
 
 
-def _quoted(lines: list[str]) -> str:
+def _quote(lines: list[str]) -> str:
     """Join lines into a quoted DOT string, escaping all special characters."""
     clean = ("".join(char if char.isprintable() else "\ufffd" for char in line) for line in lines)
     return '"' + "\\n".join(line.replace("\\", "\\\\").replace('"', '\\"') for line in clean) + '"'

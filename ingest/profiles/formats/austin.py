@@ -48,18 +48,18 @@ def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
         _CPU: hints.timed("cpu", interval_ns),
         _MEMORY: ImportHints().counted("alloc_space"),
     }
-    trees = {one: StackTree((meanings[one].sample_type,), limits) for one in wanted}
-    stacks = {one: ThreadStacks(tree, _THREAD, data, of_python) for one, tree in trees.items()}
+    trees = {measure: StackTree((meanings[measure].sample_type,), limits) for measure in wanted}
+    stacks = {measure: ThreadStacks(tree, _THREAD, data, of_python) for measure, tree in trees.items()}
     dropped = Counter[str]()
     for stack, numbers in _lines(data):
-        for one, value in _values(numbers, mode):
+        for measure, value in _values(numbers, mode):
             if value > 0:
-                trees[one].add(stacks[one].node(stack), value)
-            elif one == _MEMORY:
+                trees[measure].add(stacks[measure].node(stack), value)
+            elif measure == _MEMORY:
                 dropped["freed_bytes"] -= value
             elif value:
                 dropped["negative_times"] += 1
-    first, *others = (_converted(meanings[one], tree, hints, duration_ns) for one, tree in trees.items())
+    first, *others = (_build_profile(meanings[measure], tree, hints, duration_ns) for measure, tree in trees.items())
     return [replace(first, dropped=dict(+dropped)), *others]
 
 
@@ -86,10 +86,10 @@ def _lines(data: bytes) -> Iterator[tuple[bytes, list[int]]]:
         if not begin or not _NUMBERS.fullmatch(numbers):
             shown = numbers[:_SHOWN_CHARS].decode("utf-8", "replace")
             raise malformed(f"line {number} ends in {shown!r}, which is not a count")
-        yield begin[0], [int(one) for one in numbers.split(b",")]
+        yield begin[0], [int(number) for number in numbers.split(b",")]
 
 
-def _converted(meaning: Meaning, tree: StackTree, hints: ImportHints, duration_ns: int) -> ConvertedProfile:
+def _build_profile(meaning: Meaning, tree: StackTree, hints: ImportHints, duration_ns: int) -> ConvertedProfile:
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns(), duration_ns)
     return ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)
 

@@ -120,7 +120,7 @@ class _CallPlacer:
 
     def __init__(self, budgets: CycleBudgets, reentrant: set[int], limit: StepLimit) -> None:
         self._budgets, self._reentrant, self._limit = budgets, reentrant, limit
-        self._unplaced = {one: total_ns - budgets.entries[one] for one, total_ns in budgets.totals.items()}
+        self._unplaced = {member: total_ns - budgets.entries[member] for member, total_ns in budgets.totals.items()}
         #: By caller: a heap of its edges as (negated remaining time, callee).
         self._calls = {
             caller: sorted((-time_ns, callee) for callee, time_ns in callees.items() if time_ns)
@@ -147,9 +147,9 @@ class _CallPlacer:
         gap.returns = self._returns(gap.path[-1], on_stack & self._reentrant)
         self._limit.charge(len(gap.path))
         skipped = []
-        while gap.time_ns and (callers := [one for one in gap.returns if self._calls[one]]):
+        while gap.time_ns and (callers := [candidate for candidate in gap.returns if self._calls[candidate]]):
             self._limit.charge(len(gap.returns))
-            caller = min(callers, key=lambda one: self._calls[one][0])
+            caller = min(callers, key=lambda candidate: self._calls[candidate][0])
             negated_ns, callee = heapq.heappop(self._calls[caller])
             edge_ns = -negated_ns
             if callee in on_stack and (caller in self._reentrant or callee not in self._reentrant):
@@ -262,7 +262,7 @@ def _correct_totals(routes: list[CycleRoute], budgets: CycleBudgets, limit: Step
             if missing_ns > 0:
                 route.path = _with_function(route.path, function, budgets.edges)
             else:
-                route.path = tuple(one for one in route.path if one != function)
+                route.path = tuple(frame for frame in route.path if frame != function)
             left_ns -= route.time_ns
             if not left_ns:
                 break
@@ -276,6 +276,6 @@ def _with_function(path: tuple[int, ...], function: int, edges: dict[int, dict[i
     for at, (caller, callee) in enumerate(pairwise(path), 1):
         if function in edges[caller] and callee in edges[function]:
             return (*path[:at], function, *path[at:])
-    callers = [at for at, one in enumerate(path) if function in edges[one]]
+    callers = [at for at, frame in enumerate(path) if function in edges[frame]]
     at = next((at for at in callers if path[at] in edges[function]), callers[0] if callers else 0)
     return (*path[: at + 1], function, *path[at:])

@@ -69,7 +69,7 @@ class _TreeBuilder:
     def __init__(self, functions: Sequence[FunctionStats], max_splits: int) -> None:
         self._functions = functions
         self._splits_left = max_splits
-        self._min_share_ns = max(sum(one.self_ns for one in functions) // _RESOLUTION, 1)
+        self._min_share_ns = max(sum(function.self_ns for function in functions) // _RESOLUTION, 1)
         self._steps = StepLimit(_MAX_STEPS)
         self._nodes: list[CallNode] = []
         self._children: dict[tuple[int, int], int] = {}
@@ -99,7 +99,7 @@ class _TreeBuilder:
             if (lost_ns := stats.total_ns - sum(times.values())) > ROUNDING_NS:
                 for caller in [caller for caller, time_ns in times.items() if not time_ns]:
                     times[caller] = min(lost_ns, self._functions[caller].total_ns - self._functions[caller].self_ns)
-            times |= _capped({caller: ns for caller, ns in times.items() if caller not in members}, stats.total_ns)
+            times |= _cap_times({caller: ns for caller, ns in times.items() if caller not in members}, stats.total_ns)
             for caller, time_ns in times.items():
                 self._callees[caller][function] = time_ns
 
@@ -139,7 +139,9 @@ class _TreeBuilder:
         for function in component:
             callees, self_ns = self._callees[function], self._functions[function].self_ns
             edges[function] = {callee: ns for callee, ns in callees.items() if callee in totals}
-            leaving = _capped({one: ns for one, ns in callees.items() if one not in totals}, totals[function] - self_ns)
+            leaving = _cap_times(
+                {callee: ns for callee, ns in callees.items() if callee not in totals}, totals[function] - self_ns
+            )
             leaving |= {_SELF: self_ns, NOT_PROFILED: max(totals[function] - self_ns - sum(callees.values()), 0)}
             exits.update({CycleExit(function, target): time_ns for target, time_ns in leaving.items()})
             exit_capacity[function] -= sum(leaving.values())
@@ -148,7 +150,9 @@ class _TreeBuilder:
         entries = Counter({function: self._arrivals[function].total() for function in component})
         whole_ns = max(exits.total(), entries.total(), *totals.values())
         largest_first = sorted(component, key=lambda function: -totals[function])
-        for function, time_ns in _fill(whole_ns - exits.total(), ((one, exit_capacity[one]) for one in largest_first)):
+        for function, time_ns in _fill(
+            whole_ns - exits.total(), ((member, exit_capacity[member]) for member in largest_first)
+        ):
             exits[CycleExit(function, NOT_PROFILED)] += time_ns
         roots = sorted(largest_first, key=lambda function: not self._uncounted_calls(function))
         for ceilings in (unexplained, totals):
@@ -234,7 +238,7 @@ class _TreeBuilder:
         return index
 
 
-def _capped(times: dict[int, int], limit_ns: int) -> dict[int, int]:
+def _cap_times(times: dict[int, int], limit_ns: int) -> dict[int, int]:
     """Return `times`, scaled down if their sum exceeds `limit_ns`."""
     if sum(times.values()) <= limit_ns:
         return times

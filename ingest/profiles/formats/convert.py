@@ -40,7 +40,7 @@ def convert_body(
         converted = _convert(body_format, parts, parameters, limits)
     except ConversionError as error:
         return error.rejection
-    return [replace(one, labels=_series_labels(one, parameters)) for one in converted]
+    return [replace(profile, labels=_series_labels(profile, parameters)) for profile in converted]
 
 
 def convert_text(

@@ -137,15 +137,15 @@ def _detect_text(data: bytes) -> FileFormat:
 
 def _detect_json(data: bytes) -> FileFormat:
     if data.lstrip()[:1] == b"[":
-        events = _decoded(closed_array(data), list[msgspec.Raw])
-        if events and _decoded(bytes(events[0]), _Event).ph:
+        events = _decode_shape(closed_array(data), list[msgspec.Raw])
+        if events and _decode_shape(bytes(events[0]), _Event).ph:
             return FileFormat.CHROME_TRACE
         raise _unknown()
-    keys = _decoded(data, _Keys)
+    keys = _decode_shape(data, _Keys)
     # Responses of the V8 inspector wrap the profile.
     for inside in ("result", "profile"):
         if raw := getattr(keys, inside):
-            keys = _decoded(bytes(raw), _Keys)
+            keys = _decode_shape(bytes(raw), _Keys)
     if SCHEMA.encode() in bytes(keys.schema):
         return FileFormat.SPEEDSCOPE
     for found, file_format in (
@@ -178,7 +178,7 @@ def _detect_json(data: bytes) -> FileFormat:
 
 def _detect_gecko(meta: bytes) -> FileFormat:
     """Accept a Firefox profile only in the processed format that the Firefox Profiler saves."""
-    versions = _decoded(meta, _FirefoxMeta)
+    versions = _decode_shape(meta, _FirefoxMeta)
     if versions.preprocessed_profile_version:
         return FileFormat.GECKO
     raise malformed(
@@ -187,7 +187,7 @@ def _detect_gecko(meta: bytes) -> FileFormat:
     )
 
 
-def _decoded(data: bytes, shape: type[Shape]) -> Shape:
+def _decode_shape(data: bytes, shape: type[Shape]) -> Shape:
     try:
         return msgspec.json.decode(data, type=shape)
     except (msgspec.ValidationError, RecursionError):

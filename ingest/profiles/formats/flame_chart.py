@@ -73,7 +73,7 @@ class FlameChart:
 def may_have_times(file: ImportedFile) -> bool:
     """Return whether the file may have the timestamps for a flame chart. Most pprof files do not."""
     if file.format is FileFormat.PPROF:
-        return any(LABEL_END.encode() in one.pprof for one in file.profiles)
+        return any(LABEL_END.encode() in profile.pprof for profile in file.profiles)
     return file.format in _READERS
 
 
@@ -95,24 +95,30 @@ def flame_chart_of_file(data: bytes, limits: Limits, named: str, max_bars: int) 
 
 
 def _charts(tracks: Tracks, max_bars: int) -> FlameChart:
-    busy = [(sum(end - start for _, start, end in one.intervals), one) for one in tracks.threads if one.intervals]
+    busy = [
+        (sum(end - start for _, start, end in thread.intervals), thread)
+        for thread in tracks.threads
+        if thread.intervals
+    ]
     if not busy:
         return FlameChart([], [])
-    origin_ns = min(one.intervals[0][1] for _, one in busy)
-    duration_ns = max(one.intervals[-1][2] for _, one in busy) - origin_ns
+    origin_ns = min(thread.intervals[0][1] for _, thread in busy)
+    duration_ns = max(thread.intervals[-1][2] for _, thread in busy) - origin_ns
     if duration_ns > _MAX_DURATION_NS:
         raise too_large("the times in the file are more than 104 days apart")
-    shown = sorted(busy, key=lambda one: -one[0])[:MAX_THREADS]
+    shown = sorted(busy, key=lambda thread: -thread[0])[:MAX_THREADS]
     names: dict[str, int] = {}
     bars: list[I64] = []
     for _, track in shown:
         bars.append(_bars(track, origin_ns, names, _MAX_MADE - sum(map(len, bars))))
     # No call is longer than its caller, so selecting the longest calls also selects their callers.
-    lengths = np.sort(np.concatenate([one[:, _LENGTH] for one in bars]))
+    lengths = np.sort(np.concatenate([bars_of_thread[:, _LENGTH] for bars_of_thread in bars]))
     left_out_ns = int(lengths[-max_bars - 1]) if len(lengths) > max_bars else 0
     threads = [
-        ThreadChart(track.name, busy_ns, [[0, duration_ns, duration_ns - busy_ns, 0], *_levels(one, left_out_ns)])
-        for (busy_ns, track), one in zip(shown, bars, strict=True)
+        ThreadChart(
+            track.name, busy_ns, [[0, duration_ns, duration_ns - busy_ns, 0], *_levels(bars_of_thread, left_out_ns)]
+        )
+        for (busy_ns, track), bars_of_thread in zip(shown, bars, strict=True)
     ]
     return FlameChart(["total", *names], threads, duration_ns, tracks.has_pauses, len(busy) - len(shown), left_out_ns)
 

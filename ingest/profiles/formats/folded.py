@@ -80,10 +80,10 @@ def counted_lines(data: bytes, comment: bytes = b"") -> Iterator[tuple[int, byte
         elif len(line.split(None, 1)) == 1:
             yield number, line, None
         else:
-            yield number, *_counted(number, line)
+            yield number, *_split_count(number, line)
 
 
-def _counted(number: int, line: bytes) -> tuple[bytes, int]:
+def _split_count(number: int, line: bytes) -> tuple[bytes, int]:
     """Split a line into its stack and its count. This slow path accepts any whitespace, and counts such as ``12.0``."""
     stack, count = line.rsplit(None, 1)
     whole = _WHOLE.fullmatch(count)

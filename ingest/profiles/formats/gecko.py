@@ -153,7 +153,9 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
     dropped = Counter[str]()
     for thread in profile.threads:
         dropped["samples_without_stack"] += thread.samples.stack.count(None)
-        dropped["allocations"] += sum(one.length for one in (thread.js_allocations, thread.native_allocations) if one)
+        dropped["allocations"] += sum(
+            table.length for table in (thread.js_allocations, thread.native_allocations) if table
+        )
         weighed = thread.samples.weight_type or _SAMPLES
         if weighed not in found:
             meaning = _meaning(weighed, hints, interval_ns)
@@ -161,14 +163,14 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
         meaning, tree = found[weighed]
         root = tree.named_child(ROOT, thread.name) if len(profile.threads) > 1 else ROOT
         unit = {_SAMPLES: interval_ns, _TRACING: NS_PER_MS}.get(weighed, 1) * meaning.factor
-        samples = _weighed(thread.samples, _Names(thread, profile), tree, root, unit)
+        samples = _sample_values(thread.samples, _Names(thread, profile), tree, root, unit)
         for _, node, value in samples:
             tree.add(node, value)
         if tracks is not None and weighed != _BYTES and (times_ns := _times_ns(thread.samples)):
             timed = ((times_ns[at], node, value) for at, node, value in samples)
             tracks.track(thread.name, tree, root).add_samples(timed, interval_ns)
     # Drop the weight types that only occur in threads without samples.
-    full = [one for one in found.values() if len(one[1])] or list(found.values())[:1]
+    full = [entry for entry in found.values() if len(entry[1])] or list(found.values())[:1]
     return [
         ConvertedProfile(
             ((LABEL_NAME, meaning.metric_name),),
@@ -187,7 +189,9 @@ def _meaning(weighed: str, hints: ImportHints, interval_ns: int) -> Meaning:
     return hints.timed("wall", interval_ns if weighed == _SAMPLES else 0)
 
 
-def _weighed(samples: _Samples, names: _Names, tree: StackTree, root: int, unit: int) -> list[tuple[int, int, int]]:
+def _sample_values(
+    samples: _Samples, names: _Names, tree: StackTree, root: int, unit: int
+) -> list[tuple[int, int, int]]:
     """Return the index, node and value of each sample. Samples without a stack are idle and are skipped."""
     weights: Sequence[int | float] = samples.weight if samples.weight is not None else [1] * len(samples.stack)
     if len(weights) != len(samples.stack):
@@ -206,9 +210,9 @@ def _times_ns(samples: _Samples) -> list[int]:
     times = times or list(accumulate(deltas))
     if times and len(times) != len(samples.stack):
         raise malformed(f"there are {len(samples.stack)} samples but {len(times)} timestamps")
-    if not all(abs(one) < _MAX_TIME_MS for one in times):
+    if not all(abs(time) < _MAX_TIME_MS for time in times):
         raise malformed("the time of a sample is out of range")
-    return [round(one * NS_PER_MS) for one in times]
+    return [round(time * NS_PER_MS) for time in times]
 
 
 class _Names:

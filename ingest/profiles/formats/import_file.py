@@ -42,12 +42,12 @@ class ImportedFile:
     @property
     def dropped(self) -> dict[str, int]:
         """Counts of skipped items by kind, summed over all profiles."""
-        return dict(sum((Counter(one.dropped) for one in self.profiles), Counter[str]()))
+        return dict(sum((Counter(profile.dropped) for profile in self.profiles), Counter[str]()))
 
     @property
     def notes(self) -> list[str]:
         """The distinct notes of all profiles."""
-        return list(dict.fromkeys(note for one in self.profiles for note in one.notes))
+        return list(dict.fromkeys(note for profile in self.profiles for note in profile.notes))
 
 
 def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = "") -> ImportedFile | Rejection:
@@ -102,7 +102,7 @@ def _otlp(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProf
         raise ConversionError(rejection)
     if not hints.time_ns:
         return list(request.profiles)
-    return [ConvertedProfile(one.labels, with_time(one.pprof, hints.time_ns)) for one in request.profiles]
+    return [ConvertedProfile(profile.labels, with_time(profile.pprof, hints.time_ns)) for profile in request.profiles]
 
 
 _BINARY = frozenset({FileFormat.PPROF, FileFormat.PSTATS, FileFormat.PYTHON_BINARY, FileFormat.JFR, FileFormat.OTLP})

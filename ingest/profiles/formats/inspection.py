@@ -101,7 +101,7 @@ def inspect_function(
             return prepared
         columns = len(prepared.groups[0].sample_types) if prepared.groups else 0
         if column < columns:
-            profile = _merged(prepared, column)
+            profile = _merge_samples(prepared, column)
             return InspectedFunction(int(profile.node_self.sum()), listings_of_function(profile, function, max_lines))
         column -= columns
     return Rejection(Reason.BAD_REQUEST, f"profile is {graph}, but the file has only {graph - column} profiles.")
@@ -111,7 +111,7 @@ def _of_any_age(limits: Limits) -> Limits:
     return replace(limits, reject_older_than_ns=0, reject_newer_than_ns=0)
 
 
-def _merged(prepared: PreparedProfile, column: int) -> StackProfile:
+def _merge_samples(prepared: PreparedProfile, column: int) -> StackProfile:
     """Return the samples of one sample type, merged regardless of their labels."""
     values = np.zeros(prepared.symbols.node_count, np.int64)
     for group in prepared.groups:
@@ -134,7 +134,7 @@ def _draw(
     name = dict(converted.labels).get(LABEL_NAME, "")
     graphs = []
     for column, kind in enumerate(first.sample_types[:max_graphs]):
-        profile = _merged(prepared, column)
+        profile = _merge_samples(prepared, column)
         type_id = profile_type_id(name, kind.name, kind.unit, first.period_type.name, first.period_type.unit)
         stacks, graph = int(np.count_nonzero(profile.node_self)), build_flamegraph(profile, max_nodes)
         graphs.append(InspectedGraph(converted.labels, type_id, kind.unit, stacks, graph))

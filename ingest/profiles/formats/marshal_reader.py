@@ -43,13 +43,13 @@ class MarshalReader:
         """
         value = self._value(0)
         if value is _END:
-            raise self._damaged("a value is missing")
+            raise self._damage_error("a value is missing")
         return value
 
     def _value(self, depth: int) -> Any:
         if depth > _MAX_DEPTH:
-            raise self._damaged("values are nested too deep")
-        code = self._take(1)[0]
+            raise self._damage_error("values are nested too deep")
+        code = self._read_bytes(1)[0]
         kind = chr(code & ~_REFERABLE)
         if kind == "r":
             return self._reference()
@@ -67,7 +67,7 @@ class MarshalReader:
     def _reference(self) -> Any:
         index = self._number("<I")
         if index >= len(self._known) or self._known[index] is _END:
-            raise self._damaged("a reference points to a value that was not read earlier")
+            raise self._damage_error("a reference points to a value that was not read earlier")
         return self._known[index]
 
     def _simple(self, kind: str) -> Any:
@@ -84,7 +84,7 @@ class MarshalReader:
             case "g":
                 return self._number("<d")
             case "s":
-                return self._take(self._number("<i"))
+                return self._read_bytes(self._number("<i"))
             case "z" | "Z":
                 return self._text(self._number("<B"))
             case "a" | "A" | "u" | "t":
@@ -99,14 +99,14 @@ class MarshalReader:
                 return self._tuple(self._number("<B"), depth)
             case "{":
                 return self._dict(depth)
-        raise self._damaged(f"a value has the marshal type {kind!r}, which does not occur in pstats files")
+        raise self._damage_error(f"a value has the marshal type {kind!r}, which does not occur in pstats files")
 
     def _tuple(self, count: int, depth: int) -> tuple[Any, ...]:
         if not 0 <= count <= len(self._data) - self._position:
-            raise self._damaged("a tuple is longer than the file")
+            raise self._damage_error("a tuple is longer than the file")
         values = tuple([self._value(depth + 1) for _ in range(count)])
         if any(value is _END for value in values):
-            raise self._damaged("a value is missing")
+            raise self._damage_error("a value is missing")
         return values
 
     def _dict(self, depth: int) -> dict[Any, Any]:
@@ -114,38 +114,38 @@ class MarshalReader:
         while (key := self._value(depth + 1)) is not _END:
             value = self._value(depth + 1)
             if value is _END:
-                raise self._damaged("a value is missing")
+                raise self._damage_error("a value is missing")
             # Hashing nested keys could take exponential time, because values can share references.
             if (
                 not isinstance(key, tuple)
                 or len(key) not in _KEY_PARTS
-                or not all(isinstance(one, str | int) for one in key)
+                or not all(isinstance(part, str | int) for part in key)
             ):
-                raise self._damaged("a key is not (file, line, name)")
+                raise self._damage_error("a key is not (file, line, name)")
             pairs[key] = value
         return pairs
 
     def _long(self) -> int:
         count = self._number("<i")
         if abs(count) > _MAX_LONG_DIGITS:
-            raise self._damaged("a number is too long")
+            raise self._damage_error("a number is too long")
         value: int = sum((self._number("<H") & 0x7FFF) << 15 * index for index in range(abs(count)))
         return -value if count < 0 else value
 
     def _text(self, length: int) -> str:
-        return name_of(self._take(length))
+        return name_of(self._read_bytes(length))
 
     def _number(self, layout: str) -> Any:
-        (value,) = struct.unpack(layout, self._take(struct.calcsize(layout)))
+        (value,) = struct.unpack(layout, self._read_bytes(struct.calcsize(layout)))
         return value
 
-    def _take(self, count: int) -> bytes:
+    def _read_bytes(self, count: int) -> bytes:
         end = self._position + count
         if count < 0 or end > len(self._data):
-            raise self._damaged("the file is cut off")
+            raise self._damage_error("the file is cut off")
         taken = self._data[self._position : end]
         self._position = end
         return taken
 
-    def _damaged(self, why: str) -> Exception:
+    def _damage_error(self, why: str) -> Exception:
         return malformed(f"not the statistics of a Python profiler: {why} (at byte {self._position})")

@@ -62,7 +62,7 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
     """Convert a CSV export to a profile of live allocations and bytes."""
     text = data.decode()
     lines = text.split("\n", TITLE_LINES)
-    number, separator = next(((at, one) for at, line in enumerate(lines) if (one := _separator(line))), (0, ""))
+    number, separator = next(((at, found) for at, line in enumerate(lines) if (found := _separator(line))), (0, ""))
     if not separator:
         raise malformed(f"none of the first {TITLE_LINES} lines is a header with memray's column names")
     tree = StackTree((_OBJECTS, _SPACE), limits)
@@ -88,12 +88,14 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
             tree.add(node, _number(objects, rows.line_num), _number(size, rows.line_num))
     except csv.Error as error:
         raise malformed(f"line {rows.line_num} cannot be read: {error}") from None
-    return _converted(tree, hints)
+    return _build_profiles(tree, hints)
 
 
 def _separator(header: str) -> str:
     """Return the separator of a header that has all of memray's columns, else ""."""
-    return next((one for one in _SEPARATORS if set(CSV_HEADER) <= set(_columns(header.split(one)))), "")
+    return next(
+        (separator for separator in _SEPARATORS if set(CSV_HEADER) <= set(_columns(header.split(separator)))), ""
+    )
 
 
 def _columns(row: Iterable[str]) -> list[str]:
@@ -104,7 +106,7 @@ def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list
     """Convert a gprof2dot export to a profile of live bytes."""
     file = decode_json(data, _Gprof2dot)
     tree = StackTree((_SPACE,), limits)
-    frames = [tree.frame(one.name, one.module) for one in file.functions]
+    frames = [tree.frame(function.name, function.module) for function in file.functions]
     for event in file.events:
         node = ROOT
         for index in reversed(event.callchain):
@@ -114,10 +116,10 @@ def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list
         if len(event.cost) != 1:
             raise malformed("each event in the file must have exactly one cost value")
         tree.add(node, event.cost[0])
-    return _converted(tree, hints)
+    return _build_profiles(tree, hints)
 
 
-def _converted(tree: StackTree, hints: ImportHints) -> list[ConvertedProfile]:
+def _build_profiles(tree: StackTree, hints: ImportHints) -> list[ConvertedProfile]:
     return [ConvertedProfile(((LABEL_NAME, "memory"),), tree.pprof(time_ns=hints.timestamp_ns()))]
 
 

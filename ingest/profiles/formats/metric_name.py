@@ -24,8 +24,8 @@ def metric_name(sample_types: Sequence[str], display_names: Mapping[str, str] = 
     """
     if "wall" in sample_types:
         return "wall"
-    for one in sample_types:
-        shown = display_names.get(one) or _DISPLAY_NAME.get(one, one)
+    for sample_type in sample_types:
+        shown = display_names.get(sample_type) or _DISPLAY_NAME.get(sample_type, sample_type)
         if "cpu" in shown:
             return "process_cpu"
         if "alloc_" in shown or "inuse_" in shown or shown in ("space", "objects"):

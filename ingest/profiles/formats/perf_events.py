@@ -30,4 +30,4 @@ def counted_by(event: str) -> str:
 def cpu_event_of(events: Iterable[str]) -> str:
     """Return the event that represents CPU time, or "" if there is none."""
     counted = set(map(counted_by, events))
-    return next((one for one in _CPU_EVENTS if one in counted), "")
+    return next((event for event in _CPU_EVENTS if event in counted), "")

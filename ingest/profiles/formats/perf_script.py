@@ -99,15 +99,15 @@ def convert_perf_script(
         # The plain count of CPU samples is always stored, so that its type does not depend on the periods.
         counted = hints.counted()
         lacks_count = follows_hints and all(meaning.sample_type != counted.sample_type for meaning, _ in measures)
-        alternates = (_encoded(tree, counted, 0, hints),) if lacks_count else ()
+        alternates = (_encode_pprof(tree, counted, 0, hints),) if lacks_count else ()
         for meaning, column in measures:
             named = ((LABEL_NAME, meaning.metric_name), *labels)
             notes = (_periods_note(meaning.sample_type),) if column else ()
-            profiles.append(ConvertedProfile(named, _encoded(tree, meaning, column, hints), {}, notes, alternates))
+            profiles.append(ConvertedProfile(named, _encode_pprof(tree, meaning, column, hints), {}, notes, alternates))
     return profiles
 
 
-def _encoded(tree: StackTree, meaning: Meaning, column: int, hints: ImportHints) -> bytes:
+def _encode_pprof(tree: StackTree, meaning: Meaning, column: int, hints: ImportHints) -> bytes:
     values = tree.column(column, meaning.sample_type, meaning.factor)
     return values.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())
 

@@ -76,11 +76,11 @@ def convert_pprof_file(data: bytes, limits: Limits, now_ns: int, time_ns: int = 
         message = message_of(decoded, limits)
         if drop:
             names = [decoded.string(index) for index in message.functions.name.tolist()]
-            message, pruned = _pruned(message, _dropped_functions(names, drop, keep))
+            message, pruned = _prune_frames(message, _dropped_functions(names, drop, keep))
         converted = with_nanoseconds(message)
         encoded = [encode_message(converted), *alternates(converted, message)]
     if time_ns or lacks_time(decoded):
-        encoded = [with_time(one, time_ns or now_ns) for one in encoded]
+        encoded = [with_time(profile, time_ns or now_ns) for profile in encoded]
     dropped = {"stack_ends_in_drop_frames": pruned} if pruned else {}
     notes = _since_start_notes(decoded, name)
     return ConvertedProfile(((LABEL_NAME, name),), encoded[0], dropped, notes, tuple(encoded[1:]))
@@ -131,7 +131,7 @@ def _dropped_functions(names: list[str], drop: str, keep: str) -> NDArray[np.boo
     return np.array([*(bool(name and is_dropped(name) and not is_retained(name)) for name in bare_names), False])
 
 
-def _pruned(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[PprofMessage, int]:
+def _prune_frames(message: PprofMessage, is_dropped: NDArray[np.bool_]) -> tuple[PprofMessage, int]:
     """Apply ``drop_frames``: return the profile without the matching functions and their callees.
 
     Also returns the number of stacks that changed. As in pprof, matching functions at the root of a stack are not

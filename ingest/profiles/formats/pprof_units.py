@@ -43,7 +43,7 @@ _UNIT_NS = {
 
 def has_other_time_unit(decoded: DecodedProfile) -> bool:
     """Return whether a sample type measures time in a unit other than ``nanoseconds``."""
-    return any(_in_nanoseconds(one)[0] != one for one in _types_of(decoded))
+    return any(_in_nanoseconds(value_type)[0] != value_type for value_type in _types_of(decoded))
 
 
 def nanosecond_alternates(decoded: DecodedProfile, limits: Limits) -> tuple[bytes, ...]:

@@ -52,7 +52,9 @@ def convert_pprof(
     plain = read_pprof(data, limits)
     decoded = decoded_pprof(plain)
     configured = decode_json(type_config, dict[str, _TypeConfig]) if type_config else {}
-    name = profile_name(decoded, {key: one.display_name for key, one in configured.items() if one.display_name})
+    name = profile_name(
+        decoded, {key: config.display_name for key, config in configured.items() if config.display_name}
+    )
     if spy_name in _SPIES_NAMED_BY_FILE:
         plain = with_function_names(plain, decoded, _pyspy_name if spy_name == _PYSPY else _file_and_name)
     if lacks_time(decoded):

@@ -55,7 +55,7 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
     tree = StackTree((meaning.sample_type,) if is_sampled else (_CALLS, meaning.sample_type), limits)
     keys, functions = _call_graph(rows, is_sampled)
     frames = {function: _frame(tree, key) for function, key in enumerate(keys)}
-    required_stacks = sum(1 + len(one.callers) for one in functions)
+    required_stacks = sum(1 + len(function.callers) for function in functions)
     nodes = estimate_tree(functions, min((limits.max_profile_stacktrace_samples - required_stacks) // 2, _MAX_SPLITS))
     tree_nodes = {NO_CALLER: ROOT}
     for index, node in enumerate(nodes):
@@ -82,7 +82,7 @@ def _notes(functions: Sequence[FunctionStats], nodes: Sequence[CallNode], hints:
             f"{share:.1%} of the time is shown as {_NOT_PROFILED_NAME}. The file includes this time in a "
             "function's total, but names no callee for it. Some profilers omit callees, as yappi does for "
             "built-in functions and cProfile does in programs with threads. The self times add up to "
-            f"{sum(one.self_ns for one in functions) / NS_PER_SECOND:.3f} s."
+            f"{sum(function.self_ns for function in functions) / NS_PER_SECOND:.3f} s."
         )
     if (share := invented_ns(functions, nodes) / whole_ns) > _NOTABLE:
         notes.append(

@@ -49,7 +49,7 @@ def _frame(tree: StackTree, identifier: str) -> int:
     whole, *attributes = identifier.split("\x01")
     name, _, location = whole.partition("\x00")
     filename, _, first_line = location.partition("\x00")
-    ran = next((one[1:] for one in attributes if one.startswith(_LINE)), first_line)
+    ran = next((attribute[1:] for attribute in attributes if attribute.startswith(_LINE)), first_line)
     if filename == _THREAD_FILE:
         return tree.frame(name)
     return tree.frame(name, filename, _line(ran), _line(first_line))

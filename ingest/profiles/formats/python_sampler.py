@@ -104,7 +104,7 @@ def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> li
     for node, count in _binary_samples(_ByteReader(unpack(samples, limits) if compression else samples), frames, tree):
         if node != ROOT:
             tree.add(node, count * meaning.factor)
-    converted = _converted(tree, meaning, mode, hints)
+    converted = _build_profile(tree, meaning, mode, hints)
     rate, signature = struct.unpack_from(order + _STATISTICS, data, len(data) - _FOOTER_BYTES - _STATISTICS_BYTES)
     if signature == b"TACHSTAT" and 0 < (share := rate * interval_us * 1000 / NS_PER_SECOND) < _LOW_RATE:
         note = (
@@ -195,8 +195,8 @@ def convert_python_jsonl(data: bytes, hints: ImportHints, limits: Limits) -> lis
     (meta,) = records["meta"]
     meaning = _meaning(meta.mode, meta.sample_interval_usec, hints)
     tree = StackTree((meaning.sample_type,), limits)
-    strings = {one.str_id: one.value for record in records["string_table"] for one in record.strings}
-    frames = {one.frame_id: one for record in records["frame_table"] for one in record.frames}
+    strings = {string.str_id: string.value for record in records["string_table"] for string in record.strings}
+    frames = {frame.frame_id: frame for record in records["frame_table"] for frame in record.frames}
     samples = Counter[int]()
     for entry in (entry for record in records["agg"] for entry in record.entries):
         samples[entry.frame_id] += entry.self_samples
@@ -206,7 +206,7 @@ def convert_python_jsonl(data: bytes, hints: ImportHints, limits: Limits) -> lis
             raise malformed(f"frame {frame_id} is not defined, or refers to a name that is not defined")
         node = tree.child(ROOT, tree.frame(strings[frame.func_str_id], strings[frame.path_str_id], frame.line))
         tree.add(node, count * meaning.factor)
-    converted = _converted(tree, meaning, meta.mode, hints)
+    converted = _build_profile(tree, meaning, meta.mode, hints)
     note = "JSONL has no stacks, so only self time is shown. For totals and a flame graph, record with --binary."
     return [replace(converted, notes=(*converted.notes, note))]
 
@@ -218,7 +218,7 @@ def _meaning(mode: str, interval_us: int, hints: ImportHints) -> Meaning:
     return replace(meaning, factor=interval_us * 1000) if meaning.sample_type.unit == "nanoseconds" else meaning
 
 
-def _converted(tree: StackTree, meaning: Meaning, mode: str, hints: ImportHints) -> ConvertedProfile:
+def _build_profile(tree: StackTree, meaning: Meaning, mode: str, hints: ImportHints) -> ConvertedProfile:
     condition = {"gil": "held the GIL", "exception": "handled an exception"}.get(mode)
     notes = (f"Recorded with --mode {mode}: only time in which a thread {condition} is included.",) if condition else ()
     pprof = tree.pprof(meaning.period_type, meaning.period, hints.timestamp_ns())

@@ -192,7 +192,7 @@ def _convert(
                 f"the profile {profile.name[:100]!r} has an unknown type: it is neither evented nor sampled"
             )
     notes = _notes(parts) + ((_AMBIGUOUS_NOTE,) if is_ambiguous else ())
-    return [replace(_converted(key[0], part, from_ns), notes=notes) for key, part in parts.items()]
+    return [replace(_build_profile(key[0], part, from_ns), notes=notes) for key, part in parts.items()]
 
 
 def _measure(profile: _Profile) -> str:
@@ -263,11 +263,11 @@ def _meaning(unit: str, app: str, sample_rate: int, *, several: bool) -> Meaning
 
 def _part(meaning: Meaning, frames: list[_Frame], limits: Limits) -> _Part:
     tree = StackTree((meaning.sample_type,), limits)
-    indexes = [tree.frame(one.name, one.file or "", _line(one.line)) for one in frames]
+    indexes = [tree.frame(frame.name, frame.file or "", _line(frame.line)) for frame in frames]
     return _Part(meaning, tree, indexes)
 
 
-def _converted(name: str, part: _Part, from_ns: int) -> ConvertedProfile:
+def _build_profile(name: str, part: _Part, from_ns: int) -> ConvertedProfile:
     meaning = part.meaning
     labels = [(LABEL_NAME, meaning.metric_name)]
     if meaning.service:

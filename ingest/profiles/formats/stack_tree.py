@@ -153,7 +153,7 @@ class StackTree:
             )
         table = StackTable(self._types)
         frames = [
-            table.frame(name, filename, *(one if 0 <= one <= _MAX_INDEX else 0 for one in lines))
+            table.frame(name, filename, *(line if 0 <= line <= _MAX_INDEX else 0 for line in lines))
             for name, filename, *lines in self._frame_keys
         ]
         for node, values in self._values.items():

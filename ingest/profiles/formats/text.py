@@ -111,13 +111,13 @@ def _encoding_of(data: bytes) -> tuple[str, bytes]:
 
 def _utf8(text: bytes, encoding: str, *, reject_others: bool) -> bytes:
     if encoding:
-        text = _decoded(text, encoding)
+        text = _transcode(text, encoding)
     elif not _is_utf8(text):
         text = _escape_invalid(text, reject_others=reject_others)
     return text if b"\n" in text else text.replace(b"\r", b"\n")
 
 
-def _decoded(text: bytes, encoding: str) -> bytes:
+def _transcode(text: bytes, encoding: str) -> bytes:
     try:
         return text.decode(encoding).encode()
     except UnicodeError as error:

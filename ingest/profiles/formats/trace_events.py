@@ -107,7 +107,7 @@ def spans_of(events: Iterable[SpanEvent], tree: StackTree, skipped: Counter[str]
             of_thread[event.pid, event.tid].append(event)
         elif not event.ph and event.name:
             skipped["events_without_phase"] += 1
-    found = {thread: _matched(those, tree, skipped) for thread, those in of_thread.items()}
+    found = {thread: _pair_events(those, tree, skipped) for thread, those in of_thread.items()}
     return {thread: spans for thread, spans in found.items() if spans}
 
 
@@ -197,15 +197,15 @@ def add_samples_of_frames(
             parent = frames[key].parent
             key = "" if parent is None else str(parent)
         found = nodes[root, key] if key else root
-        for one in reversed(path):
-            found = nodes[root, one] = tree.child(found, _js_frame(tree, frames[one].name))
+        for ancestor in reversed(path):
+            found = nodes[root, ancestor] = tree.child(found, _js_frame(tree, frames[ancestor].name))
         return found
 
     of_thread: dict[Thread, list[StackSample]] = defaultdict(list)
     for sample in samples:
         of_thread[sample.pid, sample.tid].append(sample)
     for thread, those in of_thread.items():
-        in_order = sorted((_ns(one.ts), at) for at, one in enumerate(those))
+        in_order = sorted((_ns(event.ts), at) for at, event in enumerate(those))
         for (start_ns, at), (end_ns, _) in pairwise(in_order):
             _add(tree, node(root_of[thread], str(those[at].sf)), start_ns, end_ns, track_of[thread])
 
@@ -216,7 +216,7 @@ def _add(tree: StackTree, node: int, start_ns: int, end_ns: int, track: Track | 
         track.add(node, start_ns, end_ns)
 
 
-def _matched(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) -> list[_Span]:
+def _pair_events(events: list[SpanEvent], tree: StackTree, skipped: Counter[str]) -> list[_Span]:
     """Convert one thread's events to spans, pairing each begin event with its end event."""
     timestamps_ns = [_ns(event.ts) for event in events]
     in_order = sorted(range(len(events)), key=timestamps_ns.__getitem__)

@@ -74,7 +74,7 @@ def add_timed_samples(threads: Sequence[tuple[Track, Sequence[tuple[int, int]]]]
     The median gap between the samples is used as the interval.
     """
     times = (sorted({time_ns for time_ns, _ in samples}) for _, samples in threads)
-    gaps = [after - one for of_thread in times for one, after in pairwise(of_thread)]
+    gaps = [after - before for of_thread in times for before, after in pairwise(of_thread)]
     if not gaps:
         return
     interval_ns = median_low(gaps)

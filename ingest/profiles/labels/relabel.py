@@ -60,7 +60,7 @@ class DefaultRulesPosition(StrEnum):
     DISABLED = "disabled"
 
 
-def _compiled(text: str) -> Any:
+def _compile_pattern(text: str) -> Any:
     """Compile a regular expression. Raises ``ValueError`` if it is invalid or too long."""
     if len(text) > MAX_REGEX_CHARS:
         raise ValueError(f"regular expression has {len(text)} characters, at most {MAX_REGEX_CHARS} are allowed")
@@ -123,7 +123,7 @@ class RelabelRule:
     _value: tuple[str | int, ...] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        pattern = _compiled(self.regex)
+        pattern = _compile_pattern(self.regex)
         object.__setattr__(self, "_pattern", pattern)
         object.__setattr__(self, "_prefix", _prefix(self.regex))
         object.__setattr__(self, "_target", _template(self.target_label, pattern.groupindex))
@@ -133,8 +133,8 @@ class RelabelRule:
         """Modify the labels in place. Return False if the series is dropped."""
         if self.action is RelabelAction.REPLACE:
             found = self._match(self._source_value(labels))
-            if found is not None and (name := _expanded(self._target, found)):
-                _set(labels, name, _expanded(self._value, found))
+            if found is not None and (name := _expand_template(self._target, found)):
+                _set(labels, name, _expand_template(self._value, found))
             return True
         match self.action:
             case RelabelAction.LABELMAP:
@@ -178,7 +178,7 @@ class RelabelRule:
     def _map_names(self, labels: dict[str, str]) -> None:
         for name, value in list(labels.items()):
             found = self._match(name)
-            if found is not None and (mapped := _expanded(self._value, found)):
+            if found is not None and (mapped := _expand_template(self._value, found)):
                 _set(labels, mapped, value)
 
 
@@ -242,7 +242,7 @@ def explain(rules: Sequence[RelabelRule], labels: Labels) -> tuple[RelabelStep, 
     return tuple(steps)
 
 
-def _expanded(template: tuple[str | int, ...], found: Any) -> str:
+def _expand_template(template: tuple[str | int, ...], found: Any) -> str:
     texts: list[str] = []
     groups = found.re.groups
     for part in template:

@@ -105,7 +105,7 @@ def names_metrics(matchers: Iterable[Matcher]) -> bool:
     Deletions and retention rules apply to metrics only if their selector has a metric name. A selector meant for a
     service's profiles therefore does not affect the service's metrics.
     """
-    return any(one.name == METRIC_NAME_LABEL and one.op in ("=", "=~") for one in matchers)
+    return any(matcher.name == METRIC_NAME_LABEL and matcher.op in ("=", "=~") for matcher in matchers)
 
 
 def parse_selector(text: str) -> tuple[Matcher, ...] | Rejection:
@@ -126,7 +126,10 @@ def parse_selector(text: str) -> tuple[Matcher, ...] | Rejection:
 
 def selector_text(matchers: Iterable[Matcher]) -> str:
     """Format matchers as a selector in canonical form, independent of their order."""
-    conditions = {f"{_quoted_name(one.name)}{one.op}{json.dumps(one.value, ensure_ascii=False)}" for one in matchers}
+    conditions = {
+        f"{_quoted_name(matcher.name)}{matcher.op}{json.dumps(matcher.value, ensure_ascii=False)}"
+        for matcher in matchers
+    }
     return "{" + ", ".join(sorted(conditions)) + "}"
 
 

@@ -26,6 +26,8 @@ def parse_series(text: str, limits: Limits) -> Labels | Rejection:
                 f"{matcher.name}{matcher.op} can match several series. Give all labels of one series, each "
                 'in the form name="value"',
             )
-    labels = sort_labels((one.name, one.value) for one in matchers if one.value and one.name not in ROW_LABELS)
+    labels = sort_labels(
+        (matcher.name, matcher.value) for matcher in matchers if matcher.value and matcher.name not in ROW_LABELS
+    )
     stored = without_directives(labels)
     return validate_labels(stored, limits) or stored

@@ -94,7 +94,7 @@ def decode_pprof(data: bytes) -> DecodedProfile | Rejection:
     header = np.zeros(wire.HEADER_SIZE, np.int64)
     status = wire.count_records(raw, header)
     if status != varint.OK:
-        return _malformed(status, header)
+        return _reject_malformed(status, header)
     types, samples, refs, values, labels, mappings, locations, lines, functions, strings = header.tolist()[:10]
     if _column_bytes(header.tolist()[:10]) > max(FREE_BYTES, MAX_BYTES_PER_RAW_BYTE * len(data)):
         return Rejection(Reason.MALFORMED_PROFILE, "not a pprof message of a profiler: most of its records are empty")
@@ -128,14 +128,14 @@ def decode_pprof(data: bytes) -> DecodedProfile | Rejection:
         decoded.strings,
         zeros(wire.SCRATCH_SIZE, i64),
     )
-    return decoded if status == varint.OK else _malformed(status, header)
+    return decoded if status == varint.OK else _reject_malformed(status, header)
 
 
 def _column_bytes(counts: list[int]) -> int:
     return 8 * sum(count * columns for count, columns in zip(counts, COLUMNS, strict=True))
 
 
-def _malformed(status: int, header: I64) -> Rejection:
+def _reject_malformed(status: int, header: I64) -> Rejection:
     """Return the rejection for a wire format error, with the position of the invalid field."""
     position = int(header[wire.ERROR_POSITION])
     return Rejection(

@@ -46,7 +46,7 @@ class StringTable:
         """Build a table from ``texts``, which must start with ``""``. Lone surrogates are replaced with ``?``."""
         encoded = [text.encode("utf-8", "replace") for text in texts]
         offsets = np.zeros(len(encoded) + 1, np.int64)
-        np.cumsum([len(one) for one in encoded], out=offsets[1:])
+        np.cumsum([len(text) for text in encoded], out=offsets[1:])
         return StringTable(offsets, np.frombuffer(b"".join(encoded), np.uint8))
 
 
@@ -131,7 +131,7 @@ def encode_message(message: PprofMessage) -> bytes:
     functions = function_fields(function.name, function.system_name, function.filename, function.start_line)
     records = (types, period, mappings, functions)
     out = np.empty(
-        sum(one.size * _FRAME + len(one) * _FRAME for one in records)
+        sum(record.size * _FRAME + len(record) * _FRAME for record in records)
         + samples.values.shape[1] * 3 * _FRAME + len(samples.location) * _NARROW + samples.values.size * _WIDE
         + len(samples.label_key) * 2 * _FRAME
         + len(locations.mapping) * (_FRAME + 3 * _FRAME) + len(locations.line_function) * 3 * _FRAME

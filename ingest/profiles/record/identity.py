@@ -54,11 +54,12 @@ class GroupIds(Collection[str]):
         prefix, _, last = id_text(self._profile_id).rpartition("-")
         bits = int(last, 16)
         return (
-            f"{prefix}-{bits ^ one.fingerprint & GROUP_ID_MASK:012x}" for one in decode_label_sets(self._label_sets)
+            f"{prefix}-{bits ^ label_set.fingerprint & GROUP_ID_MASK:012x}"
+            for label_set in decode_label_sets(self._label_sets)
         )
 
     def __contains__(self, text: object) -> bool:
-        return any(text == one for one in self)
+        return any(text == candidate for candidate in self)
 
 
 def series_digest(tenant: str, labels: Labels) -> blake2b:

@@ -440,11 +440,11 @@ def _sample_columns(groups: Sequence[ProfileGroup]) -> SampleColumns:
     words += [group.duration_ns for group in groups]
     words += [group.period for group in groups]
     return SampleColumns(
-        values=_joined([group.sample_values.reshape(-1) for group in groups], _NO_I64),
-        spans=_joined([group.sample_span for group in groups], _NO_U64),
+        values=_concatenate([group.sample_values.reshape(-1) for group in groups], _NO_I64),
+        spans=_concatenate([group.sample_span for group in groups], _NO_U64),
         traces=_joined_traces(groups),
         group_words=np.array(words, np.int64),
-        sample_node=_joined([group.sample_node for group in groups], _NO_U32),
+        sample_node=_concatenate([group.sample_node for group in groups], _NO_U32),
         group_counts=np.array(group_counts, np.uint32),
         profile_ids=np.frombuffer(bytearray().join([group.profile_id for group in groups]), np.uint8),
     )
@@ -453,7 +453,7 @@ def _sample_columns(groups: Sequence[ProfileGroup]) -> SampleColumns:
 _Column = TypeVar("_Column", I64, U64, U32)
 
 
-def _joined(arrays: list[_Column], empty: _Column) -> _Column:
+def _concatenate(arrays: list[_Column], empty: _Column) -> _Column:
     """Concatenate arrays. The common case of a single array needs no copy."""
     if len(arrays) == 1:
         return arrays[0]

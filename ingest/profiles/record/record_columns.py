@@ -173,20 +173,20 @@ def pack_body(content: RecordContent, counts: Counts) -> U8:
     Raises ``ValueError`` if the length or width of a column does not match ``counts``.
     """
     c, s = content, content.symbols
-    words_8 = _joined(
+    words_8 = _concatenate(
         [
             s.string_offsets, s.location_line_offsets, s.function_start_line, s.line_number, s.mapping_start,
             s.mapping_limit, s.mapping_offset, s.location_address, c.values, c.spans, c.traces, c.group_words,
         ]
     )  # fmt: skip
-    words_4 = _joined(
+    words_4 = _concatenate(
         [
             s.function_name, s.function_system_name, s.function_filename, s.mapping_filename, s.mapping_build_id,
             s.mapping_flags, s.location_mapping, s.line_function, s.node_parent, s.node_location, c.sample_node,
             c.group_counts, c.text_lengths, c.refs,
         ]
     )  # fmt: skip
-    single = _joined([s.string_bytes, s.location_folded, c.text_bytes, c.profile_ids])
+    single = _concatenate([s.string_bytes, s.location_folded, c.text_bytes, c.profile_ids])
     n8, n4, n1 = map(sum, counts.widths)
     if len(words_8) != 8 * n8 or len(words_4) != 4 * n4 or len(single) != n1:
         raise ValueError("the columns do not have the types and lengths of the columnar model")
@@ -205,7 +205,7 @@ def _transpose(planes: U8, target: U8) -> None:
         plane[:] = source
 
 
-def _joined(columns: Iterable[Any]) -> bytes:
+def _concatenate(columns: Iterable[Any]) -> bytes:
     """Concatenate contiguous arrays as bytes. Typed as Any because arrays only type-check as buffers from
     Python 3.12.
     """

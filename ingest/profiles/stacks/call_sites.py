@@ -79,7 +79,9 @@ NO_SITE: Final = CallSite("", "", 0)
 
 def own_packages(symbols: Symbols) -> frozenset[str]:
     """Return the installed packages that the profiler marked as the application."""
-    is_marked = np.array([symbols.string(one) == _APPLICATION_MAPPING for one in symbols.mapping_filename], np.bool_)
+    is_marked = np.array(
+        [symbols.string(filename) == _APPLICATION_MAPPING for filename in symbols.mapping_filename], np.bool_
+    )
     if not is_marked.any():
         return frozenset()
     lines = np.repeat(is_marked[symbols.location_mapping], np.diff(symbols.location_line_offsets))

@@ -105,13 +105,15 @@ def _own_frames(symbols: Symbols, values: I64, names: list[bytes]) -> tuple[Symb
 def _with_root_frame(symbols: Symbols) -> Symbols:
     """Append a function without a name, and a line, a location and a child of the root for it."""
     tables = ("function_", "location_", "line_", "node_")
-    last = {one.name: 0 for one in fields(symbols) if one.name.startswith(tables)} | {
+    last = {column_field.name: 0 for column_field in fields(symbols) if column_field.name.startswith(tables)} | {
         "line_function": len(symbols.function_name),
         "location_line_offsets": len(symbols.line_function) + 1,
         "node_location": len(symbols.location_mapping),
     }
     columns = {name: getattr(symbols, name) for name in last}
-    return replace(symbols, **{name: np.append(one, one.dtype.type(last[name])) for name, one in columns.items()})
+    return replace(
+        symbols, **{name: np.append(column, column.dtype.type(last[name])) for name, column in columns.items()}
+    )
 
 
 def _origins(symbols: Symbols) -> dict[OriginKind, list[str]]:

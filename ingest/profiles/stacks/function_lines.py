@@ -72,8 +72,13 @@ class FunctionFrames:
 def lines_of_function(profile: StackProfile, name: str, most: int) -> FunctionLines:
     """Return a function's source lines with the largest totals. ``most`` is the maximum number of lines."""
     frames = FunctionFrames(profile, name)
-    files = {one: frames.symbols.string(frames.symbols.function_filename[one]) for one in set(frames.functions)}
-    sums = frames.sums([(files[one], line) for one, line in zip(frames.functions, frames.line_numbers, strict=True)])
+    files = {
+        function: frames.symbols.string(frames.symbols.function_filename[function])
+        for function in set(frames.functions)
+    }
+    sums = frames.sums(
+        [(files[function], line) for function, line in zip(frames.functions, frames.line_numbers, strict=True)]
+    )
     largest = sorted(sums, key=lambda key: (-sums[key][1], key))[:most]
     self_value, total_value = frames.sums([name] * len(frames.functions)).get(name, (0, 0))
     lines = tuple(SourceLine(*key, *sums[key]) for key in sorted(largest))

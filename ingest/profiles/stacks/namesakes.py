@@ -27,7 +27,7 @@ def with_distinct_names(profile: StackProfile) -> StackProfile:
     added = [f"{names[at]} ({files[at]})".encode() for at in shared]
     function_name = symbols.function_name.copy()
     function_name[shared] = len(strings) + np.arange(len(shared))
-    ends = symbols.string_offsets[-1] + np.cumsum([len(one) for one in added], dtype=np.int64)
+    ends = symbols.string_offsets[-1] + np.cumsum([len(text) for text in added], dtype=np.int64)
     renamed = replace(
         symbols,
         function_name=function_name,

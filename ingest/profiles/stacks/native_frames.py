@@ -84,12 +84,14 @@ def _with_frames(symbols: Symbols, frames: Mapping[int, Sequence[NativeFrame]]) 
 
     first = len(symbols.function_name)
     lines = [
-        functions.setdefault((string(one.name), string(one.system_name), string(one.filename)), first + len(functions))
+        functions.setdefault(
+            (string(frame.name), string(frame.system_name), string(frame.filename)), first + len(functions)
+        )
         for found in frames.values()
-        for one in found
+        for frame in found
     ]
     encoded = [text.encode("utf-8", "replace") for text in texts][1:]
-    ends = symbols.string_offsets[-1] + np.cumsum([len(one) for one in encoded], dtype=np.int64)
+    ends = symbols.string_offsets[-1] + np.cumsum([len(text) for text in encoded], dtype=np.int64)
     added = np.array(list(functions), np.uint32).reshape(-1, 3)
     return replace(
         with_other_lines(
@@ -97,7 +99,7 @@ def _with_frames(symbols: Symbols, frames: Mapping[int, Sequence[NativeFrame]]) 
             np.array(list(frames), np.int64),
             np.array([len(found) for found in frames.values()], np.int64),
             np.array(lines, np.uint32),
-            np.array([one.line for found in frames.values() for one in found], np.int64),
+            np.array([frame.line for found in frames.values() for frame in found], np.int64),
         ),
         string_offsets=np.concatenate((symbols.string_offsets, ends)),
         string_bytes=np.concatenate((symbols.string_bytes, np.frombuffer(b"".join(encoded), np.uint8))),

@@ -61,8 +61,11 @@ def listings_of_function(profile: StackProfile, name: str, limit: int) -> tuple[
     frames = FunctionFrames(profile, name)
     symbols = frames.symbols
     sources = {
-        one: (symbols.string(symbols.function_filename[one]), symbols.string(symbols.function_system_name[one]))
-        for one in set(frames.functions)
+        function: (
+            symbols.string(symbols.function_filename[function]),
+            symbols.string(symbols.function_system_name[function]),
+        )
+        for function in set(frames.functions)
     }
     version_of = _versions(set(sources.values()))
     assumed = _assumed_versions(
@@ -71,12 +74,12 @@ def listings_of_function(profile: StackProfile, name: str, limit: int) -> tuple[
     version_of |= assumed
     versions = sorted(set(version_of.values()))
     number_of = {version: number for number, version in enumerate(versions)}
-    numbers = [number_of[version_of[sources[one]]] for one in frames.functions]
+    numbers = [number_of[version_of[sources[function]]] for function in frames.functions]
     by_line: dict[int, dict[int, tuple[int, int]]] = defaultdict(dict)
     for (number, line), values in frames.sums(list(zip(numbers, frames.line_numbers, strict=True))).items():
         by_line[number][line] = values
     by_origin = frames.sums(
-        [(number, sources[one] in assumed) for number, one in zip(numbers, frames.functions, strict=True)]
+        [(number, sources[function] in assumed) for number, function in zip(numbers, frames.functions, strict=True)]
     )
     largest = sorted(frames.sums(numbers).items(), key=lambda item: (-item[1][1], item[0]))[:MAX_LISTINGS]
     return tuple(

@@ -61,7 +61,7 @@ def retention_contradiction(limits: Limits, held_ns: int) -> str | None:
     shortest_ns = limits.reject_older_than_ns + held_ns
     periods = {"compactor_blocks_retention_period": limits.compactor_blocks_retention_period_ns}
     periods |= {f"the period of {rule.selector}": rule.period_ns for rule in rules}
-    name, period_ns = next((one for one in periods.items() if 0 < one[1] < shortest_ns), ("", 0))
+    name, period_ns = next((entry for entry in periods.items() if 0 < entry[1] < shortest_ns), ("", 0))
     if not name:
         return None
     shortest_minutes = -(-shortest_ns // NS_PER_MINUTE)  # rounded up, so that the suggested value is accepted

@@ -121,7 +121,7 @@ class LabelMaps(ColumnarSeries):
             (np.diff(self._offsets) == len(every)).all() and (self._name.reshape(len(self), len(every)) == every).all()
         )
         texts = sum(sys.getsizeof(text) + 8 for text in (*self.names, *self._values))
-        self.memory_bytes = texts + sum(one.nbytes for one in (self._offsets, self._name, self._value, self._row))
+        self.memory_bytes = texts + sum(array.nbytes for array in (self._offsets, self._name, self._value, self._row))
 
     def __len__(self) -> int:
         return len(self._offsets) - 1

@@ -35,7 +35,7 @@ class LabelSetWriter:
         pairs = np.array(sum_by((np.repeat(series - series[0], groups.counts), ids), np.ones_like(ids)))
         pairs[0] += series[0]
         self._pairs.append(pairs.astype(np.uint32))
-        lists = (list_column(groups.offsets, pa.array(one.astype(np.uint32))) for one in (ids, groups.size))
+        lists = (list_column(groups.offsets, pa.array(array.astype(np.uint32))) for array in (ids, groups.size))
         return [pa.array(groups.counts.astype(np.uint32)), *lists]
 
     def extend_series(self, table: Any) -> Any:
@@ -43,7 +43,7 @@ class LabelSetWriter:
         *keys, counts = np.concatenate(self._pairs, axis=1)
         series, ids, rows = sum_by(keys, counts.astype(np.int64))
         offsets = np.searchsorted(series, np.arange(table.num_rows + 1))
-        lists = (list_column(offsets, pa.array(one.astype(np.uint32))) for one in (ids, rows))
+        lists = (list_column(offsets, pa.array(array.astype(np.uint32))) for array in (ids, rows))
         profiles = pa.array(np.diff(offsets_of(rows)[offsets]))
         for field, column in zip(schema.SERIES_LABEL_SETS, (profiles, *lists), strict=True):
             table = table.append_column(field, column)
@@ -54,6 +54,6 @@ class LabelSetWriter:
         columns = {
             "label_set_id": np.arange(len(self._used), dtype=np.uint32),
             "fingerprint": self._label_sets.fingerprints()[self._used],
-            "labels": [self._label_sets.labels(one) for one in self._used],
+            "labels": [self._label_sets.labels(set_id) for set_id in self._used],
         }
         return pa.table(columns, schema=schema.LABEL_SETS_SCHEMA)

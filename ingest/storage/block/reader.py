@@ -163,11 +163,11 @@ class Block:
     @property
     def memory_bytes(self) -> int:
         """Memory used by cached data."""
-        cached = sum(one.memory_bytes for one in (self._files, self._series, self._label_sets) if one is not None)
+        cached = sum(part.memory_bytes for part in (self._files, self._series, self._label_sets) if part is not None)
         cached += self._rows_bytes
-        cached += sum(one.possible.nbytes + one.undecided.nbytes for one in list(self.recent_matches.values()))
+        cached += sum(match.possible.nbytes + match.undecided.nbytes for match in list(self.recent_matches.values()))
         cached += attached.memory_bytes if (attached := self.attached) is not None else 0
-        return cached + sum(one.memory_bytes for one in self._symbols) + self.results.memory_bytes
+        return cached + sum(symbol.memory_bytes for symbol in self._symbols) + self.results.memory_bytes
 
     def forget(self) -> None:
         """Drop all cached data. The next read loads it again."""
@@ -312,7 +312,7 @@ class Block:
             duration_ns, period = column(rest, "duration_ns", np.int64), column(rest, "period", np.int64)
         counts = np.concatenate([np.zeros(1, np.int64), *(np.diff(group.offsets) for group in groups)])
         nothing = np.zeros(0, np.uint32)
-        has_spans = any(len(one.span) for one in groups)  # ``resize`` gives zeros to the row groups without ids
+        has_spans = any(len(group.span) for group in groups)  # ``resize`` gives zeros to the row groups without ids
         return PartContent(
             series=tuple(self.series.all_labels()),
             fingerprints=self.series.fingerprints(),
@@ -328,10 +328,13 @@ class Block:
             sample_node=np.concatenate([nothing, *(group.node for group in groups)]),
             sample_value=np.concatenate([nothing.astype(np.int64), *(group.value for group in groups)]),
             sample_span=np.concatenate(
-                [nothing.astype(np.uint64), *(np.resize(one.span, len(one.node) * has_spans) for one in groups)]
+                [nothing.astype(np.uint64), *(np.resize(group.span, len(group.node) * has_spans) for group in groups)]
             ),
             sample_trace=np.concatenate(
-                [no_traces(), *(np.resize(one.trace, (len(one.node) * self.meta.has_traces, 2)) for one in groups)]
+                [
+                    no_traces(),
+                    *(np.resize(group.trace, (len(group.node) * self.meta.has_traces, 2)) for group in groups),
+                ]
             ),
             label_sets=self.label_sets,
             groups=self.sample_groups(np.arange(len(columns.series))) if self.has_label_sets else None,

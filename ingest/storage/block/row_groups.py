@@ -32,7 +32,7 @@ class RowGroupSamples:
 
     @property
     def memory_bytes(self) -> int:
-        return sum(one.nbytes for one in (self.offsets, self.node, self.value, self.span, self.trace))
+        return sum(array.nbytes for array in (self.offsets, self.node, self.value, self.span, self.trace))
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,5 +185,5 @@ def _extent(group: Any) -> GroupExtent:
         raise ValueError("a row group has no statistics")
     return GroupExtent(
         series.min, series.max, time_ns.min, time_ns.max, group.num_rows, columns[schema.STACK_IDS].num_values,
-        sum(one.total_compressed_size for one in columns.values()),
+        sum(column.total_compressed_size for column in columns.values()),
     )  # fmt: skip

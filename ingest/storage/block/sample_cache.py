@@ -52,9 +52,9 @@ class SampleCache:
             if (cached := self._groups.get(key)) is not None:
                 self._groups.move_to_end(key)
         if isinstance(cached, key[2]):
-            return replace(cached, **{name: _widened(getattr(cached, name), kind) for name, kind in types.items()})
+            return replace(cached, **{name: _widen_column(getattr(cached, name), kind) for name, kind in types.items()})
         found = read()
-        narrow = replace(found, **{name: _narrowed(getattr(found, name)) for name in types})
+        narrow = replace(found, **{name: _narrow_column(getattr(found, name)) for name in types})
         with self._lock:
             if key not in self._groups and _size_bytes(narrow) <= self._max_bytes:
                 self._groups[key] = narrow
@@ -68,13 +68,13 @@ def _size_bytes(entry: RowGroupSamples | SampleGroups) -> int:
     return entry.memory_bytes + _ENTRY_BYTES
 
 
-def _narrowed(column: Any) -> Any:
+def _narrow_column(column: Any) -> Any:
     """Always copy, because the column is a view of an Arrow buffer that may be larger."""
     bits = int(np.bitwise_or.reduce(column))
     return column.astype(np.min_scalar_type(bits) if 0 <= bits < 2**32 else column.dtype)
 
 
-def _widened(column: Any, kind: type) -> Any:
+def _widen_column(column: Any, kind: type) -> Any:
     """Arrow's pool reuses memory. ``malloc`` would map new pages, whose faults cost more than the copy."""
     if column.dtype == kind:
         return column

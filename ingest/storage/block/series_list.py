@@ -51,9 +51,9 @@ def listed_series(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSeri
 
 def is_any_deleted(deletions: Sequence[Deletion], series: Iterable[ListedSeries]) -> bool:
     """Return whether any deletion may cover rows of these series, judging by their labels and time ranges."""
-    parsed = [(one, matchers_from_json(one.matchers)) for one in deletions]
+    parsed = [(deletion, matchers_from_json(deletion.matchers)) for deletion in deletions]
     return any(
-        one.overlaps(each.min_time_ns, each.max_time_ns) and select_labels(matchers, each.labels)
+        deletion.overlaps(each.min_time_ns, each.max_time_ns) and select_labels(matchers, each.labels)
         for each in series
-        for one, matchers in parsed
+        for deletion, matchers in parsed
     )

@@ -48,7 +48,7 @@ class SpanWriter:
             numbers[row] = self._numbers[key]
         if new:
             ids, offsets = ids.take(ranges(offsets[new], counts[new])[1], axis=0), offsets_of(counts[new])
-            lists = (list_column(offsets, one) for one in (pa.array(ids[:, 0]), binary16(ids[:, 1:])))
+            lists = (list_column(offsets, ids_column) for ids_column in (pa.array(ids[:, 0]), binary16(ids[:, 1:])))
             self._writer.write_table(pa.table([numbers[new], *lists], schema=schema.SPANS_SCHEMA))
         return [pa.array(numbers), list_column(samples.offsets, pa.array(index))]
 

@@ -62,7 +62,7 @@ class TotalsWriter:
         if not self._found:
             return None
         series, stack, value = (
-            np.concatenate([getattr(one, name) for one in self._found]) for name in Totals.__slots__
+            np.concatenate([getattr(totals, name) for totals in self._found]) for name in Totals.__slots__
         )
         order = np.argsort(stack, kind="stable")
         counts = np.bincount(stack, minlength=len(self._sums))[1:]

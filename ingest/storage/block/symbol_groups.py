@@ -39,15 +39,15 @@ def symbol_cuts(symbols: Symbols) -> dict[str, list[int]]:
     last_before = np.maximum.accumulate(location)[:-1]
     first_behind = np.minimum.accumulate(location[::-1])[::-1][1:]
     apart = 1 + np.flatnonzero((last_before < first_behind) & (symbols.node_parent[2:] == 0))
-    stacks = _thinned(apart, MIN_ROWS)
+    stacks = _thin_rows(apart, MIN_ROWS)
     locations = first_behind[stacks - 1].astype(np.int64)
     # needed[i] is the number of functions that the first i lines need.
     needed = np.concatenate((np.zeros(1, np.int64), np.maximum.accumulate(symbols.line_function).astype(np.int64) + 1))
-    functions = _thinned(needed[symbols.location_line_offsets[locations]], MIN_FUNCTIONS)
+    functions = _thin_rows(needed[symbols.location_line_offsets[locations]], MIN_FUNCTIONS)
     return {schema.STACKS: stacks.tolist(), schema.LOCATIONS: locations.tolist(), schema.FUNCTIONS: functions.tolist()}
 
 
-def _thinned(rows: I64, least: int) -> I64:
+def _thin_rows(rows: I64, least: int) -> I64:
     """Return a subset of the ascending ``rows`` in which neighbours are at least ``least`` apart."""
     selected = [0]
     while (place := int(np.searchsorted(rows, selected[-1] + least))) < len(rows):

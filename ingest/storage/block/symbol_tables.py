@@ -217,13 +217,13 @@ def _check(symbols: Symbols) -> None:
     )
     if mappings == 0:
         raise ValueError("no unknown mapping")
-    _bounded(symbols.location_mapping, mappings, "mapping_id")
-    _bounded(symbols.line_function, functions, "function_id")
-    _bounded(symbols.node_location[1:], locations, "location_id")
+    _check_bounds(symbols.location_mapping, mappings, "mapping_id")
+    _check_bounds(symbols.line_function, functions, "function_id")
+    _check_bounds(symbols.node_location[1:], locations, "location_id")
     if np.any(symbols.node_parent[1:] >= np.arange(1, symbols.node_count)):
         raise ValueError("a stack's parent_id is not less than its stack_id")
 
 
-def _bounded(index: U32, count: int, name: str) -> None:
+def _check_bounds(index: U32, count: int, name: str) -> None:
     if len(index) and int(index.max()) >= count:
         raise ValueError(f"{name} {int(index.max())} is out of range: the table has {count} entries")

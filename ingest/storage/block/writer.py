@@ -267,7 +267,7 @@ class _ProfilesWriter:
                 spans = _parquet_writer(directory / schema.SPANS, schema.SPANS_SCHEMA, schema.FAST_COMPRESSION_LEVEL)
                 self.spans = SpanWriter(files.enter_context(spans))
             for rows in row_groups:
-                samples = self._arranged(self._content.picked(rows))
+                samples = self._arrange_samples(self._content.picked(rows))
                 if self._totals is not None:
                     self._totals.add(self._row_series[rows], samples.offsets, samples.node, samples.value)
                 writer.write_table(
@@ -276,7 +276,7 @@ class _ProfilesWriter:
                 count += len(samples.node)
         return count
 
-    def _arranged(self, picked: PickedSamples) -> PickedSamples:
+    def _arrange_samples(self, picked: PickedSamples) -> PickedSamples:
         """Renumber the nodes, and sort and merge the samples within each group."""
         first = picked.offsets[picked.rows]
         groups = picked.groups or SampleGroups.unlabelled(picked.offsets[picked.rows + 1] - first)
@@ -301,7 +301,10 @@ class _ProfilesWriter:
         columns = [
             pa.array(self._row_series[rows].astype(np.uint32)),
             binary16(np.stack((content.id_hi[rows], content.id_lo[rows]), axis=1)),
-            *(pa.array(one[rows]) for one in (content.time_ns, content.duration_ns, content.period, content.total)),
+            *(
+                pa.array(column[rows])
+                for column in (content.time_ns, content.duration_ns, content.period, content.total)
+            ),
             list_column(samples.offsets, pa.array(samples.node)),
             list_column(samples.offsets, pa.array(samples.value)),
         ]
@@ -333,8 +336,10 @@ def _series_table(content: Content, order: I64, row_series: I64) -> Any:
         {
             "series_index": np.arange(len(order), dtype=np.uint32),
             "fingerprint": content.fingerprints[order],
-            "profile_type": pa.array([label_value(one, LABEL_PROFILE_TYPE) for one in labels], pa.string()),
-            "service_name": pa.array([label_value(one, LABEL_PRIVATE_SERVICE_NAME) for one in labels], pa.string()),
+            "profile_type": pa.array([label_value(label_set, LABEL_PROFILE_TYPE) for label_set in labels], pa.string()),
+            "service_name": pa.array(
+                [label_value(label_set, LABEL_PRIVATE_SERVICE_NAME) for label_set in labels], pa.string()
+            ),
             "labels": pa.array(labels, schema.SERIES_SCHEMA.field("labels").type),
             "rows": spread(digest.count),
             "min_time_ns": spread(digest.min_time_ns),

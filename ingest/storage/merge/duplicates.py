@@ -60,7 +60,7 @@ def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neigh
     because the sources may then have the only readable copy. Raises BlockDamagedError if a source is damaged, and
     BucketError if the bucket fails.
     """
-    first_ns, last_ns = min(one.min_time_ns for one in sources), max(one.max_time_ns for one in sources)
+    first_ns, last_ns = min(source.min_time_ns for source in sources), max(source.max_time_ns for source in sources)
     metas = []
     for ulid in neighbours:
         with _skipped_if_unreadable(ulid):
@@ -68,8 +68,8 @@ def find_duplicates(sources: Sequence[Block], bucket: Bucket, prefix: str, neigh
     if not metas:
         return NO_ROWS
     # Successive jobs of a busy hour overlap by only a few seconds.
-    first_ns = max(first_ns, min(one.min_time_ns for one in metas))
-    last_ns = min(last_ns, max(one.max_time_ns for one in metas))
+    first_ns = max(first_ns, min(meta.min_time_ns for meta in metas))
+    last_ns = min(last_ns, max(meta.max_time_ns for meta in metas))
     own = keys_of(sources, first_ns, last_ns)
     is_duplicate = np.zeros(len(own), np.bool_)
     for meta in metas if len(own) else ():

@@ -48,7 +48,7 @@ def compact_metrics(
     outputs: dict[tuple[int, str], SamplesFile] = {}
     opened = [SampleBlock(block) for block in blocks]
     for samples in chain(_side_by_side(opened, SAMPLES), _side_by_side(opened, HISTOGRAMS)):
-        for place, some in _divided(undeleted(samples, deletions), window_ns // NS_PER_MS, rule_for):
+        for place, some in _split_by_window(undeleted(samples, deletions), window_ns // NS_PER_MS, rule_for):
             if place not in outputs:
                 path = folder / f"output-{len(outputs)}" / SAMPLES
                 path.parent.mkdir(parents=True)
@@ -84,11 +84,11 @@ def _put(meta: BlockMeta, written: Path, folder: Path, files: Files) -> BlockMet
     return meta
 
 
-def _divided(
+def _split_by_window(
     samples: Samples[Any], window_ms: int, rule_for: Callable[[Labels], str]
 ) -> Iterator[tuple[tuple[int, str], Samples[Any]]]:
     """Split samples by window and retention rule. Yields ((window number, rule), samples)."""
-    rules = np.array([rule_for(labels_of(one)) for one in samples.series])
+    rules = np.array([rule_for(labels_of(series)) for series in samples.series])
     for rule in np.unique(rules).tolist():
         some = samples.of(np.flatnonzero(rules == rule))
         windows = some.times_ms // window_ms
@@ -109,7 +109,7 @@ def _side_by_side(blocks: Sequence[SampleBlock], file: str) -> Iterator[Samples[
         last = min(reader.reach(share) for reader in readers)
         places: dict[bytes, Place] = {}
         found = merged_by_kind([reader.take(last, places) for reader in readers])[-1]
-        order = sorted(range(len(found.series)), key=[places[one] for one in found.series].__getitem__)
+        order = sorted(range(len(found.series)), key=[places[series] for series in found.series].__getitem__)
         yield found if order == sorted(order) else found.of(np.array(order, np.int64))
 
 
@@ -127,7 +127,7 @@ class _Reader:
             group = next(self._groups, None)
             if group is None:
                 return False
-            self._next, self._places = group, [place_of(one) for one in group.series]
+            self._next, self._places = group, [place_of(series) for series in group.series]
         return True
 
     def reach(self, samples: int) -> Place:

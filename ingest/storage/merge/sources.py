@@ -88,7 +88,7 @@ def open_sources(
         tuple(rule for rule, _ in dict.fromkeys(names)),
     )
     numbers = np.argsort(order)
-    return tuple(replace(one, series=numbers[one.series]) for one in sources), every
+    return tuple(replace(source, series=numbers[source.series]) for source in sources), every
 
 
 def _replicas(block: Block, sources: Sequence[Block], outside: RowKeys) -> RowKeys:
@@ -97,7 +97,7 @@ def _replicas(block: Block, sources: Sequence[Block], outside: RowKeys) -> RowKe
     Their groups must not be detached again, because the first copies may be in a block outside the job.
     """
     span = block.min_time_ns, block.max_time_ns
-    compacted = keys_of([one for one in sources if one.is_compacted], *span)
+    compacted = keys_of([source for source in sources if source.is_compacted], *span)
     return np.intersect1d(keys_of([block], *span), np.concatenate((compacted, outside)))
 
 

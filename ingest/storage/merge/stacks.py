@@ -100,9 +100,9 @@ def stacks_of(sources: Sequence[Source], series: AllSeries, rows: Rows, bounds: 
         node_maps,
         label_sets.index.table() if label_sets.maps else None,
         label_sets.maps,
-        np.concatenate([one.sample_counts for one in seen]),
-        any(one.has_spans for one in seen),
-        any(one.has_traces for one in seen),
+        np.concatenate([summary.sample_counts for summary in seen]),
+        any(summary.has_spans for summary in seen),
+        any(summary.has_traces for summary in seen),
     )
 
 
@@ -117,8 +117,8 @@ class _MergedLabelSets:
     def add(self, number: int, source: Source, used: U32) -> None:
         if (table := source.block.label_sets) is not None:
             fingerprints = table.fingerprints()
-            for one in used[~np.isin(fingerprints[used], self.index.table().fingerprints())].tolist():
-                self.index.add(table.labels(one), int(fingerprints[one]))
+            for node in used[~np.isin(fingerprints[used], self.index.table().fingerprints())].tolist():
+                self.index.add(table.labels(node), int(fingerprints[node]))
             new = positions(self.index.table().fingerprints(), fingerprints[used])
             self.maps[number] = NodeMap(used, new.astype(np.uint32))
 

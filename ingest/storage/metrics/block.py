@@ -59,7 +59,7 @@ def write_samples(
     def write(directory: Path) -> BlockMeta:
         file = SamplesFile(directory / SAMPLES)
         for some in merged_by_kind([samples] if isinstance(samples, Samples) else samples):
-            order = sorted(range(len(some.series)), key=[place_of(one) for one in some.series].__getitem__)
+            order = sorted(range(len(some.series)), key=[place_of(series) for series in some.series].__getitem__)
             file.add(some.of(np.array(order, np.int64)))
         return file.close(identity)
 
@@ -137,7 +137,7 @@ class _File:
 
     def add(self, samples: Samples[Any]) -> None:
         self._waiting.append(samples)
-        if sum(one.weight for one in self._waiting) >= ROW_GROUP_SAMPLES:
+        if sum(pending.weight for pending in self._waiting) >= ROW_GROUP_SAMPLES:
             self._write()
 
     def close(self) -> None:
@@ -218,7 +218,7 @@ class SampleBlock:
                 if self.block.meta.is_by_job:
                     yield series[-1], weight * len(series)
                 else:
-                    yield from ((one, weight) for one in series)
+                    yield from ((member, weight) for member in series)
 
     def in_order(self, name: str = SAMPLES) -> Iterator[Samples[Any]]:
         """Yield all samples of one file, with series in :func:`place_of` order.

@@ -31,8 +31,8 @@ class GroupSeries:
         """``labels`` is the row group's ``labels`` column, as one Arrow array."""
         self.identities = _identities(labels)
         self._row: I32 = np.repeat(np.arange(len(labels), dtype=np.int32), np.diff(labels.offsets.to_numpy()))
-        self._names, self._name = _coded(labels.keys)
-        self._values, self._value = _coded(labels.items)
+        self._names, self._name = _dictionary_encode(labels.keys)
+        self._values, self._value = _dictionary_encode(labels.items)
         self._texts = list(self._values)
         #: Estimated memory use.
         self.memory_bytes = 3 * self._row.nbytes + sum(map(sys.getsizeof, self.identities))
@@ -74,7 +74,7 @@ class MetricBlockSeries:
         groups = range(self._metadata.num_row_groups)
         bounds = [self._metadata.row_group(group).column(0).statistics for group in groups]
         # The first and last metric name of each row group. Parquet omits statistics for very long names.
-        self._metrics = [(one.min, one.max) if one.has_min_max else None for one in bounds]
+        self._metrics = [(bound.min, bound.max) if bound.has_min_max else None for bound in bounds]
         self._groups: dict[int, GroupSeries] = {}
         self._lasts: dict[int, bytes] = {}  #: the last series of each row group that was read
         self.memory_bytes = 2 * int(self._metadata.serialized_size)
@@ -86,7 +86,7 @@ class MetricBlockSeries:
     def groups(self, matchers: Sequence[Matcher]) -> list[int]:
         """Return the row groups that may contain matching series."""
         groups: Sequence[int] = range(len(self._metrics))
-        for name in [one.value for one in matchers if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]:
+        for name in [matcher.value for matcher in matchers if (matcher.name, matcher.op) == (METRIC_NAME_LABEL, "=")]:
             groups = [at for at in groups if (ends := self._metrics[at]) is None or ends[0] <= name <= ends[1]]
         values = _needed_values(matchers)  # a rare label value rules out most row groups
         return [at for at in groups if (known := self._groups.get(at)) is None or known.has_all(values)]
@@ -126,14 +126,14 @@ class CachedBlockSeries:
 
     @property
     def memory_bytes(self) -> int:
-        return sum(one.memory_bytes for one in list(self.files.values()))
+        return sum(file.memory_bytes for file in list(self.files.values()))
 
 
 def _needed_values(matchers: Sequence[Matcher]) -> set[str]:
-    return {one.value for one in matchers if one.op == "=" and one.value}
+    return {matcher.value for matcher in matchers if matcher.op == "=" and matcher.value}
 
 
-def _coded(texts: Any) -> tuple[dict[str, int], NDArray[np.int32]]:
+def _dictionary_encode(texts: Any) -> tuple[dict[str, int], NDArray[np.int32]]:
     """Dictionary-encode ``texts``. Return a mapping from each distinct string to its code, and the encoded array."""
     encoded = texts.dictionary_encode()
     return {text: number for number, text in enumerate(encoded.dictionary.to_pylist())}, encoded.indices.to_numpy()

@@ -81,7 +81,7 @@ def _times(samples: Samples[Any]) -> Any:
     return _lists(samples.offsets, pa.array(samples.times_ms).cast(pa.timestamp("ms")))
 
 
-def _chosen(table: Any, values: F64, rows: I64, series: Sequence[bytes], range_ms: tuple[int, int]) -> Samples:
+def _select_samples(table: Any, values: F64, rows: I64, series: Sequence[bytes], range_ms: tuple[int, int]) -> Samples:
     times = whole(table["times"])
     offsets, times_ms = times.offsets.to_numpy().astype(np.int64), times.values.view(pa.int64()).to_numpy()
     run = Run.between(rows, offsets, times_ms, values, range_ms)
@@ -95,7 +95,7 @@ def _written_floats(samples: Samples) -> list[Any]:
 
 
 def _read_floats(table: Any, rows: I64, series: Sequence[bytes], range_ms: tuple[int, int]) -> Samples:
-    return _chosen(table, whole(table["values"]).values.to_numpy(), rows, series, range_ms)
+    return _select_samples(table, whole(table["values"]).values.to_numpy(), rows, series, range_ms)
 
 
 def _written_histograms(samples: Samples[Histograms]) -> list[Any]:
@@ -111,7 +111,7 @@ def _read_histograms(table: Any, rows: I64, series: Sequence[bytes], range_ms: t
     every = Histograms(
         heads, keys.offsets.to_numpy().astype(np.int64), keys.values.to_numpy(), counts.values.to_numpy()
     )
-    places = _chosen(table, np.arange(len(every), dtype=np.float64), rows, series, range_ms)
+    places = _select_samples(table, np.arange(len(every), dtype=np.float64), rows, series, range_ms)
     return Samples(places.series, places.offsets, places.times_ms, every[places.values.astype(np.int64)])
 
 

@@ -39,5 +39,8 @@ def exemplar_of(labels: Labels) -> tuple[Labels, dict[str, str]]:
 
 def of_exemplars(matchers: Sequence[Matcher]) -> list[Matcher]:
     """Convert matchers for series into matchers for the exemplars of those series."""
-    moved = [Matcher(_METRIC, one.op, one.value) if one.name == METRIC_NAME_LABEL else one for one in matchers]
+    moved = [
+        Matcher(_METRIC, matcher.op, matcher.value) if matcher.name == METRIC_NAME_LABEL else matcher
+        for matcher in matchers
+    ]
     return [Matcher(METRIC_NAME_LABEL, "=", EXEMPLAR), *moved]

@@ -126,7 +126,7 @@ class SampleHead:
                 self._extend_range(int(samples.times_ms.min()) * NS_PER_MS, int(samples.times_ms.max()) * NS_PER_MS)
                 self.row_count += len(samples)
             if self._recent_count >= CHUNK_SAMPLES:
-                self._chunks.append(_Chunk.of(len(self._index), _joined(self._recent)))
+                self._chunks.append(_Chunk.of(len(self._index), _concatenate(self._recent)))
                 self._recent, self._recent_count = [], 0
         return (AppendOutcome.PARTLY if push.is_cut else AppendOutcome.STORED,)
 
@@ -169,7 +169,7 @@ class SampleHead:
         if recent:
             is_chosen = np.zeros(len(table), np.bool_)
             is_chosen[chosen] = True
-            columns = _joined([_of_series(part, is_chosen) for part in self._joined_once(recent)])
+            columns = _concatenate([_of_series(part, is_chosen) for part in self._joined_once(recent)])
             if len(columns[0]):
                 chunks = (*chunks, _Chunk.of(len(table), columns))
         in_range = (chunk for chunk in chunks if chunk.first_ms <= end_ms and chunk.last_ms >= start_ms)
@@ -186,7 +186,7 @@ class SampleHead:
         stays = int(len(recent[0][0]) > 8 * sum([len(part[0]) for part in recent[1:]]))
         if len(recent) <= stays + 1:
             return recent
-        joined = [*recent[:stays], _joined(recent[stays:])]
+        joined = [*recent[:stays], _concatenate(recent[stays:])]
         with self._lock:
             # Store the result only if no other thread has replaced these batches in the meantime.
             if len(self._recent) >= len(recent) and all(map(is_, self._recent, recent)):
@@ -214,6 +214,6 @@ def _of_series(part: _Columns, is_chosen: NDArray[np.bool_]) -> _Columns:
     return rows[selected], times_ms[selected], values[selected]
 
 
-def _joined(parts: Sequence[_Columns]) -> _Columns:
+def _concatenate(parts: Sequence[_Columns]) -> _Columns:
     rows, times_ms, values = zip(*parts, strict=True)
     return np.concatenate(rows), np.concatenate(times_ms), np.concatenate(values)

@@ -46,9 +46,9 @@ class SeriesRange(NamedTuple):
         """Return the indexes of the ``identities`` that are in this range. ``identities`` need not be sorted."""
         if self == ALL_SERIES:
             return np.arange(len(identities))
-        after, until = (place_of(one) if one else None for one in self)
+        after, until = (place_of(bound) if bound else None for bound in self)
         places = map(place_of, identities)
-        return np.flatnonzero([(not after or after < one) and (not until or one <= until) for one in places])
+        return np.flatnonzero([(not after or after < place) and (not until or place <= until) for place in places])
 
 
 ALL_SERIES: Final = SeriesRange()

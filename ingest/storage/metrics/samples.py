@@ -181,7 +181,9 @@ def merged(parts: Iterable[Samples]) -> Samples:
     if len(given) == 1:
         return given[0]
     numbers: dict[bytes, int] = {}
-    targets = [np.array([numbers.setdefault(one, len(numbers)) for one in part.series], np.int64) for part in given]
+    targets = [
+        np.array([numbers.setdefault(series, len(numbers)) for series in part.series], np.int64) for part in given
+    ]
     if given and len(numbers) == sum(map(len, targets)):  # no shared series, as with the row groups of one block
         offsets = np.concatenate(([0], np.cumsum(np.concatenate([part.counts for part in given]))))
         times_ms = np.concatenate([part.times_ms for part in given])
@@ -199,7 +201,7 @@ def merged_histograms(parts: Sequence[Samples[Histograms]]) -> Samples[Histogram
     if len(parts) == 1:
         return parts[0]
     numbers: dict[bytes, int] = {}
-    targets = np.array([numbers.setdefault(one, len(numbers)) for part in parts for one in part.series], np.int64)
+    targets = np.array([numbers.setdefault(series, len(numbers)) for part in parts for series in part.series], np.int64)
     counts, times_ms = (
         np.concatenate([part.counts for part in parts]),
         np.concatenate([part.times_ms for part in parts]),
@@ -222,8 +224,8 @@ def merged_by_kind(parts: Iterable[Samples[Any]]) -> list[Samples[Any]]:
 
 def undeleted(samples: Samples[V], deletions: Sequence[Deletion]) -> Samples[V]:
     """Return the samples that no deletion covers."""
-    found = deleted_series(deletions, [labels_of(one) for one in samples.series]) if deletions else ()
+    found = deleted_series(deletions, [labels_of(series) for series in samples.series]) if deletions else ()
     if not found:
         return samples
     rows, times_ns = np.repeat(np.arange(len(samples.series)), samples.counts), samples.times_ms * 1_000_000
-    return samples.where(~np.logical_or.reduce([one.rows(rows, times_ns) for one in found]))
+    return samples.where(~np.logical_or.reduce([deleted.rows(rows, times_ns) for deleted in found]))

@@ -101,7 +101,7 @@ def decode_costs(data: bytes) -> Costs:
 def costs_of_rows(part: RowSource, rows: Rows, choice: CostFilter) -> Costs:
     """Return the cost table of these rows, in the view that ``choice`` selects."""
     groups, service = group_rows_by(part.series, rows.series, [LABEL_PRIVATE_SERVICE_NAME])
-    names = [label_value(one, LABEL_PRIVATE_SERVICE_NAME) for one in groups]
+    names = [label_value(group, LABEL_PRIVATE_SERVICE_NAME) for group in groups]
     samples = (
         GroupedSamples.of_rows(service[run.at], run.offset, run.count, run.node, run.value)
         for run in part.runs(rows.row_index, False, False)
@@ -125,7 +125,7 @@ class GroupedSamples:
     @classmethod
     def together(cls, each: Sequence[GroupedSamples]) -> GroupedSamples:
         """Merge one or more :class:`GroupedSamples`, summing the values of equal keys."""
-        key, value = np.concatenate([one.key for one in each]), np.concatenate([one.value for one in each])
+        key, value = np.concatenate([table.key for table in each]), np.concatenate([table.value for table in each])
         order = np.argsort(key)
         starts = np.flatnonzero(np.diff(key[order], prepend=-1))
         return cls(key[order[starts]], np.add.reduceat(value[order], starts) if len(starts) else value)

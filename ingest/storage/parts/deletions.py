@@ -69,11 +69,11 @@ class PartDeletions:
 
     def row_mask(self, series: Integers, time_ns: I64) -> NDArray[np.bool_]:
         """Return a mask of the stored rows that are deleted as a whole."""
-        return _deleted([(deletion, match.certain) for deletion, match in self._matches], series, time_ns)
+        return _deletion_mask([(deletion, match.certain) for deletion, match in self._matches], series, time_ns)
 
     def group_mask(self, table: Series, series: Integers, time_ns: I64) -> NDArray[np.bool_]:
         """Return a mask of the deleted sample groups, whose labels are in ``table``."""
-        return _deleted(
+        return _deletion_mask(
             [(deletion, table.select(matchers_from_json(deletion.matchers))) for deletion, _ in self._matches],
             series,
             time_ns,
@@ -88,7 +88,7 @@ class PartDeletions:
         return rows.take(np.flatnonzero(~self.group_mask(table, rows.series, rows.time_ns))) if self else rows
 
 
-def _deleted(matches: Sequence[tuple[Deletion, I64]], series: Integers, time_ns: I64) -> NDArray[np.bool_]:
+def _deletion_mask(matches: Sequence[tuple[Deletion, I64]], series: Integers, time_ns: I64) -> NDArray[np.bool_]:
     deleted = np.zeros(len(series), np.bool_)
     for deletion, matching in matches:
         deleted |= np.isin(series, matching) & (time_ns >= deletion.start_ns) & (time_ns < deletion.end_ns)

@@ -47,7 +47,7 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
                 node_names, is_outermost, len(names), *scratch,
             )  # fmt: skip
             found.append(sums[:, (_CELL, _FUNCTION, _TOTAL)])
-    return profile, _without_small(names, _added(np.concatenate(found)))
+    return profile, _without_small(names, _sum_entries(np.concatenate(found)))
 
 
 def merged_by_name(part: SampleSource, nodes: I64, values: I64) -> tuple[StackProfile, U32]:
@@ -59,7 +59,7 @@ def merged_by_name(part: SampleSource, nodes: I64, values: I64) -> tuple[StackPr
     return profile, named_nodes[numbers]
 
 
-def _added(found: I64) -> I64:
+def _sum_entries(found: I64) -> I64:
     """Sum the entries with the same cell and function."""
     lowest = found[:, 0].min(initial=0)
     cell, function, total = sum_by((found[:, 0] - lowest, found[:, 1]), found[:, 2])

@@ -43,7 +43,7 @@ def sum_sample_groups(
     """Like :func:`sum_rows`, for the matching sample groups of at least one row. Raises StorageError."""
     series, of_row = distinct(rows.series)
     # Senders that agree in all labels of the query are interchangeable, so one of them represents the others.
-    relevant = {*names, *(one.name for one in matchers)}.intersection(part.series.label_names(series))
+    relevant = {*names, *(matcher.name for matcher in matchers)}.intersection(part.series.label_names(series))
     member, kind = group_rows([part.series.column(name, series).codes + 1 for name in relevant], len(series))
     row_of_cell, cell = group_rows((kind[of_row], step), len(rows))
     stored = part.sample_groups(rows.row_index)

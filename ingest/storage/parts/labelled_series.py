@@ -94,8 +94,8 @@ def match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
 
 
 def _match_series(part: Part, matchers: Sequence[Matcher]) -> SeriesMatch:
-    on_either = [one for one in matchers if can_label_samples(one.name)] if part.has_label_sets else []
-    series = part.select_series([one for one in matchers if one not in on_either])
+    on_either = [matcher for matcher in matchers if can_label_samples(matcher.name)] if part.has_label_sets else []
+    series = part.select_series([matcher for matcher in matchers if matcher not in on_either])
     if not (on_either and len(series)):
         return SeriesMatch(series, series[:0], frozenset())
     may_have_label_sets = _may_have_label_sets(part, series)

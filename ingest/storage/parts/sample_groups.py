@@ -41,9 +41,9 @@ class SampleGroups:
             pieces[0][1]
             if len(pieces) == 1
             else cls(
-                offsets_of(np.concatenate([one.counts for _, one in pieces])),
-                np.concatenate([one.label_set for _, one in pieces]),
-                np.concatenate([one.size for _, one in pieces]),
+                offsets_of(np.concatenate([piece.counts for _, piece in pieces])),
+                np.concatenate([piece.label_set for _, piece in pieces]),
+                np.concatenate([piece.size for _, piece in pieces]),
             )
         )
         return joined if (positions[1:] > positions[:-1]).all() else joined.take(np.argsort(positions))

@@ -114,7 +114,9 @@ class ColumnarSeries(ABC):
     def select(self, matchers: Sequence[Matcher]) -> I64:
         series = np.arange(len(self))
         # The service and the type come first: blocks are sorted by them, so few other labels have to be decoded.
-        for matcher in sorted(matchers, key=lambda one: one.name not in (LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME)):
+        for matcher in sorted(
+            matchers, key=lambda candidate: candidate.name not in (LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME)
+        ):
             series = series[self.column(matcher.name, series).matches(matcher)]
         return series
 
@@ -261,7 +263,7 @@ class SeriesTable:
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
         """Return the sorted non-empty values of a label in the given series, or in all series if ``series`` is None."""
         with self._index._lock:
-            having = [(value, one.ids) for value, one in self._index._postings.get(name, {}).items() if value]
+            having = [(value, posting.ids) for value, posting in self._index._postings.get(name, {}).items() if value]
             first = np.cumsum([0, *(len(ids) for _, ids in having)])[:-1]
             together = np.frombuffer(b"".join(ids for _, ids in having), np.uint32)
             chosen = np.zeros(len(self._index), np.bool_)
@@ -275,12 +277,12 @@ class SeriesTable:
             return LabelColumn([], np.full(len(series), -1, np.int64))
         if _VALUES_A_SERIES * len(series) < len(self._index._postings[name]):
             known: dict[str, int] = {}
-            own = (dict(self.labels(one)).get(name) for one in series.tolist())
+            own = (dict(self.labels(series_id)).get(name) for series_id in series.tolist())
             numbers = [-1 if value is None else known.setdefault(value, len(known)) for value in own]
             return LabelColumn(list(known), np.array(numbers, np.int64))
         with self._index._lock:
             values = list(self._index._postings[name])
-            postings = [one.ids for one in self._index._postings[name].values()]
+            postings = [posting.ids for posting in self._index._postings[name].values()]
             lengths, ids = list(map(len, postings)), np.frombuffer(b"".join(postings), np.uint32)
             codes = np.full(len(self._index), -1, np.int64)
         codes[ids] = np.repeat(np.arange(len(lengths)), np.array(lengths, np.int64))
@@ -300,7 +302,7 @@ class SeriesTable:
         """Return a mask of the series whose label ``name`` has one of these values."""
         with self._index._lock:  # an array cannot grow while its buffer is in use
             by_value = self._index._postings.get(name, {})
-            ids = np.frombuffer(b"".join([by_value[one].ids for one in values if one in by_value]), np.uint32)
+            ids = np.frombuffer(b"".join([by_value[value].ids for value in values if value in by_value]), np.uint32)
         having = np.zeros(self._count, np.bool_)
         having[ids[ids < self._count]] = True
         return having

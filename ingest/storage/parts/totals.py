@@ -56,24 +56,24 @@ class Totals:
         profile, numbers = merged_by_name(part, nodes, np.ones_like(nodes))
         names, named = [*function_names(profile.symbols), ""], numbers[of_entry]
         used, leaf = distinct(np.where(named, profile.symbols.node_location[named], len(names) - 1))
-        return cls(groups, [names[one] for one in used.tolist()], *sum_by((group, step, leaf), total))
+        return cls(groups, [names[index] for index in used.tolist()], *sum_by((group, step, leaf), total))
 
     @classmethod
     def together(cls, tables: Iterable[Totals]) -> Totals:
         """Add up tables. In the result, ``groups``, ``leaves`` and the entries are sorted."""
         each = list(tables)
-        groups, group = _renumbered([(one.groups, one.group) for one in each])
-        leaves, leaf = _renumbered([(one.leaves, one.leaf) for one in each])
-        step, total = _joined(one.step for one in each), _joined(one.total for one in each)
+        groups, group = _unify_dictionaries([(part.groups, part.group) for part in each])
+        leaves, leaf = _unify_dictionaries([(part.leaves, part.leaf) for part in each])
+        step, total = _concatenate(part.step for part in each), _concatenate(part.total for part in each)
         return cls(groups, leaves, *sum_by((group, step, leaf), total))
 
 
-def _renumbered(columns: Sequence[tuple[Sequence[Key], I64]]) -> tuple[list[Key], I64]:
+def _unify_dictionaries(columns: Sequence[tuple[Sequence[Key], I64]]) -> tuple[list[Key], I64]:
     """Concatenate dictionary-encoded columns, and give them one sorted dictionary."""
     keys = sorted(set(chain.from_iterable(own for own, _ in columns)))
     numbers = {key: number for number, key in enumerate(keys)}
-    return keys, _joined(np.fromiter(map(numbers.__getitem__, own), np.int64)[codes] for own, codes in columns)
+    return keys, _concatenate(np.fromiter(map(numbers.__getitem__, own), np.int64)[codes] for own, codes in columns)
 
 
-def _joined(columns: Iterable[I64]) -> I64:
+def _concatenate(columns: Iterable[I64]) -> I64:
     return np.concatenate([np.zeros(0, np.int64), *columns])

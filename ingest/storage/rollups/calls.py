@@ -68,7 +68,7 @@ def calls_writer(block: Block, retained: Collection[str], path: Path) -> Iterato
 
     def add(batch: ProfileBatch) -> None:
         waiting.append(_entries(batch, combinations.numbers(batch.series, batch.label_set), has_leaves, leaf_of_node))
-        if sum(one.shape[1] for one in waiting) > MAX_ENTRIES:
+        if sum(part.shape[1] for part in waiting) > MAX_ENTRIES:
             flush()
 
     def flush() -> None:
@@ -125,7 +125,7 @@ def _row_groups(every: LabelMatrix, entries: I64, leaves: Any, by_handler: bool)
     offsets = np.searchsorted(row, np.arange(len(member) + 1))
     flat = pa.array((hour + first_hour) * NS_PER_HOUR), leaves.take(leaf), pa.array(total), pa.array(count)
     columns = [labels.texts(service), labels.texts(profile_type), labels.take(member).maps(schema.LABELS)]
-    columns += pa.repeat(by_handler, len(member)), *(list_column(offsets, one) for one in flat)
+    columns += pa.repeat(by_handler, len(member)), *(list_column(offsets, values) for values in flat)
     table = pa.table(columns, schema=schema.CALLS)
     start = 0
     for end in (np.flatnonzero(np.diff(by_leaf, append=-1) | np.diff(service, append=-1)) + 1).tolist():
@@ -157,9 +157,9 @@ def read_calls(source: Any, query: CallsQuery, first_hour: int, steps: I64) -> t
     names = {*query.group_by, *(matcher.name for matcher in query.matchers)}
     if not names.isdisjoint(json.loads(footer[_DROPPED.encode()])):
         return None
-    services = [one.value for one in query.matchers if (one.name, one.op) == (LABEL_SERVICE_NAME, "=")]
-    on_type = [one for one in query.matchers if one.name == LABEL_PROFILE_TYPE]
-    types = [kind for kind in json.loads(footer[_TYPES.encode()]) if all(one.matches(kind) for one in on_type)]
+    services = [matcher.value for matcher in query.matchers if (matcher.name, matcher.op) == (LABEL_SERVICE_NAME, "=")]
+    on_type = [matcher for matcher in query.matchers if matcher.name == LABEL_PROFILE_TYPE]
+    types = [kind for kind in json.loads(footer[_TYPES.encode()]) if all(matcher.matches(kind) for matcher in on_type)]
     details = {(not names.isdisjoint(CALL_LABELS), kind.startswith(_BY_LEAF)) for kind in types}
     if query.by_leaf and not all(has_leaves for _, has_leaves in details):
         return None
@@ -174,14 +174,14 @@ def read_calls(source: Any, query: CallsQuery, first_hour: int, steps: I64) -> t
         (offsets, time_ns), (_, total), (_, count) = (flat_lists(table[name]) for name in columns[1:4])
         row, at = ranges(offsets[selected], np.diff(offsets)[selected])
         step = steps[time_ns[at] // NS_PER_HOUR - first_hour]
-        row, at, step = (one[step >= 0] for one in (row, at, step))
+        row, at, step = (column[step >= 0] for column in (row, at, step))
         rows, row = distinct(selected[row])
         groups, group = group_series(labels, rows, query.group_by)
         leaves, leaf = [""], np.zeros_like(at)
         if query.by_leaf:
             leaves, codes = dictionary_encoded(table["functions"].combine_chunks().flatten())
             used, leaf = distinct(codes[at])
-            leaves = [leaves[one] for one in used.tolist()]
+            leaves = [leaves[index] for index in used.tolist()]
         found.append(Totals(groups, leaves, group[row], step, leaf, total[at]))
         profiles += int(count[at].sum())
     return found[0] if len(found) == 1 else Totals.together(found), profiles

@@ -60,13 +60,20 @@ class FlameGraphFile:
                 continue
             # The trees are stored next to their keys, so one read is cheaper than two.
             table = self._tables[group] = self._file.read_row_group(group, use_threads=False)
-            for row, one in enumerate(table.drop_columns(schema.TREES).to_pylist()):
-                key = one["service_name"], one["profile_type"]
+            for row, record in enumerate(table.drop_columns(schema.TREES).to_pylist()):
+                key = record["service_name"], record["profile_type"]
                 if service in (None, key[0]) and profile_type in (None, key[1]):
-                    present = None if one.get("present") is None else Coverage.from_pairs(one["present"])
-                    gauge = one.get("stands_ns"), present
+                    present = None if record.get("present") is None else Coverage.from_pairs(record["present"])
+                    gauge = record.get("stands_ns"), present
                     yield RollupCell(
-                        *key, tuple(one["labels"]), one["time_ns"], step_ns, one["profiles"], group, row, *gauge
+                        *key,
+                        tuple(record["labels"]),
+                        record["time_ns"],
+                        step_ns,
+                        record["profiles"],
+                        group,
+                        row,
+                        *gauge,
                     )
 
     def trees(self, cells: Sequence[RollupCell]) -> Iterator[StackProfile]:
@@ -108,7 +115,7 @@ class FlameGraphFile:
         sums[0] = at_root
         if stands_ns is not None:
             of_root = stands_ns[:1]  # the root's value is negligible, so any weight will do
-            weights = np.repeat(np.array([*of_root, *stands_ns], np.float64), [len(one) for one in nodes])
+            weights = np.repeat(np.array([*of_root, *stands_ns], np.float64), [len(node) for node in nodes])
             sums, unit = whole_numbers(sums * weights, min(stands_ns))
         _, text_offsets, text = names.buffers()
         tree = tree_of_names(

@@ -118,7 +118,7 @@ class _Sums:
         """Write the buffered sums as trees, and clear the buffer."""
         if not self._waiting:
             return
-        keys, values = _summed(*(np.concatenate(column) for column in zip(*self._waiting, strict=True)))
+        keys, values = _sum_by_key(*(np.concatenate(column) for column in zip(*self._waiting, strict=True)))
         self._waiting, self.entries = [], 0
         cells, nodes = np.divmod(keys, len(self._parents))
         whole, hours = _RowGroup(NS_PER_DAY), _RowGroup(NS_PER_HOUR)
@@ -191,7 +191,7 @@ class _Sums:
         group.trees, group.nodes = [], 0
 
 
-def _summed(keys: I64, values: I64) -> tuple[I64, I64]:
+def _sum_by_key(keys: I64, values: I64) -> tuple[I64, I64]:
     """Return the sorted distinct keys, and the sum of the values for each."""
     order = np.argsort(keys)
     keys = keys[order]

@@ -112,8 +112,8 @@ class _Sums:
             group = cell // self._hours
             cells, place = np.unique(cell, return_inverse=True)
             service, profile_type, labels = (key.take(pa.array(group)) for key in self._keys)
-            cell_ranges = [(one, one + 1) for one in cells.tolist()]
-            factor = np.array([self._gauges.factor(*one) for one in cell_ranges])[place]
+            cell_ranges = [(cell, cell + 1) for cell in cells.tolist()]
+            factor = np.array([self._gauges.factor(*cell_range) for cell_range in cell_ranges])[place]
             columns = [
                 service,
                 profile_type,

@@ -49,7 +49,7 @@ class GaugeCells:
                 continue
             rows = block.rows(np.flatnonzero(np.isin(series_group, own)), block.min_time_ns, block.max_time_ns + 1)
             series = rows.series.astype(np.int64)
-            start_ns, end_ns = _holds_by_hour(
+            start_ns, end_ns = _validity_by_hour(
                 with_unmarked_samples(processes(block, series), rows.time_ns, series, block.series.labels),
                 rows.time_ns,
                 block.durations(rows.row_index),
@@ -108,7 +108,7 @@ class GaugeCells:
         return Coverage.of(start_ns[own], end_ns[own]).to_pairs()
 
 
-def _holds_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
+def _validity_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
     """Return the start and end of the interval in which each row is valid (its *hold*), clipped to the row's hour.
 
     The previous block is not available here. If a process's first profile comes at most one hold after

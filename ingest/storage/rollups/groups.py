@@ -118,7 +118,7 @@ def sections_of(groups: Sequence[RollupGroup]) -> I64:
     A *section* consists of the groups with the same service and profile type. Sections are numbered in ascending order.
     """
     sections = [(group.service, group.profile_type) for group in groups]
-    return np.cumsum([at > 0 and one != sections[at - 1] for at, one in enumerate(sections)], dtype=np.int64)
+    return np.cumsum([at > 0 and section != sections[at - 1] for at, section in enumerate(sections)], dtype=np.int64)
 
 
 def key_columns(groups: Sequence[RollupGroup]) -> tuple[Any, Any, Any]:

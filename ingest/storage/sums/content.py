@@ -135,19 +135,19 @@ class _IntervalSums:
         self._profiles += np.bincount(cell, minlength=len(self._profiles))
         self._pieces.append(cell_totals(node, value, offsets[at], np.diff(offsets)[at], cell))
         if sum(piece.shape[1] for piece in self._pieces) > MAX_SAMPLES:
-            self._pieces = [_added(self._pieces)]
+            self._pieces = [_add_values(self._pieces)]
             if self._pieces[0].shape[1] > MAX_SAMPLES * 3 // 4:
                 raise NotSummableError("too many distinct stacks")
 
     def content(self, origin: int, symbols: Symbols) -> PartContent:
-        (cell, node, value), cells = _added(self._pieces), np.flatnonzero(self._profiles)
+        (cell, node, value), cells = _add_values(self._pieces), np.flatnonzero(self._profiles)
         series, interval = np.divmod(cells, len(self._starts_ns))
         rows = _SumRows(series, self._starts_ns[interval], np.full(len(cells), self._length_ns), self._profiles[cells])
         offsets = np.append(np.searchsorted(cell, cells), len(cell))
         return _content(self.labels, rows, origin, symbols, (offsets, node, value))
 
 
-def _added(pieces: Sequence[I64]) -> I64:
+def _add_values(pieces: Sequence[I64]) -> I64:
     cell, node, value = np.concatenate(pieces, axis=1)
     return np.array(sum_by((cell, node), value))
 

@@ -153,10 +153,10 @@ class LogReplay:
         """
         reports = [part.report for part in self._parts]
         return ReplayReport(
-            segments=sum(one.segments for one in reports),
-            records=sum(one.records for one in reports),
-            payload_bytes=sum(one.payload_bytes for one in reports),
-            damages=tuple(damage for one in reports for damage in one.damages),
-            missing_segments=tuple(number for one in reports for number in one.missing_segments),
-            unreadable_bytes=sum(one.unreadable_bytes for one in reports),
+            segments=sum(report.segments for report in reports),
+            records=sum(report.records for report in reports),
+            payload_bytes=sum(report.payload_bytes for report in reports),
+            damages=tuple(damage for report in reports for damage in report.damages),
+            missing_segments=tuple(number for report in reports for number in report.missing_segments),
+            unreadable_bytes=sum(report.unreadable_bytes for report in reports),
         )

@@ -119,7 +119,7 @@ class Replay:
         self._quarantine_bytes = quarantine_bytes
         self._files = files
         found = list_segments(directory)
-        self._numbers = [one for one in found if from_segment <= one and (up_to is None or one <= up_to)]
+        self._numbers = [number for number in found if from_segment <= number and (up_to is None or number <= up_to)]
         self._segments = 0
         self._records = 0
         self._payload_bytes = 0
@@ -250,7 +250,7 @@ class _Segment:
                 self._salt = header.salt
                 offset = SEGMENT_HEADER_BYTES
         while offset < self.size:
-            found = self._verified(offset)
+            found = self._read_and_verify(offset)
             if isinstance(found, Damage):
                 end = self._next_header(offset + 1)
                 yield WalDamage(self._number, offset, end - offset, self._name_damage(offset, end, found))
@@ -273,7 +273,7 @@ class _Segment:
             self._window_start, start = offset, 0
         return self._window[start : start + count]
 
-    def _verified(self, offset: int) -> tuple[RecordHeader, memoryview] | Damage:
+    def _read_and_verify(self, offset: int) -> tuple[RecordHeader, memoryview] | Damage:
         """Read the record at ``offset`` and check both of its CRCs."""
         left = self.size - offset
         if left < (RECORD_HEADER_BYTES if offset else SEGMENT_HEADER_BYTES):

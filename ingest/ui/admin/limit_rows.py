@@ -54,10 +54,10 @@ def shown_limits(tenant: Tenant, now: datetime, effective: Limits, used: Mapping
             FormattedLimit(
                 name=info.column,
                 title=info.title,
-                default=_shown(info, default),
+                default=_format_value(info, default),
                 default_source=_variable(info) if default != info.value_in(DEFAULT_LIMITS) else "",
-                override=_shown(info, own[info.name]) if info.name in own else "",
-                effective=_shown(info, value),
+                override=_format_value(info, own[info.name]) if info.name in own else "",
+                effective=_format_value(info, value),
                 effect=_effect(latest.get(info.column), now, is_pending),
                 used=_used(info, value, used),
             )
@@ -86,7 +86,7 @@ def change_value(change: TenantChange) -> str:
     info = next((info for info in LIMIT_TABLE if info.column == change.setting), None)
     if value is None:
         return "default"
-    return str(value) if info is None else _shown(info, value)
+    return str(value) if info is None else _format_value(info, value)
 
 
 def used_share(used: int, limit: int) -> str:
@@ -121,7 +121,7 @@ def _used(info: LimitInfo, limit: int | str, used: Mapping[str, int]) -> str:
     return used_share(taken, limit)
 
 
-def _shown(info: LimitInfo, value: int | str) -> str:
+def _format_value(info: LimitInfo, value: int | str) -> str:
     if isinstance(value, str) and "\n" in value.strip():
         return f"{len(value.strip().splitlines())} lines"
     return format_limit(info, value) or "none"

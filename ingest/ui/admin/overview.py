@@ -57,7 +57,7 @@ def overview(request: HttpRequest) -> dict[str, Any]:
     if user.has_perm("ingest.view_tenant"):
         received = _received()
         found["tenants"] = _tenants(received)
-        found["refused"] = _rejected(received)
+        found["refused"] = _count_rejections(received)
     if user.has_perm("ingest.view_auditentry"):
         found["audit"] = _audit()
     return found
@@ -67,14 +67,21 @@ def _ring() -> dict[str, Any]:
     view, verdict = get_ring_view(), get_health_watch().verdict
     status, cards = view.status(), view.instances()
     absent = [
-        {"id": one.id, "zone": one.zone, "state": ABSENT, "heartbeat": "unknown", "share": "none", "waiting": "unknown"}
-        for one in status.absent
+        {
+            "id": ingester.id,
+            "zone": ingester.zone,
+            "state": ABSENT,
+            "heartbeat": "unknown",
+            "share": "none",
+            "waiting": "unknown",
+        }
+        for ingester in status.absent
     ]
     return {
         "is_healthy": not verdict.causes,
         "active": status.by_state.get("ACTIVE", 0),
         "of": status.member_count,
-        "zones": len({*status.zones, *(one.zone for one in status.absent)}),
+        "zones": len({*status.zones, *(ingester.zone for ingester in status.absent)}),
         "replication_factor": status.replication_factor,
         "problems": verdict.problems,
         "stale": format_duration(round(status.stale_seconds)) if status.stale_seconds else "",
@@ -114,11 +121,11 @@ def _received() -> _Received | None:
     found, inbox, now_ms = _Received(Counter(), Counter()), get_inbox(), time.time_ns() // NS_PER_MS
     try:
         for tenant in inbox.tenants(now_ms - RETAINED_HOURS * MS_PER_HOUR):
-            for one in inbox.hours(tenant, now_ms):
-                if one.verdict.is_stored:
-                    found.stored[tenant] += one.count
+            for hour in inbox.hours(tenant, now_ms):
+                if hour.verdict.is_stored:
+                    found.stored[tenant] += hour.count
                 else:
-                    found.not_stored[one.reason or one.verdict.value, tenant] += one.count
+                    found.not_stored[hour.reason or hour.verdict.value, tenant] += hour.count
     except UnavailableError:
         return None
     return found
@@ -168,7 +175,7 @@ def _tenants(received: _Received | None) -> dict[str, Any]:
     }
 
 
-def _rejected(received: _Received | None) -> dict[str, Any]:
+def _count_rejections(received: _Received | None) -> dict[str, Any]:
     """Return the number of rejected profiles. If the inbox is disabled, only this web server's rejections
     are counted.
     """

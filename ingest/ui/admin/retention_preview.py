@@ -58,7 +58,7 @@ def preview_limits(tenant: str, limits: Limits) -> FormattedPreview:
     period = format_limit(PERIOD, period_ns) if period_ns else "0 (keep indefinitely)"
     if limits.compactor_retention_rules:
         period += " and these rules"
-    deletes = any(one.deletes_something for one in found)
+    deletes = any(preview.deletes_something for preview in found)
     return FormattedPreview(
         period=period,
         title="Blocks will be deleted" if deletes else "No blocks will be deleted",

@@ -131,11 +131,11 @@ class RuleTestForm(forms.Form):
 
     def clean_rules(self) -> Rules:
         """Return the rules."""
-        return _parsed(parse_rules(self.cleaned_data["rules"]))
+        return _parse_rules(parse_rules(self.cleaned_data["rules"]))
 
     def clean_sample_type_rules(self) -> Rules:
         """Return the rules for sample types."""
-        return _parsed(parse_sample_type_rules(self.cleaned_data["sample_type_rules"]))
+        return _parse_rules(parse_sample_type_rules(self.cleaned_data["sample_type_rules"]))
 
 
 def run_rules(form: RuleTestForm) -> RuleTestResult:
@@ -178,16 +178,16 @@ def _series(text: str) -> dict[str, str]:
     matchers = parse_selector(text)
     if isinstance(matchers, Rejection):
         raise ValidationError(matchers.message)
-    other = next((one for one in matchers if one.op != "="), None)
+    other = next((matcher for matcher in matchers if matcher.op != "="), None)
     if other is not None:
         raise ValidationError(f"{other.name}{other.op} can match several series. Use = for each label.")
-    labels = {one.name: one.value for one in matchers}
+    labels = {matcher.name: matcher.value for matcher in matchers}
     if "__name__" in labels:
         labels["__name__"] = labels["__name__"].partition(":")[0]
     return labels
 
 
-def _parsed(found: Rules | Rejection) -> Rules:
+def _parse_rules(found: Rules | Rejection) -> Rules:
     if isinstance(found, Rejection):
         raise ValidationError(found.message)
     return found

@@ -169,7 +169,7 @@ def _queue_series(counts: WorkCounts, work: Work) -> WorkSeries:
     if work.is_unknown_task:
         return WorkSeries(ran, ran + tasks_of(counts, work, counts.services[work.service].unknown))
     due = counts.total(tasks_of(counts, work, other.sent) for other in services if other.sent)
-    due += _unreleased(counts, work, ran)
+    due += _overdue_delayed_tasks(counts, work, ran)
     revoked = counts.total(tasks_of(counts, work, other.revoked) for other in services if other.revoked)
     # Those that the workers do not know are a work of their own.
     discarded = revoked + counts.total(tasks_of(counts, work, other.unknown) for other in services if other.unknown)
@@ -180,7 +180,7 @@ def _queue_series(counts: WorkCounts, work: Work) -> WorkSeries:
     return WorkSeries(ran, due)
 
 
-def _unreleased(counts: WorkCounts, work: Work, ran: F64) -> F64:
+def _overdue_delayed_tasks(counts: WorkCounts, work: Work, ran: F64) -> F64:
     """Return the held tasks that became due after the workers' last activity. Earlier ones have counted as sent."""
     held = counts.total(tasks_of(counts, work, other.held) for other in counts.services.values() if other.held)
     active = np.flatnonzero(ran + tasks_of(counts, work, counts.services[work.service].sent))

@@ -64,7 +64,7 @@ def watch_jobs(
             jobs[run.service, run.name] = replace(_after_run(job, run.ran_ms), seen_ms=now_ms)
     due = [job for job in jobs.values() if job.read_ms <= now_ms and (job.interval_ms or job.ran_ms > job.started_ms)]
     for job in sorted(due, key=lambda job: (not job.interval_ms, job.read_ms, -job.ran_ms))[:_MAX_READS]:
-        jobs[job.service, job.name] = _judged(replace(job, unconfirmed_ms=0), read_runs(job), observed_ms, now_ms)
+        jobs[job.service, job.name] = _judge_job(replace(job, unconfirmed_ms=0), read_runs(job), observed_ms, now_ms)
     return tuple(jobs.values())
 
 
@@ -76,7 +76,7 @@ def _after_run(job: WatchedJob, ran_ms: int) -> WatchedJob:
     )
 
 
-def _judged(job: WatchedJob, runs: list[JobRun], observed_ms: int, now_ms: int) -> WatchedJob:
+def _judge_job(job: WatchedJob, runs: list[JobRun], observed_ms: int, now_ms: int) -> WatchedJob:
     if (schedule := learn_schedule(runs)) is None:
         # It is read again after a further run, and the less often the longer it has been irregular.
         age_ms = now_ms - min(runs).start_ms if runs else 0

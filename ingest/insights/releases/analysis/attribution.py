@@ -22,7 +22,7 @@ StackSource = Callable[[Handler, Measure], Sequence[WeightedStacks]]
 def with_growth(change: HandlerChange, read: StackSource, upgrades: Callable[[], Sequence[Upgrade]]) -> HandlerChange:
     """Follow each measure that grew. A measure without a responsible line may get a cause without one."""
     causes = dict(change.causes)
-    for measure in _followed(change):
+    for measure in _measures_to_follow(change):
         before, after = read(change.handler, measure)
         cause = causes.get(measure, Cause(NO_SITE))
         if cause.site != NO_SITE:
@@ -37,7 +37,7 @@ def with_growth(change: HandlerChange, read: StackSource, upgrades: Callable[[],
     return replace(change, causes=causes)
 
 
-def _followed(change: HandlerChange) -> Iterator[Measure]:
+def _measures_to_follow(change: HandlerChange) -> Iterator[Measure]:
     """Yield the measures that grew, except those that only reflect another one."""
     grown = {measure for measure, sign in change.signs.items() if sign > 0 and not change.is_new} - {Measure.FAILURES}
     for measure in sorted(grown):

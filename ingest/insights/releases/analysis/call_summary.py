@@ -23,26 +23,33 @@ _MAX_NAMED: Final = 5
 _TIME_LEADS: Final = {Measure.DURATION: "It waits in", Measure.CPU: "The CPU time grew most in"}
 
 
-def describe_handler(one: HandlerChange, release: str = "", escape: Escape = str, first: Measure | None = None) -> str:
+def describe_handler(
+    change: HandlerChange, release: str = "", escape: Escape = str, first: Measure | None = None
+) -> str:
     """Describe how a route or task changed, beginning with the measure ``first``, and name the responsible lines."""
-    noun = "run" if one.handler.label == LABEL_TASK else "request" if one.handler.name else "call"
-    subject, since = escape(one.handler.title) if one.handler.name else "The service", release and f" since {release}"
-    if one.is_new:
+    noun = "run" if change.handler.label == LABEL_TASK else "request" if change.handler.name else "call"
+    subject, since = (
+        escape(change.handler.title) if change.handler.name else "The service",
+        release and f" since {release}",
+    )
+    if change.is_new:
         subject, since = f"{subject} is new{release and f' in {release}'} and", ""
     sentences: list[str] = []
-    for measure in sorted(_described(one), key=lambda measure: measure is not first):
-        now, was, more = _clause(one, measure, noun, escape)
+    for measure in sorted(_describe_measures(change), key=lambda measure: measure is not first):
+        now, was, more = _clause(change, measure, noun, escape)
         scope = (
             "" if sentences else since if MEASURE_TABLE[measure].kind is MeasureKind.OUTCOME else f" per {noun}{since}"
         )
-        sentences.append(f"{'It' if sentences else subject} {now}{scope}{'' if one.is_new else f', was {was}'}{more}.")
-    for measure, cause in _time_causes(one):
-        lead = "Its most expensive code is" if one.is_new else _TIME_LEADS[measure]
+        sentences.append(
+            f"{'It' if sentences else subject} {now}{scope}{'' if change.is_new else f', was {was}'}{more}."
+        )
+    for measure, cause in _time_causes(change):
+        lead = "Its most expensive code is" if change.is_new else _TIME_LEADS[measure]
         called = _callee(cause.detail, escape)
         caller = f", when called from {_code(cause.caller, escape)}" if cause.caller else ""
         sentences.append(f"{lead} {_code(cause.site, escape)}{called}{caller}.")
-    sentences += (_describe_growth(growth, measure, noun, escape) for measure, growth in _growths(one))
-    if warm_up_calls := one.left.warm_up_calls + one.right.warm_up_calls:
+    sentences += (_describe_growth(growth, measure, noun, escape) for measure, growth in _growths(change))
+    if warm_up_calls := change.left.warm_up_calls + change.right.warm_up_calls:
         sentences.append(f"The means leave out {warm_up_calls} warm-up {noun}{'s' * (warm_up_calls > 1)}.")
     return " ".join(sentences)
 
@@ -55,11 +62,11 @@ def described_functions(change: HandlerChange) -> list[str]:
 
 def describe_cost(cost: FunctionCost, escape: Escape) -> str:
     """Describe what a function costs in the handlers that run it."""
-    noun = "call" if any(one.label == LABEL_TASK for one in cost.handlers) else "request"
+    noun = "call" if any(handler.label == LABEL_TASK for handler in cost.handlers) else "request"
     now, was = _times(cost.right_ns, cost.left_ns)
     scope = f"in every {noun}" if cost.is_everywhere else f"per {noun}"
     source = f", from {_code(cost.site, escape)}" if cost.site else ""
-    where = "" if cost.is_everywhere else f", in {_listed(cost.handlers, escape)}"
+    where = "" if cost.is_everywhere else f", in {_format_list(cost.handlers, escape)}"
     return f"It takes {now} of CPU {scope}, was {was}{source}{where}."
 
 
@@ -69,7 +76,7 @@ def describe_uncompared(skipped: Iterable[UncomparedHandler], escape: Escape) ->
     for handler, reason in skipped:
         by_reason[reason].append(handler)
     for reason, handlers in by_reason.items():
-        yield f"Not compared ({reason}): {_listed(handlers, escape)}."
+        yield f"Not compared ({reason}): {_format_list(handlers, escape)}."
 
 
 def describe_discounted(changes: Sequence[DiscountedChange], escape: Escape) -> Iterator[str]:
@@ -80,17 +87,20 @@ def describe_discounted(changes: Sequence[DiscountedChange], escape: Escape) -> 
     for reason, (first, *others) in by_reason.items():
         now, was = _times(first.right_ns, first.left_ns)
         subject = escape(first.handler.title) if first.handler.name else "The service"
-        more = f" The same goes for {_listed([other.handler for other in others], escape)}." if others else ""
+        more = f" The same goes for {_format_list([other.handler for other in others], escape)}." if others else ""
         predicate = MEASURE_TABLE[first.measure].phrase.format(mean=now)
         yield f"{subject} {predicate}, was {was}. That does not count, because {reason}.{more}"
 
 
-def _described(one: HandlerChange) -> list[Measure]:
+def _describe_measures(change: HandlerChange) -> list[Measure]:
     """Return the measures that changed, those that grew first, without a duration that only repeats the CPU time."""
-    added_ns = one.right.mean(Measure.DURATION) - one.left.mean(Measure.DURATION)
-    repeats = Measure.CPU in one.sizes and 0 < added_ns / (one.right.mean(Measure.CPU) - one.left.mean(Measure.CPU)) < 2
-    measures = (measure for measure in one.signs if not (repeats and measure is Measure.DURATION))
-    return sorted(measures, key=lambda measure: -one.signs[measure])
+    added_ns = change.right.mean(Measure.DURATION) - change.left.mean(Measure.DURATION)
+    repeats = (
+        Measure.CPU in change.sizes
+        and 0 < added_ns / (change.right.mean(Measure.CPU) - change.left.mean(Measure.CPU)) < 2
+    )
+    measures = (measure for measure in change.signs if not (repeats and measure is Measure.DURATION))
+    return sorted(measures, key=lambda measure: -change.signs[measure])
 
 
 def _clause(change: HandlerChange, measure: Measure, noun: str, escape: Escape) -> tuple[str, str, str]:
@@ -115,15 +125,15 @@ def _clause(change: HandlerChange, measure: Measure, noun: str, escape: Escape) 
     return info.phrase.format(mean=now, calls=f"{noun}s", **endings), was, more
 
 
-def _time_causes(one: HandlerChange) -> Iterator[tuple[Measure, Cause]]:
+def _time_causes(change: HandlerChange) -> Iterator[tuple[Measure, Cause]]:
     """Yield the lines that add waiting or CPU time, except those that are named for their operations."""
     named = {
         cause.site
-        for measure, cause in one.causes.items()
+        for measure, cause in change.causes.items()
         if measure in measures_of(MeasureKind.COUNT, MeasureKind.WAIT)
     }
     for measure in _TIME_LEADS:
-        if (cause := one.causes.get(measure)) and cause.site not in (*named, NO_SITE):
+        if (cause := change.causes.get(measure)) and cause.site not in (*named, NO_SITE):
             named.add(cause.site)
             yield measure, cause
 
@@ -183,9 +193,9 @@ def _code(site: CallSite, escape: Escape) -> str:
     return escape(site.position) if _is_template(site) else f"{escape(_function_name(site))} ({escape(site.position)})"
 
 
-def _listed(handlers: Sequence[Handler], escape: Escape) -> str:
+def _format_list(handlers: Sequence[Handler], escape: Escape) -> str:
     more = f" and {len(handlers) - _MAX_NAMED} more" if handlers[_MAX_NAMED:] else ""
-    return ", ".join(escape(one.title) if one.name else "all calls" for one in handlers[:_MAX_NAMED]) + more
+    return ", ".join(escape(handler.title) if handler.name else "all calls" for handler in handlers[:_MAX_NAMED]) + more
 
 
 def _times(now_ns: float, was_ns: float) -> tuple[str, str]:

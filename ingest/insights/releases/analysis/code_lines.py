@@ -48,7 +48,7 @@ def compared_stacks(profiles: Sequence[StackProfile], calls: Iterable[float]) ->
 def path_values(stacks: WeightedStacks) -> PathValues:
     """Sum stacks by :class:`CodePath`."""
     symbols, sampled = stacks.index.symbols, stacks.leaves
-    is_collection = [one.function == _COLLECTION for one in node_sites(symbols, sampled)]
+    is_collection = [site.function == _COLLECTION for site in node_sites(symbols, sampled)]
     leaves = np.where(is_collection, symbols.node_parent[sampled], sampled)
     own = stacks.index.own[leaves]
     called = np.where((own > 0) & (own != leaves), leaves, 0)
@@ -77,8 +77,8 @@ def grown_line(before: PathValues, after: PathValues, least_factor: float = 1.0)
     Its function must have grown by ``least_factor``.
     """
     was, now = _lines_by_function(before, after)
-    sums = {one: (sum(was.get(one, {}).values()), sum(lines.values())) for one, lines in now.items()}
-    growth = {one: new - old for one, (old, new) in sums.items() if new > least_factor * old}
+    sums = {name: (sum(was.get(name, {}).values()), sum(lines.values())) for name, lines in now.items()}
+    growth = {name: new - old for name, (old, new) in sums.items() if new > least_factor * old}
     function = max(growth, key=growth.__getitem__, default=None)
     if function is None or growth[function] < MIN_LINE_FRACTION * (sum(after.values()) - sum(before.values())):
         return None
@@ -124,7 +124,7 @@ def failure_cause(before: PathValues, after: PathValues) -> Cause | None:
     if not growth:
         return None
     name = max(growth, key=growth.__getitem__)
-    was, now = ({path: value for path, value in one.items() if path.leaf.function == name} for one in (before, after))
+    was, now = ({path: value for path, value in side.items() if path.leaf.function == name} for side in (before, after))
     return Cause(grown_line(was, now) or NO_SITE, name)
 
 
@@ -151,5 +151,5 @@ def _shared_parts(left: str, right: str) -> int:
 def _counterpart(function: tuple[str, str], others: Iterable[tuple[str, str]]) -> tuple[str, str]:
     """Return the same function on the other side. Each release may be installed in a folder of its own."""
     name, file = function
-    shared = {one: _shared_parts(file, one[1]) for one in others if one[0] == name}
-    return max((one for one in shared if shared[one]), key=shared.__getitem__, default=function)
+    shared = {other: _shared_parts(file, other[1]) for other in others if other[0] == name}
+    return max((name for name in shared if shared[name]), key=shared.__getitem__, default=function)

@@ -158,7 +158,7 @@ def compare(
     is_plain = right.is_gauge or by_shares
     load = plain_shares(tree) if is_plain else equal_load(tree, _process_ratio(left, right), run_ratio)
     columns = {name: at for at, name in enumerate(dict.fromkeys(
-        name for side in (left, right) for one in side.sums for name in one.names
+        name for side in (left, right) for observation in side.sums for name in observation.names
     ))}  # fmt: skip
     totals = [FunctionTotals(by_step(side.sums, columns), by_instance(side.sums, columns)) for side in (left, right)]
     if why_unsure := _why_unsure((left, right), totals):
@@ -166,17 +166,19 @@ def compare(
         return Comparison(*sizes, ComparisonVerdict.UNSURE, tuple(findings[:MAX_FINDINGS]), why_unsure)
     signs = function_signs(tree, load.is_trunk, totals, columns, smallest_change)
     findings = _findings(tree, load, signs, smallest_change)
-    in_code = {one.function: one.code_points for one in findings if one.is_certain and one.code_points}
+    in_code = {
+        finding.function: finding.code_points for finding in findings if finding.is_certain and finding.code_points
+    }
     grown, shrunk = ({name for name, points in in_code.items() if sign * points > 0} for sign in (1, -1))
     grew, shrank = causes(tree, load, grown, shrunk, smallest_change)
-    moved = _moved([one for one in findings if one.function in grew | shrank])
+    moved = _moved([finding for finding in findings if finding.function in grew | shrank])
     itself = (grew | shrank) - {name for pair in moved for name in pair}
-    findings = [_as_cause(tree, one) if one.function in itself else one for one in findings]
-    findings.sort(key=lambda one: (-abs(one.code_points) if one.is_cause else 0.0, not one.is_certain))
+    findings = [_as_cause(tree, finding) if finding.function in itself else finding for finding in findings]
+    findings.sort(key=lambda finding: (-abs(finding.code_points) if finding.is_cause else 0.0, not finding.is_certain))
     if in_code:
         verdict = verdict_of(bool(grew & itself), bool(shrank & itself))
     else:
-        verdict = ComparisonVerdict.LOAD if any(one.is_certain for one in findings) else ComparisonVerdict.EQUAL
+        verdict = ComparisonVerdict.LOAD if any(finding.is_certain for finding in findings) else ComparisonVerdict.EQUAL
     return Comparison(*sizes, verdict, tuple(findings[:MAX_FINDINGS]), moved=moved)
 
 
@@ -195,11 +197,11 @@ def _process_ratio(left: Side, right: Side) -> float | None:
 
 def _why_unsure(sides: Sequence[Side], totals: Sequence[FunctionTotals]) -> str:
     """Return why the observations cannot be tested for significance, or "" if they can."""
-    for side, one in zip(sides, totals, strict=True):
+    for side, side_totals in zip(sides, totals, strict=True):
         # The steps still have those markers of an estimate that were too small to be listed as functions.
-        if not np.isclose(one.steps[:, -1].sum(), side.whole, rtol=0.005):
+        if not np.isclose(side_totals.steps[:, -1].sum(), side.whole, rtol=0.005):
             return "Some servers run an older version that cannot test for significance. Try again after the upgrade."
-    left, right = (len(one.steps) for one in totals)
+    left, right = (len(total.steps) for total in totals)
     if min(left, right) < MIN_STEPS:
         return (
             f"The two sides have profiles in {left} and {right} time intervals; a significance test needs "
@@ -241,26 +243,26 @@ def _findings(tree: SharedTree, load: EqualLoad, signs: FunctionSigns, smallest_
     return found
 
 
-def _as_cause(tree: SharedTree, one: FunctionChange) -> FunctionChange:
+def _as_cause(tree: SharedTree, change: FunctionChange) -> FunctionChange:
     """Mark a function as a cause of the change.
 
     A change of load can distort the function's share of the whole profile. In that case, also record the function's
     share of its main caller, for both sides.
     """
-    if one.change in (ChangeKind.NEW, ChangeKind.GONE):
-        side = int(one.change is ChangeKind.NEW)
-        return replace(one, is_cause=True, is_relocated=is_relocated(tree, tree.names.index(one.function), side))
-    if abs(one.load_points) <= DISTORTED_FRACTION * abs(one.code_points):
-        return replace(one, is_cause=True)
-    nodes = np.flatnonzero(tree.is_outermost & (tree.functions == tree.names.index(one.function)))
+    if change.change in (ChangeKind.NEW, ChangeKind.GONE):
+        side = int(change.change is ChangeKind.NEW)
+        return replace(change, is_cause=True, is_relocated=is_relocated(tree, tree.names.index(change.function), side))
+    if abs(change.load_points) <= DISTORTED_FRACTION * abs(change.code_points):
+        return replace(change, is_cause=True)
+    nodes = np.flatnonzero(tree.is_outermost & (tree.functions == tree.names.index(change.function)))
     callers = tree.functions[tree.contexts()[nodes]]
     caller = int(np.bincount(callers, tree.totals[:, nodes].sum(axis=0)).argmax())
     wholes = tree.totals[:, tree.is_outermost & (tree.functions == caller)].sum(axis=1)
     if not wholes.all():
-        return replace(one, is_cause=True)
+        return replace(change, is_cause=True)
     left, right = (tree.totals[:, nodes[callers == caller]].sum(axis=1) / wholes).tolist()
-    is_clear = (right - left) * one.code_points > 0
-    return replace(one, is_cause=True, within=CallerShares(tree.names[caller], left, right) if is_clear else None)
+    is_clear = (right - left) * change.code_points > 0
+    return replace(change, is_cause=True, within=CallerShares(tree.names[caller], left, right) if is_clear else None)
 
 
 def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
@@ -269,8 +271,8 @@ def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
     A pair consists of a removed function and a new function that have the same main caller and a similar cost.
     """
     pairs = []
-    gone = [one for one in changed if one.change is ChangeKind.GONE]
-    for new in (one for one in changed if one.change is ChangeKind.NEW):
+    gone = [finding for finding in changed if finding.change is ChangeKind.GONE]
+    for new in (finding for finding in changed if finding.change is ChangeKind.NEW):
         for old in gone:
             is_alike = abs(new.right_share - old.left_share) <= SAME_COST_FRACTION * old.left_share
             if is_alike and new.callers[:1] == old.callers[:1]:

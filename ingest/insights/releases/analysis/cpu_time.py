@@ -50,10 +50,10 @@ def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, 
     common = np.zeros_like(own)
     if not (is_tested := left.has_steps & right.has_steps).any():
         return own, common
-    sides = [one.of(is_tested) for one in (left, right)]
+    sides = [side.of(is_tested) for side in (left, right)]
     calls, cpu_ns = (
-        np.array([one.calls for one in sides]),
-        np.array([one.steps[Measure.CPU].sum(axis=0) for one in sides]),
+        np.array([side.calls for side in sides]),
+        np.array([side.steps[Measure.CPU].sum(axis=0) for side in sides]),
     )
     signs = _relative_signs(sides, cpu_ns, calls) * (is_material[is_tested] & (cpu_ns.max(axis=0) >= ROUGH_NS))
     own[is_tested] = signs = np.where(signs, signs, own[is_tested])
@@ -65,7 +65,7 @@ def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, 
 
 def _clear_signs(left: CallSide, right: CallSide) -> I64:
     """Find changes that are too large for a machine to cause. The median duration must confirm them."""
-    before, after = (np.maximum(one.mean(Measure.CPU), 1.0) for one in (left, right))
+    before, after = (np.maximum(side.mean(Measure.CPU), 1.0) for side in (left, right))
     signs = quantile_signs(left, right, 0.5, CLEAR_FACTOR)
     is_clear = signs * np.log(after / before) >= math.log(CLEAR_FACTOR)
     found: I64 = signs * (is_clear & (np.abs(after - before) * np.minimum(left.calls, right.calls) >= CLEAR_CPU_NS))
@@ -82,7 +82,9 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
 
     def relative(totals: CallTotals) -> Ratios:
         expected = totals.calls * usual
-        others, others_expected = ((one @ weights)[:, None] - one * weights for one in (totals[Measure.CPU], expected))
+        others, others_expected = (
+            (times @ weights)[:, None] - times * weights for times in (totals[Measure.CPU], expected)
+        )
         has_reference = (others >= 1) & (others_expected >= 1)  # not 0, which a rounding error can exceed
         speed = np.divide(others, others_expected, out=np.zeros_like(others), where=has_reference)
         return Ratios(totals[Measure.CPU] * has_reference, expected * speed)
@@ -92,7 +94,7 @@ def _relative_signs(sides: Sequence[CallSide], cpu_ns: F64, calls: F64) -> I64:
     signs = significant_signs(left, right, MIN_CPU_CHANGE / 2)
     # When one handler changes, the others appear to change relative to it. The change that most handlers have in common
     # shows which handler really changed.
-    is_single = not all(one.has_several_instances for one in sides)
+    is_single = not all(side.has_several_instances for side in sides)
     least = np.log1p(np.where(is_single & (signs < 0), MIN_SINGLE_DECREASE, MIN_CPU_CHANGE))
     is_large = signs * changes >= math.log1p(MIN_COMMON_CHANGE)
     least += ~is_large * _unevenness(changes, (MAX_UNEVEN_FACTOR - 1) * shared * signs.astype(np.float64))
@@ -117,8 +119,8 @@ def _is_contradicted(sides: Sequence[CallSide], changes: F64) -> Mask:
     A core that idles between requests may lose its caches and its frequency. So when the load of a host rises, calls
     can take less CPU time and still end later. An increase is never dismissed: a release may replace waiting by work.
     """
-    before, after = (one.mean(Measure.DURATION) for one in sides)
-    cpu_before, cpu_after = (one.mean(Measure.CPU) for one in sides)
+    before, after = (side.mean(Measure.DURATION) for side in sides)
+    cpu_before, cpu_after = (side.mean(Measure.CPU) for side in sides)
     cores = np.maximum(1.0, cpu_before / np.maximum(before, 1.0))
     expected = before + (cpu_after - cpu_before) / cores
     is_known = np.minimum.reduce([before, after, expected]) > 0

@@ -42,7 +42,9 @@ def with_discounted(
     }
     increases |= {increase.handler: increase for increase in comparison.discounted}
     unreported = [increase for increase in increases.values() if increase.handler not in worse]
-    return replace(comparison, discounted=tuple(sorted(unreported, key=lambda one: one.left_ns / one.right_ns)))
+    return replace(
+        comparison, discounted=tuple(sorted(unreported, key=lambda increase: increase.left_ns / increase.right_ns))
+    )
 
 
 def _large_increases(

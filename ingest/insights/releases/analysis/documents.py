@@ -29,16 +29,16 @@ def comparison_document(found: Comparison, profile_type: ProfileType, smallest_c
         "caveat": caveat(found),
         "per_call": found.handlers is not None,
         "why_not_per_call": found.why_not_per_call,
-        "handlers": [handler_document(one) for one in (found.handlers or ())[:MAX_FINDINGS]],
+        "handlers": [handler_document(change) for change in (found.handlers or ())[:MAX_FINDINGS]],
         "not_compared": [{**handler._asdict(), "reason": reason} for handler, reason in found.not_compared],
-        "discounted": [{**one.handler._asdict(), "reason": one.reason} for one in found.discounted],
+        "discounted": [{**increase.handler._asdict(), "reason": increase.reason} for increase in found.discounted],
         "scripts": [
             {**handler._asdict(), "left": _side_document(left), "right": _side_document(right)}
             for handler, left, right in found.scripts[:MAX_FINDINGS]
         ],
         "left": asdict(found.left),
         "right": asdict(found.right),
-        "findings": [function_document(one) for one in found.findings],
+        "findings": [function_document(finding) for finding in found.findings],
         "memory": found.memory and _memory_document(found.memory),
         "crashes": found.crashes and asdict(found.crashes),
         "upgrades": [
@@ -48,24 +48,24 @@ def comparison_document(found: Comparison, profile_type: ProfileType, smallest_c
     }
 
 
-def function_document(one: FunctionChange) -> dict[str, Any]:
+def function_document(change: FunctionChange) -> dict[str, Any]:
     """Return a function's change as a JSON object."""
-    fields = {name: value for name, value in asdict(one).items() if name not in ("is_relocated", "cost", "module")}
-    return fields | {"points": one.points}
+    fields = {name: value for name, value in asdict(change).items() if name not in ("is_relocated", "cost", "module")}
+    return fields | {"points": change.points}
 
 
-def handler_document(one: HandlerChange) -> dict[str, Any]:
+def handler_document(change: HandlerChange) -> dict[str, Any]:
     """Return a handler's change as a JSON object."""
-    of_queries = one.causes.get(Measure.QUERIES)
+    of_queries = change.causes.get(Measure.QUERIES)
     return {
-        **one.handler._asdict(),
-        "left": _side_document(one.left),
-        "right": _side_document(one.right),
-        **{info.change_json_name: _CHANGES[one.signs.get(measure, 0)] for measure, info in MEASURE_TABLE.items()},
-        "is_new": one.is_new,
-        "cause": one.cause and _cause_document(one.cause),
+        **change.handler._asdict(),
+        "left": _side_document(change.left),
+        "right": _side_document(change.right),
+        **{info.change_json_name: _CHANGES[change.signs.get(measure, 0)] for measure, info in MEASURE_TABLE.items()},
+        "is_new": change.is_new,
+        "cause": change.cause and _cause_document(change.cause),
         "query_source": of_queries.site.position if of_queries else "",
-        "points": one.points,
+        "points": change.points,
     }
 
 

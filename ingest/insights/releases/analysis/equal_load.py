@@ -76,7 +76,7 @@ def equal_load(tree: SharedTree, process_ratio: float | None, run_ratio: float |
     """
     scale = _unchanged_scale(tree, run_ratio)
     is_dispatcher = _dispatchers(tree)
-    is_trunk = (_summed(tree, is_dispatcher.astype(np.float64)) > 0) | (tree.totals.min(axis=0) > 0.5)
+    is_trunk = (_node_totals(tree, is_dispatcher.astype(np.float64)) > 0) | (tree.totals.min(axis=0) > 0.5)
     factors = _LoadFactors(tree, is_trunk, is_dispatcher, process_ratio, run_ratio).of_nodes(scale)
     own = np.array([tree.own(totals) for totals in tree.totals])
     # A handler that ran on one side only has nothing to be compared with.
@@ -84,7 +84,7 @@ def equal_load(tree: SharedTree, process_ratio: float | None, run_ratio: float |
     own[:, tree.below(is_one_sided)] = 0.0
     larger = np.maximum(factors, scale)
     return EqualLoad(
-        np.array([_summed(tree, own[0] * larger), _summed(tree, own[1] * larger / factors)]), scale, is_trunk
+        np.array([_node_totals(tree, own[0] * larger), _node_totals(tree, own[1] * larger / factors)]), scale, is_trunk
     )
 
 
@@ -224,7 +224,7 @@ def _weighted_median(values: F64, weights: F64) -> float:
     return float(values[order][np.searchsorted(so_far, so_far[-1] / 2)])
 
 
-def _summed(tree: SharedTree, own: F64) -> F64:
+def _node_totals(tree: SharedTree, own: F64) -> F64:
     """Return the total of each node, given the self values."""
     totals, parents = own.tolist(), tree.parents.tolist()
     for node in range(len(totals) - 1, 0, -1):

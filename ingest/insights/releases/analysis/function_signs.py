@@ -47,11 +47,11 @@ def function_signs(
     ``smallest_change`` is a fraction of the total; smaller changes are ignored.
     """
     names = list(columns)
-    left, right = (Observed(_shares(one.steps), _shares(one.instances)) for one in sides)
+    left, right = (Observed(_shares(side.steps), _shares(side.instances)) for side in sides)
     of_total = significant_signs(left, right, smallest_change, intervals=FUNCTION_INTERVALS, least_errors=LOAD_ERRORS)
 
     callers = _Callers.of(tree, is_trunk, columns)
-    left, right = (Observed(callers.ratios(one.steps), callers.ratios(one.instances)) for one in sides)
+    left, right = (Observed(callers.ratios(side.steps), callers.ratios(side.instances)) for side in sides)
     rest = np.maximum(
         left.steps.denominators.sum(axis=0) / sides[0].steps[:, -1].sum(),
         right.steps.denominators.sum(axis=0) / sides[1].steps[:, -1].sum(),

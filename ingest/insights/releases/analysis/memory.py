@@ -70,18 +70,18 @@ def memory_change(left: Sequence[StepSeries], right: Sequence[StepSeries]) -> Me
     """
     changes: list[tuple[_Level, _Level]] = []
     compared = list(_with_baselines(_levels(left), _levels(right)))
-    for one, baseline in compared:
-        nearest = baseline[0] if one.average < baseline[0].average else baseline[-1]
-        is_outside = not baseline[0].average <= one.average <= baseline[-1].average
-        noise = float(np.hypot(one.noise, nearest.noise))
-        if is_outside and differs(nearest.average, one.average, MEMORY_NOISE_FACTOR * noise):
-            changes.append((baseline[(len(baseline) - 1) // 2], one))
+    for process, baseline in compared:
+        nearest = baseline[0] if process.average < baseline[0].average else baseline[-1]
+        is_outside = not baseline[0].average <= process.average <= baseline[-1].average
+        noise = float(np.hypot(process.noise, nearest.noise))
+        if is_outside and differs(nearest.average, process.average, MEMORY_NOISE_FACTOR * noise):
+            changes.append((baseline[(len(baseline) - 1) // 2], process))
     grown = [(before, after) for before, after in changes if after.average > before.average]
     if not changes:
         return None
     before, after = max(grown or changes, key=lambda pair: abs(pair[1].average - pair[0].average))
     return MemoryChange(
-        process=process_name(after.labels, (one.labels for one in right)),
+        process=process_name(after.labels, (process.labels for process in right)),
         labels=after.labels,
         baseline=before.labels,
         left_bytes=round(before.average),
@@ -141,14 +141,14 @@ def memory_sentence(change: MemoryChange, lead: str = "") -> str:
 def _levels(processes: Sequence[StepSeries]) -> list[_Level]:
     """Return the memory usage of each process that has enough data points, lowest average first."""
     found = []
-    for one in processes:
-        count = len(one.values)
+    for process in processes:
+        count = len(process.values)
         if count >= MIN_MEMORY_POINTS:
             starts = np.linspace(0, count, min(count, _INTERVALS), endpoint=False).astype(np.int64)
-            intervals = np.add.reduceat(one.values, starts) / np.diff(starts, append=count)
+            intervals = np.add.reduceat(process.values, starts) / np.diff(starts, append=count)
             # Second differences ignore a trend, and their median ignores a step.
             noise = float(np.median(np.abs(np.diff(intervals, 2)))) / _SECOND_DIFFERENCE
-            found.append(_Level(one.labels, float(one.values.mean()), noise, float(one.values[-1])))
+            found.append(_Level(process.labels, float(process.values.mean()), noise, float(process.values[-1])))
     return sorted(found, key=lambda level: level.average)
 
 
@@ -160,13 +160,13 @@ def _with_baselines(left: Sequence[_Level], right: Sequence[_Level]) -> Iterator
     service in common, the baseline is the whole left side.
     """
     groups: dict[object, list[_Level]] = defaultdict(list)
-    for one in left:
-        for key in _keys(one.labels):
-            groups[key].append(one)
-    matches = [next((groups[key] for key in _keys(one.labels) if key in groups), None) for one in right]
-    for one, match in zip(right, matches if any(matches) else [left] * len(right), strict=True):
+    for process in left:
+        for key in _keys(process.labels):
+            groups[key].append(process)
+    matches = [next((groups[key] for key in _keys(process.labels) if key in groups), None) for process in right]
+    for process, match in zip(right, matches if any(matches) else [left] * len(right), strict=True):
         if match:
-            yield one, match
+            yield process, match
 
 
 def _keys(labels: Labels) -> tuple[object, ...]:

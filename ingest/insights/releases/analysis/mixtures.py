@@ -26,30 +26,30 @@ def without_mix_changes(comparison: CallComparison, mixtures: Container[Handler]
     """List the ``mixtures`` as not compared if traffic can explain their change. Failures always count."""
     kept: list[HandlerChange] = []
     skipped: list[UncomparedHandler] = []
-    for one in comparison.changes or ():
-        if one.handler not in mixtures or _is_beyond_traffic(one, read):
-            kept.append(one)
-        elif Measure.FAILURES in one.sizes:
-            kept.append(replace(one, sizes={Measure.FAILURES: one.sizes[Measure.FAILURES]}, causes={}))
+    for change in comparison.changes or ():
+        if change.handler not in mixtures or _is_beyond_traffic(change, read):
+            kept.append(change)
+        elif Measure.FAILURES in change.sizes:
+            kept.append(replace(change, sizes={Measure.FAILURES: change.sizes[Measure.FAILURES]}, causes={}))
         else:
-            skipped.append(UncomparedHandler(one.handler, _REASON))
+            skipped.append(UncomparedHandler(change.handler, _REASON))
     if not kept and not skipped:
         return comparison
     not_compared = (*skipped, *comparison.not_compared)
     return replace(comparison, changes=tuple(kept) or None, not_compared=not_compared, problem="" if kept else _PROBLEM)
 
 
-def _is_beyond_traffic(one: HandlerChange, read: StackSource) -> bool:
-    for measure, sign in one.signs.items():
+def _is_beyond_traffic(change: HandlerChange, read: StackSource) -> bool:
+    for measure, sign in change.signs.items():
         if measure is Measure.FAILURES:
             continue
         if MEASURE_TABLE[measure].kind is MeasureKind.DELAY:  # all kinds of request wait in the same queue
             return True
-        cheap, dear = (one.left, one.right)[::sign]
+        cheap, dear = (change.left, change.right)[::sign]
         # A duration that 5 % of the calls reached is now reached by 50 %.
         if cheap.p95_ns and dear.median_ns and dear.median_ns > cheap.p95_ns:
             return True
-        smaller, larger = read(one.handler, measure)[::sign]
+        smaller, larger = read(change.handler, measure)[::sign]
         if grown_line(without_imports(path_values(smaller)), without_imports(path_values(larger)), MAX_TRAFFIC_SHIFT):
             return True
         functions = GrowthPath.between([smaller], [larger]).functions

@@ -104,7 +104,7 @@ def propose_changes(
 
     may_be_new = _has_enough_calls(right) & ~is_foreign & ~is_stream
     new = tuple(_new_handlers(handlers, warm.left, warm.right, may_be_new))
-    uncompared = tuple(_uncompared(whole, is_comparable, is_foreign, {change.handler for change in new}))
+    uncompared = tuple(_handlers_without_verdict(whole, is_comparable, is_foreign, {change.handler for change in new}))
     if not is_comparable.any() and not new:
         return Proposal(CallComparison(None, uncompared, "No route or task has enough calls on both sides."))
 
@@ -134,7 +134,7 @@ def _is_foreign(handlers: Sequence[Handler], left: CallSide, right: CallSide) ->
     return np.array([had_methods != has_methods and handler.label == LABEL_ROUTE for handler in handlers], np.bool_)
 
 
-def _uncompared(
+def _handlers_without_verdict(
     sides: _Sides, is_comparable: Mask, is_foreign: Mask, new: Collection[Handler]
 ) -> Iterator[UncomparedHandler]:
     """Yield the handlers that have calls, but no verdict."""

@@ -131,7 +131,7 @@ def fisher_p_value(left: tuple[int, int], right: tuple[int, int]) -> float:
     if not (left[1] and right[1]):
         return 1.0
     (few, few_of), (many, many_of) = sorted(
-        ((min(one), one[1]) for one in (left, right)), key=lambda one: one[0] / one[1]
+        ((min(pair), pair[1]) for pair in (left, right)), key=lambda pair: pair[0] / pair[1]
     )
     observed = _log_choose(few_of, few) + _log_choose(many_of, many) - _log_choose(few_of + many_of, few + many)
     moved = np.arange(min(few, many_of - many, _MAX_TERMS), dtype=np.float64)

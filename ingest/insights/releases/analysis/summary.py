@@ -190,23 +190,23 @@ def _describe_causes(causes: Sequence[FunctionChange], resource: str, escape: Es
     return f"{text}; {more}." if causes[1:] else f"{text}."
 
 
-def _describe(one: FunctionChange, resource: str, escape: Escape) -> str:
-    function, is_import = escape(one.function), one.function in IMPORT_FUNCTIONS
+def _describe(change: FunctionChange, resource: str, escape: Escape) -> str:
+    function, is_import = escape(change.function), change.function in IMPORT_FUNCTIONS
     if is_import:  # functions are summed by name, so this is the code of all modules
-        function = "The top-level code of modules" if one.function == MODULE else "Importing"
-    elif one.within is not None:
-        shares = f"from {_percent(one.within.left_share)} to {_percent(one.within.right_share)}"
-        return f"{function} {one.change} {shares} of {resource} in {escape(one.within.caller)}"
-    before, after = _percent(one.left_share), _percent(one.right_share)
-    called = f", called from {escape(one.callers[0])}" if one.callers and not is_import else ""
-    called += f", most in the module {escape(one.module)}" if one.module else ""
-    match one.change:
+        function = "The top-level code of modules" if change.function == MODULE else "Importing"
+    elif change.within is not None:
+        shares = f"from {_percent(change.within.left_share)} to {_percent(change.within.right_share)}"
+        return f"{function} {change.change} {shares} of {resource} in {escape(change.within.caller)}"
+    before, after = _percent(change.left_share), _percent(change.right_share)
+    called = f", called from {escape(change.callers[0])}" if change.callers and not is_import else ""
+    called += f", most in the module {escape(change.module)}" if change.module else ""
+    match change.change:
         case ChangeKind.NEW:
             return f"{function} is new: {after} of {resource}{called}"
         case ChangeKind.GONE:
             return f"{function} is gone: it had {before} of {resource}{called}"
         case _:
-            return f"{function} {one.change} from {before} to {after} of {resource}{called}"
+            return f"{function} {change.change} from {before} to {after} of {resource}{called}"
 
 
 def _percent(share: float) -> str:

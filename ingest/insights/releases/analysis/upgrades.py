@@ -53,7 +53,9 @@ def upgrades_between(left: StackProfile, right: StackProfile) -> tuple[Upgrade, 
             paths = sorted({frame.file for frame in after[package]} - {""})
             foreign = sorted(path for path in all_paths.difference(paths) if _is_below(path, paths))
             upgrades.append(
-                Upgrade(package, _joined(old - new or old), _joined(new - old or new), (*paths,), (*foreign,))
+                Upgrade(
+                    package, _join_versions(old - new or old), _join_versions(new - old or new), (*paths,), (*foreign,)
+                )
             )
     return tuple(upgrades)
 
@@ -83,7 +85,7 @@ def frames_by_package(profile: StackProfile) -> dict[str, list[CallSite]]:
     return frames
 
 
-def _joined(versions: set[str]) -> str:
+def _join_versions(versions: set[str]) -> str:
     return " / ".join(sorted(versions)[:_MAX_VERSIONS]) + " / …" * (len(versions) > _MAX_VERSIONS)
 
 

@@ -38,7 +38,7 @@ def convert_upload(
             return Rejection(Reason.NO_PROFILES, "The form has no profile. Attach a pprof file or a JFR recording.")
         # Decompress all files first, so that a form over its size budget is rejected before any conversion.
         files = [(name, unpack(content, limits)) for name, content in upload.files]
-        profiles = [one for name, plain in files for one in _convert(name, plain, upload, limits)]
+        profiles = [profile for name, plain in files for profile in _convert(name, plain, upload, limits)]
         return [*profiles, *_calls(profiles, upload)]
     except ConversionError as error:
         return error.rejection
@@ -48,7 +48,10 @@ def _convert(name: str, plain: bytes, upload: DatadogUpload, limits: Limits) -> 
     if plain.startswith(_RECORDING):
         parameters = IngestParameters(AppName("", {}), upload.start_ns, upload.end_ns, DEFAULT_SAMPLE_RATE, "")
         converted = convert_jfr(plain, b"", parameters, limits)
-        return [ConvertedProfile(_labels(dict(one.labels), upload), one.pprof, one.dropped) for one in converted]
+        return [
+            ConvertedProfile(_labels(dict(profile.labels), upload), profile.pprof, profile.dropped)
+            for profile in converted
+        ]
     messages = convert_file(plain, name, upload)
     return [ConvertedProfile(_labels({LABEL_NAME: family.name}, upload), message) for family, message in messages]
 
@@ -60,7 +63,7 @@ def _calls(profiles: Sequence[ConvertedProfile], upload: DatadogUpload) -> list[
     Uploads from the ddtrace-based versions of ``phlareweb.agent`` get no ``calls`` profile, because their endpoint
     names identify label sets instead of endpoints.
     """
-    cpu = next((one for one in profiles if (LABEL_NAME, CPU.name) in one.labels), None)
+    cpu = next((profile for profile in profiles if (LABEL_NAME, CPU.name) in profile.labels), None)
     if cpu is None or not upload.endpoint_counts or upload.label_sets is not None:
         return []
     decoded = decode_pprof(cpu.pprof)

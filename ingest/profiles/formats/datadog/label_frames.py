@@ -53,7 +53,7 @@ def _frames(decoded: DecodedProfile, sets: Collection[str]) -> tuple[np.ndarray,
     ids, functions = decoded.locations[:-1, 0][has_line], decoded.lines[first_lines[:-1][has_line], 0]
     named = np.flatnonzero(np.isin(functions, list(name_of_function)))
     named = named[np.argsort(ids[named])]
-    name_of_location = np.array([name_of_function[one] for one in functions[named].tolist()], np.int64)
+    name_of_location = np.array([name_of_function[function] for function in functions[named].tolist()], np.int64)
     is_frame = np.isin(decoded.refs, ids[named])
     return is_frame, name_of_location[np.searchsorted(ids[named], decoded.refs[is_frame])]
 

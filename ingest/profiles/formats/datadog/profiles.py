@@ -77,7 +77,7 @@ def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Fa
     if upload.label_sets:
         decoded = with_frames_as_labels(decoded, upload.label_sets)
     texts: dict[str, int] = {}
-    samples = _summed(decoded, upload, *_label_rows(decoded, upload, texts))
+    samples = _sum_equal_samples(decoded, upload, *_label_rows(decoded, upload, texts))
     bare = without_samples(decoded.raw)
     if not decoded.header[wire.TIME_NANOS]:
         bare = with_time(bare, upload.start_ns)
@@ -121,7 +121,7 @@ def _message(
         location_offsets=offsets_of(ends - starts),
         location=(decoded.refs[rows_of(starts, ends)] - 1).astype(np.uint32),
         values=np.ascontiguousarray(samples.values[np.ix_(rows, np.array([*columns]))].T),
-        label_offsets=offsets_of(np.array([len(one) // (2 * _ID_BYTES) for one in labels], np.int64)),
+        label_offsets=offsets_of(np.array([len(label_set) // (2 * _ID_BYTES) for label_set in labels], np.int64)),
         label_key=np.ascontiguousarray(pairs[:, 0]),
         label_str=np.ascontiguousarray(pairs[:, 1]),
     )
@@ -216,7 +216,7 @@ def _value_of(name: str, text: str) -> str:
     return text
 
 
-def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts: I64) -> _Samples:
+def _sum_equal_samples(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts: I64) -> _Samples:
     """Sum the samples that have equal stacks and labels."""
     count, types = decoded.sample_count, decoded.type_count
     if (np.diff(decoded.samples[:, 1]) != types).any():
@@ -227,8 +227,8 @@ def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts:
     if float(np.abs(values.astype(np.float64)).sum(axis=0, initial=0).max(initial=0)) >= float(1 << 63):
         raise malformed("malformed profile: the values are too large to be summed")
     values = with_short_threads(decoded, values, upload.short_threads)
-    stack, _ = _numbered(decoded.refs, decoded.samples[:, 0])
-    label_set, sets = _numbered(labels, offsets_of(counts)[decoded.samples[:, 2]])
+    stack, _ = _number_slices(decoded.refs, decoded.samples[:, 0])
+    label_set, sets = _number_slices(labels, offsets_of(counts)[decoded.samples[:, 2]])
     found, sample = distinct(stack * max(1, len(sets)) + label_set)
     sums = np.zeros((len(found), types), np.int64)
     np.add.at(sums, sample, values)
@@ -237,7 +237,7 @@ def _summed(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts:
     return _Samples(member, [sets[index] for index in label_set[member].tolist()], sums)
 
 
-def _numbered(rows: I64, offsets: I64) -> tuple[I64, list[bytes]]:
+def _number_slices(rows: I64, offsets: I64) -> tuple[I64, list[bytes]]:
     """Split ``rows`` into slices at ``offsets``, and deduplicate the slices.
 
     Returns an id for each slice, and a list of the distinct slices as bytes, indexed by id.

@@ -82,6 +82,8 @@ def _frames(decoded: DecodedProfile, tree: StackTree) -> dict[int, list[int]]:
     frame_of = {ident: tree.frame(decoded.string(name)) for ident, name in decoded.functions[:, :2].tolist()}
     functions, bounds = decoded.lines[:, 0].tolist(), decoded.locations[:, _FIRST_LINE].tolist()
     return {
-        ident: [frame_of[one] for one in reversed(functions[bounds[at] : bounds[at + 1]]) if one in frame_of]
+        ident: [
+            frame_of[function] for function in reversed(functions[bounds[at] : bounds[at + 1]]) if function in frame_of
+        ]
         for at, ident in enumerate(decoded.locations[:-1, 0].tolist())
     }

@@ -96,7 +96,7 @@ def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> DatadogUploa
         own_labels=None
         if "go" in (metadata.family, tags.get("runtime"))
         else frozenset(metadata.custom_attributes or ()),
-        files=tuple([one for one in files if PurePath(one[0]).suffix in _PROFILE_ENDINGS]),
+        files=tuple([file for file in files if PurePath(file[0]).suffix in _PROFILE_ENDINGS]),
         label_sets=metadata.label_sets,
         short_threads=metadata.short_threads or {},
         endpoint_counts={name: count for name, count in (metadata.endpoint_counts or {}).items() if name and count},

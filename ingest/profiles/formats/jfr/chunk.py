@@ -94,7 +94,7 @@ class ChunkColumns:
     def texts(self, *positions: I64) -> dict[int, str]:
         """Return the strings at the given positions. Position -1 is the empty string."""
         data, is_compressed, texts = self.data, not self.is_plain, {-1: ""}
-        for position in {one for column in positions for one in column.tolist()} - {-1}:
+        for position in {value for column in positions for value in column.tolist()} - {-1}:
             # Fast path for nearly all symbols: UTF-8 of less than 128 bytes.
             if is_compressed and data[position] == number.UTF8 and data[position + 1] < 128:
                 start = position + 2
@@ -128,7 +128,7 @@ def read_chunk(data: bytes, chunk: ChunkExtent, *, timed: bool = False) -> Chunk
 
 
 def _ids_of(classes: Mapping[int, JfrClass], *names: str) -> tuple[int, ...]:
-    return tuple([one.type_id for one in classes.values() if one.name in names])
+    return tuple([jfr_class.type_id for jfr_class in classes.values() if jfr_class.name in names])
 
 
 class _Layouts:
@@ -169,23 +169,28 @@ def _read_events(
     Only skipped events that have a stack are counted.
     """
     layouts = _Layouts(classes)
-    wanted = {one.name: (index, TIMED_SLOTS if timed else one.slots) for index, one in enumerate(EVENT_TYPES)}
+    wanted = {
+        event_type.name: (index, TIMED_SLOTS if timed else event_type.slots)
+        for index, event_type in enumerate(EVENT_TYPES)
+    }
     wanted[SETTING_NAME] = (SETTING, SETTING_SLOTS)
-    for type_id, one in classes.items():
-        if one.name in wanted:
-            index, slots = wanted[one.name]
+    for type_id, jfr_class in classes.items():
+        if jfr_class.name in wanted:
+            index, slots = wanted[jfr_class.name]
             layouts.add(type_id, slots, index)
     # For unsupported events, read only the stack reference. Unsupported events that have a stack are reported as
     # dropped.
-    others = [one for one in classes.values() if one.name not in wanted and _has_stack(one)]
-    for kind, one in enumerate(others, _OTHERS):
-        layouts.add(one.type_id, _STACK_ONLY, kind)
+    others = [jfr_class for jfr_class in classes.values() if jfr_class.name not in wanted and _has_stack(jfr_class)]
+    for kind, jfr_class in enumerate(others, _OTHERS):
+        layouts.add(jfr_class.type_id, _STACK_ONLY, kind)
     types, table, steps = layouts.tables()
     is_readable = table[:, 0] != _NOT_READABLE
     if not is_readable[table[:, 2] < _OTHERS].all():
         raise malformed(f"the metadata at byte {chunk.metadata} describes an event type that cannot be read")
     types, table = types[is_readable], table[is_readable]
-    has_labels = np.array([one.has_labels for one in EVENT_TYPES] + [False] * (1 + len(others)), np.uint8)[table[:, 2]]
+    has_labels = np.array(
+        [event_type.has_labels for event_type in EVENT_TYPES] + [False] * (1 + len(others)), np.uint8
+    )[table[:, 2]]
     report = np.zeros(kernels.REPORT_SIZE, np.int64)
     extent = chunk.events, chunk.end, chunk.is_plain
     _raise_for(kernels.count_events(raw, *extent, types, has_labels, report), report, "an event")
@@ -196,12 +201,12 @@ def _read_events(
     _raise_for(status, report, "an event")
     is_other = events[:, 0] >= _OTHERS
     counts = np.bincount(events[is_other & (events[:, 1] != 0), 0] - _OTHERS, minlength=len(others)).tolist()
-    passed_over = {one.name: count for one, count in zip(others, counts, strict=True) if count}
+    passed_over = {jfr_class.name: count for jfr_class, count in zip(others, counts, strict=True) if count}
     return events[~is_other], correlations[: int(report[kernels.CORRELATIONS])], checkpoints, passed_over
 
 
-def _has_stack(one: JfrClass) -> bool:
-    return one.super_type == _EVENT_CLASS and any(field.name == STACK_FIELD for field in one.fields)
+def _has_stack(jfr_class: JfrClass) -> bool:
+    return jfr_class.super_type == _EVENT_CLASS and any(field.name == STACK_FIELD for field in jfr_class.fields)
 
 
 def _read_pools(
@@ -209,9 +214,9 @@ def _read_pools(
 ) -> tuple[I64, I64]:
     """Return the tables of constants and frames."""
     layouts = _Layouts(classes)
-    for type_id, one in classes.items():
-        if one.super_type != _EVENT_CLASS:
-            pool, slots = (TIMED_POOLS if timed else POOLS).get(one.name, (0, {}))
+    for type_id, jfr_class in classes.items():
+        if jfr_class.super_type != _EVENT_CLASS:
+            pool, slots = (TIMED_POOLS if timed else POOLS).get(jfr_class.name, (0, {}))
             layouts.add(type_id, slots, int(pool))
     types, table, steps = layouts.tables()
     report = np.zeros(kernels.REPORT_SIZE, np.int64)

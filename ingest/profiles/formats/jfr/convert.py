@@ -47,8 +47,8 @@ def convert_jfr(
     """
     period_ns = _period_ns(parameters.sample_rate) if parameters.has_sample_rate else None
     times = Times(parameters.from_ns, max(parameters.until_ns - parameters.from_ns, 0))
-    recording = read_recording(_gunzipped(data, limits), limits.max_profile_size_bytes, period_ns)
-    return _profiles(recording, read_labels(_gunzipped(labels_part, limits)), times, limits)
+    recording = read_recording(_gunzip(data, limits), limits.max_profile_size_bytes, period_ns)
+    return _profiles(recording, read_labels(_gunzip(labels_part, limits)), times, limits)
 
 
 def convert_jfr_file(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
@@ -61,7 +61,7 @@ def convert_jfr_file(data: bytes, hints: ImportHints, limits: Limits) -> list[Co
 def _profiles(recording: Recording, labels: LabelsSnapshot, times: Times, limits: Limits) -> list[ConvertedProfile]:
     """Return one profile per kind of event. The counts of dropped events are attached to the first profile."""
     label_sets, max_bytes = LabelSets(recording, labels), limits.max_profile_size_bytes
-    first, *others = [_converted(recording, label_sets, kind, times, max_bytes) for kind in kinds_in(recording)]
+    first, *others = [_build_profile(recording, label_sets, kind, times, max_bytes) for kind in kinds_in(recording)]
     is_guessed = not recording.is_interval_known and not recording.has_cpu_time and SAMPLE in recording.events.kind
     return [replace(first, dropped=recording.dropped, notes=(_GUESSED_INTERVAL,) if is_guessed else ()), *others]
 
@@ -71,7 +71,7 @@ def _period_ns(sample_rate: int) -> int:
     return NS_PER_SECOND // sample_rate if sample_rate else 0
 
 
-def _gunzipped(part: bytes, limits: Limits) -> bytes:
+def _gunzip(part: bytes, limits: Limits) -> bytes:
     """Decompress a part if it is gzipped."""
     plain = gunzip_bounded(part, limits.max_profile_size_bytes, limits.max_decompression_ratio)
     if isinstance(plain, Rejection):
@@ -79,7 +79,7 @@ def _gunzipped(part: bytes, limits: Limits) -> bytes:
     return plain
 
 
-def _converted(
+def _build_profile(
     recording: Recording, label_sets: LabelSets, kind: ProfileKind, times: Times, max_bytes: int
 ) -> ConvertedProfile:
     message = message_of(recording, label_sets, kind, times, max_bytes)

@@ -195,12 +195,14 @@ EVENT_TYPES: tuple[EventType, ...] = (
     EventType("datadog.ExceptionSample", ((EXCEPTIONS, EventCondition.ALWAYS),), has_labels=True),
 )
 SAMPLE, WALL_SAMPLE, CPU_TIME_SAMPLE, DATADOG_WALL_SAMPLE = (
-    next(index for index, one in enumerate(EVENT_TYPES) if one.name == name)
+    next(index for index, event_type in enumerate(EVENT_TYPES) if event_type.name == name)
     for name in (SAMPLE_NAME, WALL_SAMPLE_NAME, CPU_TIME_SAMPLE_NAME, DATADOG_WALL_SAMPLE_NAME)
 )
 
 #: The event types that flame charts show, and the event and thread fields that are read for them.
-TIMED_SAMPLES = tuple(index for index, one in enumerate(EVENT_TYPES) if any(kind.is_time for kind, _ in one.feeds))
+TIMED_SAMPLES = tuple(
+    index for index, event_type in enumerate(EVENT_TYPES) if any(kind.is_time for kind, _ in event_type.feeds)
+)
 TIMED_SLOTS = {
     STACK_FIELD: Slot(chunk.FIRST, SlotKind.REFERENCE),
     "startTime": Slot(chunk.SECOND, SlotKind.NUMBER),

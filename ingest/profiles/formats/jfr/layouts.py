@@ -88,7 +88,7 @@ class FieldBudget:
 
     def __init__(self, classes: Mapping[int, JfrClass]) -> None:
         """Size the budget as a multiple of the number of declared fields."""
-        self._left = _FREE_FIELDS + _FIELDS_PER_FIELD * sum(len(one.fields) for one in classes.values())
+        self._left = _FREE_FIELDS + _FIELDS_PER_FIELD * sum(len(jfr_class.fields) for jfr_class in classes.values())
 
     def take(self, kind: JfrClass) -> None:
         """Count one compiled field against the budget. Raises LayoutError if the budget is exhausted."""

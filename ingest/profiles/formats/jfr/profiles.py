@@ -100,7 +100,7 @@ def message_of(
     recording: Recording, label_sets: LabelSets, kind: ProfileKind, times: Times, max_bytes: int
 ) -> PprofMessage:
     """Build the profile of one kind. Raises ConversionError if it would far exceed ``max_bytes``."""
-    sums = _summed(recording, label_sets, kind)
+    sums = _sum_samples(recording, label_sets, kind)
     starts, ends = recording.stack_offsets[sums.stack], recording.stack_offsets[sums.stack + 1]
     used_sets, sample_set = used_of(sums.label_set, len(label_sets.sets))
     named = [label_sets.sets[index] for index in used_sets.tolist()]
@@ -154,7 +154,7 @@ def _satisfies(recording: Recording, when: EventCondition) -> Mask:
     return np.ones(len(events.kind), bool)
 
 
-def _summed(recording: Recording, label_sets: LabelSets, kind: ProfileKind) -> _Sums:
+def _sum_samples(recording: Recording, label_sets: LabelSets, kind: ProfileKind) -> _Sums:
     """Sum the samples of one kind. As in Pyroscope, events without a known stack are skipped."""
     events = recording.events
     chosen = np.zeros(len(events.kind), bool)

@@ -139,7 +139,8 @@ def read_timed_samples(data: bytes, max_bytes: int) -> TimedSamples:
         kind, stack, ticks, thread = chunk.events[np.isin(chunk.events[:, 0], TIMED_SAMPLES), :4].T
         keys, of_event = distinct(np.ascontiguousarray(thread))
         numbers = [
-            threads.setdefault(one, len(threads)) for one in zip(keys.tolist(), _thread_names(chunk, keys), strict=True)
+            threads.setdefault(thread, len(threads))
+            for thread in zip(keys.tolist(), _thread_names(chunk, keys), strict=True)
         ]
         since_ns = (ticks - header.start_ticks) * (NS_PER_SECOND / (header.ticks_per_second or NS_PER_SECOND))
         time_ns = np.clip(since_ns + float(header.start_ns - chunks[0].start_ns), -_MAX_FLOAT_NS, _MAX_FLOAT_NS)
@@ -214,8 +215,10 @@ class _Tables:
         kind, stack = event_rows[:, 0], self.stacks_of(chunk, event_rows[:, 1])
         self.dropped.update(chunk.passed_over)
         without_stack = np.bincount(kind[stack < 0], minlength=len(EVENT_TYPES)).tolist()
-        self.dropped.update({one.name: count for one, count in zip(EVENT_TYPES, without_stack, strict=True) if count})
-        count, value = _weighted(kind, _in_nanoseconds(chunk, kind, event_rows[:, 2]), event_rows[:, 3])
+        self.dropped.update(
+            {event_type.name: count for event_type, count in zip(EVENT_TYPES, without_stack, strict=True) if count}
+        )
+        count, value = _apply_weights(kind, _in_nanoseconds(chunk, kind, event_rows[:, 2]), event_rows[:, 3])
         columns = kind, stack, count, value, _states_of(chunk, event_rows[:, 3]), run, event_rows[:, 4]
         return _Part(np.stack(columns), chunk.correlations)
 
@@ -292,19 +295,19 @@ def _in_nanoseconds(chunk: ChunkColumns, kind: I64, value: I64) -> I64:
     """Return the event values, with ticks converted to nanoseconds."""
     if chunk.ticks_per_second in (0, NS_PER_SECOND):
         return value
-    is_ticks = np.array([one.is_ticks for one in EVENT_TYPES])[kind]
+    is_ticks = np.array([event_type.is_ticks for event_type in EVENT_TYPES])[kind]
     time_ns = np.rint(value * (NS_PER_SECOND / chunk.ticks_per_second))
     # Clipped values still fail the later overflow check.
     return np.where(is_ticks, np.clip(time_ns, -_MAX_FLOAT_NS, _MAX_FLOAT_NS).astype(np.int64), value)
 
 
-def _weighted(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
+def _apply_weights(kind: I64, value: I64, weight_bits: I64) -> tuple[I64, I64]:
     """Apply the sampling weights.
 
     A recorded event may represent several real events. Returns, for each recorded event, the number of real events and
     their total value.
     """
-    is_sampled = np.array([bool(one.weight_field) for one in EVENT_TYPES])[kind]
+    is_sampled = np.array([bool(event_type.weight_field) for event_type in EVENT_TYPES])[kind]
     if not is_sampled.any():
         return np.ones_like(value), value
     weight = weight_bits.astype(np.int32).view(np.float32).astype(np.float64)

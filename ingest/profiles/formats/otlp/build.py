@@ -73,7 +73,7 @@ def build_tables(dictionary: Dictionary, stacks: OtlpStacks, samples: OtlpSample
     name, system_name, filename = text[: 3 * len(names)].reshape(3, -1)
     start, limit, offset = mapping[:, :3].T.astype(np.uint64)
     texts = _Texts(dictionary, strings)
-    build_ids = [texts.index(_build_id(dictionary, one, label_of)) for one in mappings.tolist()]
+    build_ids = [texts.index(_build_id(dictionary, mapping, label_of)) for mapping in mappings.tolist()]
     labels = _labels(dictionary, samples, label_of, texts)
     return Tables(
         strings=texts.table(),
@@ -119,7 +119,7 @@ class _Texts:
         sizes = ends - starts
         sizes[0] = 0
         encoded = [text.encode("utf-8", "replace") for text in self._texts if text]
-        all_sizes = np.concatenate((sizes, np.array([len(one) for one in encoded], np.int64)))
+        all_sizes = np.concatenate((sizes, np.array([len(text) for text in encoded], np.int64)))
         offsets = np.concatenate((np.zeros(1, np.int64), np.cumsum(all_sizes, dtype=np.int64)))
         taken = self._dictionary.raw[ranges(starts, sizes)]
         return StringTable(offsets, np.concatenate((taken, np.frombuffer(b"".join(encoded), np.uint8))))
@@ -128,7 +128,7 @@ class _Texts:
 def _labels(dictionary: Dictionary, samples: OtlpSamples, label_of: LabelOf, texts: _Texts) -> tuple[I64, U32, U32]:
     """Return the labels of samples as offsets, keys and values."""
     attributes, attribute = _distinct(samples.attributes, dictionary.attribute_count)
-    pairs = [label_of(one) for one in attributes.tolist()]
+    pairs = [label_of(attribute) for attribute in attributes.tolist()]
     key = np.array([texts.index(pair[0]) if pair else 0 for pair in pairs], np.int64)
     value = np.array([texts.index(pair[1]) if pair else 0 for pair in pairs], np.int64)
     every = np.arange(len(samples.stack))
@@ -140,7 +140,12 @@ def _labels(dictionary: Dictionary, samples: OtlpSamples, label_of: LabelOf, tex
             ("trace_id", dictionary.trace_ids, _TRACE_ID_BYTES),
         ):
             sent = [dictionary.data[start:end] for start, end in np.where(links, spans[:, links], 0).T.tolist()]
-            ids = np.array([texts.index(one.hex()) if len(one) == size and any(one) else 0 for one in sent])[link]
+            ids = np.array(
+                [
+                    texts.index(mapping_id.hex()) if len(mapping_id) == size and any(mapping_id) else 0
+                    for mapping_id in sent
+                ]
+            )[link]
             if ids.any():
                 labels.append((every, np.where(ids, texts.index(name), 0), ids))
     return _by_sample(len(every), *map(np.concatenate, zip(*labels, strict=True)))

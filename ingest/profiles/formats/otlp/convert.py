@@ -82,11 +82,11 @@ def convert_otlp(data: bytes, max_profile_bytes: int) -> ConvertedRequest | Reje
             rejected.append((number, converted))
             continue
         empty += not converted
-        for one in converted:
-            budget_bytes -= len(one.pprof)
+        for part in converted:
+            budget_bytes -= len(part.pprof)
             if budget_bytes < 0:
                 return _too_much_growth(len(data))
-            profiles.append(one)
+            profiles.append(part)
             sources.append(number)
     return ConvertedRequest(tuple(profiles), tuple(sources), tuple(rejected), empty, len(decoded.profiles))
 
@@ -129,7 +129,7 @@ class _Converter:
             return labels
         naming = self._naming(profile)
         if not naming.name:
-            return _malformed("the profile has neither a sample type nor a period type")
+            return _reject_malformed("the profile has neither a sample type nor a period type")
         if location_count(self._stacks, samples.stack) > self._max_profile_bytes:
             return Rejection(
                 Reason.PROFILE_SIZE_LIMIT,
@@ -139,7 +139,7 @@ class _Converter:
         if naming.is_counted_in_periods:
             largest = max(int(samples.value.max()), -int(samples.value.min()))
             if largest > _MAX_VALUE // naming.period:
-                return _malformed("a sample value multiplied by the period does not fit in 64 bits")
+                return _reject_malformed("a sample value multiplied by the period does not fit in 64 bits")
             samples.value[:] *= naming.period
         return [
             self._message(profile, naming, labels, service, part) for service, part in self._by_service(samples, labels)
@@ -154,17 +154,17 @@ class _Converter:
         sent, problems = self._decoded.samples, self._decoded.problems[rows]
         if problems.any():
             at = int(np.flatnonzero(problems)[0])
-            return _malformed(f"sample {at} {PROBLEMS[problems[at]]}")
+            return _reject_malformed(f"sample {at} {PROBLEMS[problems[at]]}")
         stack, link = sent.stack[rows], sent.link[rows]
         offsets = sent.attribute_offsets[rows.start : rows.stop + 1]
         attributes = sent.attributes[offsets[0] : offsets[-1]]
         is_inside = (stack >= 0) & (stack < len(self._stacks.is_sound))
         if not is_inside.all() or not self._stacks.is_sound[stack].all():
-            return _malformed("the stack of a sample refers to an entry that is not in the dictionary")
+            return _reject_malformed("the stack of a sample refers to an entry that is not in the dictionary")
         if ((link < 0) | (link >= max(1, self._dictionary.link_count))).any():
-            return _malformed("the span link of a sample is not in the dictionary")
+            return _reject_malformed("the span link of a sample is not in the dictionary")
         if ((attributes < 0) | (attributes >= max(1, self._dictionary.attribute_count))).any():
-            return _malformed("an attribute of a sample is not in the dictionary")
+            return _reject_malformed("an attribute of a sample is not in the dictionary")
         return OtlpSamples(stack, link, sent.value[rows], attributes, offsets - offsets[0])
 
     def _naming(self, profile: OtlpProfile) -> OtlpProfileType:
@@ -189,7 +189,7 @@ class _Converter:
             labels = {**read, **labels}
         for attribute in self._decoded.profile_attributes[profile.attributes].tolist():
             if not 0 <= attribute < max(1, self._dictionary.attribute_count):
-                return _malformed("an attribute of the profile is not in the dictionary")
+                return _reject_malformed("an attribute of the profile is not in the dictionary")
             label = self._label_of(attribute)
             if label is not None:
                 labels.setdefault(*label)
@@ -211,7 +211,7 @@ class _Converter:
         of_sample[sample[named != 0]] = named[named != 0]
         for index in np.unique(of_sample).tolist():
             rows = np.flatnonzero(of_sample == index)
-            yield self._services[index] or default, _taken(samples, rows, sample, named == 0)
+            yield self._services[index] or default, _select_samples(samples, rows, sample, named == 0)
 
     def _message(
         self, profile: OtlpProfile, naming: OtlpProfileType, labels: dict[str, str], service: str, samples: OtlpSamples
@@ -251,7 +251,7 @@ class _Converter:
         return (name, value) if is_label_name(name) and value else None
 
 
-def _taken(samples: OtlpSamples, rows: I64, sample: I64, is_label: np.ndarray) -> OtlpSamples:
+def _select_samples(samples: OtlpSamples, rows: I64, sample: I64, is_label: np.ndarray) -> OtlpSamples:
     """Return the samples at ``rows``, with only the attributes that ``is_label`` selects."""
     selected = np.flatnonzero(is_label & np.isin(sample, rows))
     offsets = np.zeros(len(rows) + 1, np.int64)
@@ -261,7 +261,7 @@ def _taken(samples: OtlpSamples, rows: I64, sample: I64, is_label: np.ndarray) -
     )
 
 
-def _malformed(why: str) -> Rejection:
+def _reject_malformed(why: str) -> Rejection:
     return Rejection(Reason.MALFORMED_PROFILE, f"malformed profile: {why}")
 
 

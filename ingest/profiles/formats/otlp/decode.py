@@ -261,7 +261,7 @@ def _profiles(fields: Fields, samples: Fields, spans: I64) -> tuple[list[OtlpPro
         types.tolist(),
         period_types.tolist(),
         fields.of(6, VARINT).numbers(count).tolist(),
-        *(np.minimum(one, _MAX).tolist() for one in times_ns),
+        *(np.minimum(column, _MAX).tolist() for column in times_ns),
         starmap(slice, pairwise(samples.offsets(count).tolist())),
         starmap(slice, pairwise(offsets.tolist())),
         strict=True,

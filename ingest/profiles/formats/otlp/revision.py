@@ -74,11 +74,17 @@ class RevisionSamples:
         kinds = self.fields.kinds()
         if any(number == 6 for number, _ in kinds) or ((2, VARINT) in kinds and not self.stack_count):
             raise ConversionError(TOO_OLD)
-        found = [one for one in (CURRENT, PREVIOUS) if (one.link, BYTES) not in kinds and self._has_one_link(one)]
+        found = [
+            revision
+            for revision in (CURRENT, PREVIOUS)
+            if (revision.link, BYTES) not in kinds and self._has_one_link(revision)
+        ]
         if not found:
             raise ConversionError(_NEITHER)
         if len(found) > 1 and any(kind == BYTES for _, kind in kinds):
-            found = [one for one in found if not {(one.attributes, VARINT), (one.values, VARINT)} & kinds] or found
+            found = [
+                sample for sample in found if not {(sample.attributes, VARINT), (sample.values, VARINT)} & kinds
+            ] or found
         if len(found) > 1:
             found = list(filter(self._makes_sense, found)) or found
         return found[0]

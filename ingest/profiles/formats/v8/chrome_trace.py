@@ -129,22 +129,22 @@ def _add_profiles(trace: _Trace, tree: StackTree, tracks: Tracks | None) -> Coun
 
     Returns a counter with the number of missing nodes, or None if the trace has no CPU profile.
     """
-    threads = [one for one in _threads(trace.trace_events) if one.samples]
+    threads = [thread for thread in _threads(trace.trace_events) if thread.samples]
     if not threads:
         return None
-    roots = _roots(trace, tree, [(one.pid, one.tid) for one in threads], tracks)
+    roots = _roots(trace, tree, [(thread.pid, thread.tid) for thread in threads], tracks)
     missing_count = 0
-    for one, (root, track) in zip(threads, roots, strict=True):
-        missing = _missing_nodes(one)
+    for thread, (root, track) in zip(threads, roots, strict=True):
+        missing = _missing_nodes(thread)
         missing_count += len(missing)
-        add_samples(tree, root, [*one.nodes, *missing], one.samples, one.deltas_us, track, one.start_ns)
+        add_samples(tree, root, [*thread.nodes, *missing], thread.samples, thread.deltas_us, track, thread.start_ns)
     return +Counter({_DROPPED_NODES: missing_count})
 
 
 def _add_calls(trace: _Trace, tree: StackTree, tracks: Tracks | None, skipped: Counter[str]) -> bool:
     """Add the function calls in a trace that has no V8 profile. Return whether any call was found."""
     if samples := decode_json(bytes(trace.samples), list[StackSample]):
-        threads = list(dict.fromkeys((one.pid, one.tid) for one in samples))
+        threads = list(dict.fromkeys((sample.pid, sample.tid) for sample in samples))
         frames = decode_json(bytes(trace.stack_frames), dict[str, StackFrame])
         roots = dict(zip(threads, _roots(trace, tree, threads, tracks), strict=True))
         root_of = {thread: root for thread, (root, _) in roots.items()}

@@ -64,7 +64,7 @@ def convert_cpuprofile(
     if profile.samples:
         timestamps = profile.timestamps
         deltas = profile.time_deltas or (
-            [0, *(after - one for one, after in pairwise(timestamps))] if timestamps else []
+            [0, *(after - before for before, after in pairwise(timestamps))] if timestamps else []
         )
         add_samples(tree, ROOT, nodes, profile.samples, deltas, tracks.track("", tree, ROOT) if tracks else None)
     elif unreachable_hits := _add_hits(tree, nodes, duration_us):
@@ -90,8 +90,8 @@ def _add_hits(tree: StackTree, nodes: list[Node], duration_us: float) -> int:
 def _nodes_below(head: _Head) -> list[Node]:
     nodes, waiting = [], [head]
     while waiting:
-        one = waiting.pop()
-        frame = CallFrame(one.function_name, one.url, one.line_number - 1)
-        nodes.append(Node(one.id, frame, [child.id for child in one.children], hit_count=one.hit_count))
-        waiting += one.children
+        node = waiting.pop()
+        frame = CallFrame(node.function_name, node.url, node.line_number - 1)
+        nodes.append(Node(node.id, frame, [child.id for child in node.children], hit_count=node.hit_count))
+        waiting += node.children
     return nodes

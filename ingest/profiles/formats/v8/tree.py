@@ -55,17 +55,17 @@ def add_samples(
     """
     if len(samples) != len(deltas_us):
         raise malformed(f"there are {len(samples)} samples but {len(deltas_us)} time deltas")
-    if any(abs(one) > _MAX_US for one in deltas_us):
+    if any(abs(delta_us) > _MAX_US for delta_us in deltas_us):
         raise malformed("a time between samples is out of range: in nanoseconds it needs more than 64 bits")
     tree_nodes = tree_nodes_of(nodes, tree, root)
     seen = [tree_node_of(tree_nodes, ident) for ident in samples]
-    timestamps_ns = [round(one * NS_PER_US) for one in accumulate(deltas_us)]
+    timestamps_ns = [round(time_us * NS_PER_US) for time_us in accumulate(deltas_us)]
     # The clocks of different cores differ by microseconds, so samples may be out of order.
     in_order = sorted(range(len(seen)), key=timestamps_ns.__getitem__)
-    for one, following in pairwise(in_order):
-        tree.add(seen[one], timestamps_ns[following] - timestamps_ns[one])
+    for current, following in pairwise(in_order):
+        tree.add(seen[current], timestamps_ns[following] - timestamps_ns[current])
         if track is not None:
-            track.add(seen[one], start_ns + timestamps_ns[one], start_ns + timestamps_ns[following])
+            track.add(seen[current], start_ns + timestamps_ns[current], start_ns + timestamps_ns[following])
 
 
 def tree_nodes_of(nodes: Sequence[Node], tree: StackTree, root: int) -> dict[int, int]:
