@@ -65,7 +65,7 @@ function confirm(
   const dialog = $('confirm');
   const field = $('confirm-typed');
   const go = $('confirm-go');
-  const plain = title.replace('…', '');
+  const plain = title.trim().replace('…', '');
   const held = instance.status.head_bytes
     ? `${quantity(instance.status.head_bytes, 'bytes')} of data in memory`
     : 'its data in memory';
