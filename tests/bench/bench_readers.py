@@ -313,13 +313,13 @@ def compare_costs(paths: dict[str, Path], scratch: Path) -> None:
 def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--seconds", type=int, default=sized(300, 1))
-    parser.add_argument("--part", choices=("overload", "memory", "cost"), action="append", help="by default all")
+    parser.add_argument("--part", choices=("greedy", "memory", "cost"), action="append", help="by default all")
     options = parser.parse_args()
-    parts = options.part or ("overload", "memory", "cost")
+    parts = options.part or ("greedy", "memory", "cost")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with tempfile.TemporaryDirectory() as scratch:
         for name, checkout in checkouts(options).items():
-            if "overload" in parts:
+            if "greedy" in parts:
                 webhook_port = free_port()
                 settings = {**SETTINGS, "PHLARE_ALERT_WEBHOOK": f"http://127.0.0.1:{webhook_port}/"}
                 with running(checkout, Path(scratch, name), grpc_port=free_port(), **settings) as cluster:
