@@ -124,7 +124,9 @@ def test_a_side_without_data_is_an_empty_graph() -> None:
 def test_the_table_of_two_files_matches_the_table_of_the_server() -> None:
     pairs = [(profile(seed), profile(seed + 300)) for seed in range(20)]
     sent = [[graph_of(left), graph_of(right)] for left, right in pairs]
-    rows = DECODED % ("data.map(([left, right]) => m.functionRows(functions(m.joinGraphs(decode(left), decode(right)))))")
+    rows = DECODED % (
+        "data.map(([left, right]) => m.functionRows(functions(m.joinGraphs(decode(left), decode(right)))))"
+    )
     for table, (left, right) in zip(in_node("flame/diff_data", rows, sent), pairs, strict=True):
         assert sorted(table, key=lambda row: row["name"]) == sorted(
             (asdict(row) for row in top_diff(left, right)), key=lambda row: str(row["name"])
