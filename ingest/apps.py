@@ -1,6 +1,9 @@
 """The Django app configuration."""
 
 from django.apps import AppConfig
+from django.db.backends.signals import connection_created
+
+from ingest.adapters.db.thread_connections import close_when_thread_ends
 
 
 class IngestAppConfig(AppConfig):
@@ -9,3 +12,6 @@ class IngestAppConfig(AppConfig):
     name = "ingest"
     verbose_name = "database"
     default_auto_field = "django.db.models.BigAutoField"
+
+    def ready(self) -> None:
+        connection_created.connect(close_when_thread_ends)
