@@ -14,8 +14,9 @@ from playwright.sync_api import Locator, Page, expect
 from ring.core.replication import Replication
 from ring.core.roster import Roster, RosterMember
 from tests.support.browser import controls
+from tests.support.browser.pages import in_pixels
 from tests.support.browser.ring_documents import ring_document, show_ring
-from tests.support.browser.screens import PHONE, OpenPage, fits_its_width, picture
+from tests.support.browser.screens import PHONE, OpenPage, answer_with, fits_its_width, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 from tests.support.ring.rings import instance, snapshot
@@ -229,3 +230,34 @@ def test_while_redis_hangs_the_last_ring_stays_grey_and_then_recovers(open_page:
         expect(page.locator("body")).to_have_class(re.compile("stale"))
     has_status(page, "live")
     expect(page.locator("body")).not_to_have_class(re.compile("stale"))
+
+
+def test_staff_sees_the_queries_on_the_status_page_and_cancels_one(open_page: OpenPage) -> None:
+    page = open_page()
+    page.goto("/status")
+    expect(page.get_by_text("as a staff user to see and cancel queries")).to_be_visible()
+    query = {
+        "id": "0b5c1f0e-5f0c-4c39-8a43-6a5f0f3a4d11",
+        "tenant": "analytics",
+        "route": "/prometheus/api/v1/query_range",
+        "address": "192.0.2.7",
+        "user_agent": "<script>alert(1)</script>",
+        "query": 'topk(5, quantile_over_time(0.99, profile_value{pod="<b>"}[1d]))',
+        "is_queued": False,
+        "age_seconds": 12,
+    }
+    queue = {"tenant": "analytics", "running": 8, "queued": 256, "longest_wait_seconds": 41, "has_rejections": True}
+    answer_with(page, "**/api/v1/status/queries", 200, json.dumps({"queues": [queue], "queries": [query]}))
+    signed_in(page).goto("/status")
+
+    expect(page.locator("#query-queues tbody")).to_contain_text("256")
+    for text in (query["query"], query["user_agent"], "running"):
+        expect(page.locator("#queries tbody")).to_contain_text(text)
+    picture(page, "status-queries")
+    with page.expect_response(f"**/api/v1/status/queries/{query['id']}") as cancellation:
+        page.locator("#queries").get_by_role("button", name="Cancel").click()
+    assert cancellation.value.status == 204
+    expect(page.locator("#queries button")).to_be_disabled()
+    page.set_viewport_size(in_pixels(PHONE))
+    assert fits_its_width(page)
+    picture(page, "status-queries-phone")

@@ -1,5 +1,6 @@
-// The status page: health of all components, and the configuration.
+// The status page: health of all components, the queries, and the configuration.
 import { showOwnMetrics } from './own_metrics.js';
+import { watchQueries } from './queries.js';
 import { $, badge, cell, element, headCell, numberCell } from '../../lib/dom.js';
 import { age } from '../../lib/format.js';
 import { Poller, showFigures } from '../../lib/poller.js';
@@ -111,6 +112,7 @@ $('all').addEventListener('change', () => {
   showSettings();
 });
 fill();
+watchQueries();
 const poller = new Poller({
   what: 'the status',
   host: $('components').tBodies[0],
