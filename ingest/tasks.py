@@ -19,17 +19,12 @@ from ingest.adapters.write_path.batch_writer import BARRIER_TASK, WRITE_TASK, Pu
 from ingest.application import receivers
 from ingest.application.debuginfo import READ_DEBUGINFO_TASK
 from ingest.jobs import compaction, debuginfo, periodic
-from ingest.jobs.runs import JobFailedError
+from ingest.jobs.runs import JobFailedError, run_task
+from ingest.operations.duties import PeriodicTask
 from ingest.wiring import ingester, processes
 from ring.core.desc import MAIN_REDIS
 
 MAINTAIN_TASK = "ingest.maintain"
-TICK_TASK = "ingest.tick"
-RETAIN_TASK = "ingest.retain"
-COMPACT_TASK = "ingest.compact"
-WATCH_TASK = "ingest.watch_releases"
-RULES_TASK = "ingest.evaluate_rules"
-FINDINGS_TASK = "ingest.judge_attention"
 
 #: Declares a task that neither waits for the worker's pool nor occupies it. See ``task_pools``.
 _task_with_own_thread = partial(shared_task, ignore_result=True, has_own_thread=True, throws=(JobFailedError,))
@@ -78,40 +73,40 @@ def read_blocks(source: str, request_name: str, reply_to: str) -> None:
     processes.get_block_worker().read(source, request_name, reply_to)
 
 
-@_task_with_own_thread(name=TICK_TASK)
+@_task_with_own_thread(name=PeriodicTask.TICK.value)
 def tick() -> None:
     """Trigger maintenance on every ingester in the ring, and handle the queues of ingesters that have left."""
-    periodic.tick()
+    run_task(PeriodicTask.TICK)
 
 
-@_task_with_own_thread(name=RETAIN_TASK)
+@_task_with_own_thread(name=PeriodicTask.RETAIN.value)
 def retain() -> None:
     """Audit a part of the bucket, then mark and delete blocks that are past their retention period."""
-    periodic.retain()
+    run_task(PeriodicTask.RETAIN)
 
 
-@_task_with_own_thread(name=COMPACT_TASK)
+@_task_with_own_thread(name=PeriodicTask.COMPACT.value)
 def compact() -> None:
     """Plan compaction jobs and send them to workers."""
-    periodic.compact()
+    run_task(PeriodicTask.COMPACT)
 
 
-@_task_with_own_thread(name=WATCH_TASK)
+@_task_with_own_thread(name=PeriodicTask.WATCH_RELEASES.value)
 def watch_releases() -> None:
     """Send messages about new releases to the operator's webhook."""
-    periodic.watch_releases()
+    run_task(PeriodicTask.WATCH_RELEASES)
 
 
-@_task_with_own_thread(name=RULES_TASK)
+@_task_with_own_thread(name=PeriodicTask.EVALUATE_RULES.value)
 def evaluate_rules() -> None:
     """Evaluate the rules that are due, and send alert notifications."""
-    periodic.evaluate_rules()
+    run_task(PeriodicTask.EVALUATE_RULES)
 
 
-@_task_with_own_thread(name=FINDINGS_TASK)
+@_task_with_own_thread(name=PeriodicTask.JUDGE_FINDINGS.value)
 def judge_findings() -> None:
     """Scan the tenants' profiles for findings."""
-    periodic.judge_findings()
+    run_task(PeriodicTask.JUDGE_FINDINGS)
 
 
 @_task_with_own_thread(name=TEST_TASK)

@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from ingest.config import IngestConfig
+from ingest.operations.duties import scheduled_tasks
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
 from phlareweb.agent.config import agent_config
 from phlareweb.config import admin_theme, service_urls
@@ -317,30 +318,13 @@ CELERY_BEAT_SCHEDULER = "ingest.adapters.cluster.beat_scheduler:MonotonicSchedul
 #: Tasks are given by name, because beat must not import them. Messages have no expiry time, since a worker's clock may
 #: differ; instead, workers skip runs that waited in the queue (see ingest.operations.periodic).
 CELERY_BEAT_SCHEDULE = {
-    "tick": {
-        "task": "ingest.tick",
-        "schedule": INGEST.tick_seconds,
-        "options": {"queue": "phlare.general"},
-    },
-    "retain": {
-        "task": "ingest.retain",
-        "schedule": INGEST.retention_interval_seconds,
-        "options": {"queue": "phlare.general"},
-    },
-    "compact": {
-        "task": "ingest.compact",
-        "schedule": INGEST.compaction_interval_seconds,
-        "options": {"queue": "phlare.general"},
-    },
-}
-CELERY_BEAT_SCHEDULE["evaluate_rules"] = {**CELERY_BEAT_SCHEDULE["tick"], "task": "ingest.evaluate_rules"}
-CELERY_BEAT_SCHEDULE["judge_attention"] = {**CELERY_BEAT_SCHEDULE["tick"], "task": "ingest.judge_attention"}
-if INGEST.release_webhook:
-    CELERY_BEAT_SCHEDULE["watch_releases"] = {
-        "task": "ingest.watch_releases",
-        "schedule": INGEST.compaction_interval_seconds,
+    task.removeprefix("ingest."): {
+        "task": task.value,
+        "schedule": task.interval_seconds(INGEST),
         "options": {"queue": "phlare.general"},
     }
+    for task in scheduled_tasks(INGEST)
+}
 if ROLE in ("ingester", "worker"):
     CELERY_IMPORTS = ("ingest.tasks", "ingest.bootsteps", "ingest.adapters.redis.remote_control")
 

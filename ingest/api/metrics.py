@@ -16,7 +16,7 @@ from ingest.access.types import Scope
 from ingest.application.health_status import get_health_watch
 from ingest.application.own_metrics import collected
 from ingest.distributor.types import Outcome, PushResult
-from ingest.operations.duties import DutyState
+from ingest.operations.duty_status import DutyState
 from ingest.profiles.pprof.language import Language
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason
 from ingest.profiles.suspects import Suspect

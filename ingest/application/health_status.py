@@ -27,7 +27,8 @@ from ingest.application.access import access_problems
 from ingest.application.running_queries import exchange_reports
 from ingest.clock import unix_ms
 from ingest.jit import compilation
-from ingest.operations.duties import DutyStatus, tick_patience_seconds
+from ingest.operations.duties import tick_patience_seconds
+from ingest.operations.duty_status import DutyStatus
 from ingest.operations.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
 from ingest.operations.health import ComponentCheck, Health, HealthChecks
 from ingest.operations.health_status import HealthState, HealthStatus, faulty_subjects, judge, judge_without

@@ -6,7 +6,6 @@ Redis, so any worker can take the next step. If Redis loses them, the sweeps beg
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -22,17 +21,12 @@ from ingest.adapters.catalogue.identity_records import read_pairing, upload_buck
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.redis.keys import AUDIT_PREFIX
-from ingest.jobs.runs import JobTakenError
 from ingest.operations.identity import MismatchError
 from ingest.querier.types import UnavailableError
 from ingest.time_units import NS_PER_HOUR, NS_PER_SECOND
 from ingest.wiring import processes
 from ingest.wiring.compaction import get_sum_maintenance
 from ingest.wiring.singleton import singleton
-
-#: A step that takes longer, because the bucket hangs, may overlap with the next one. That only repeats some work.
-_TURN_SECONDS: Final = 120
-_TURN_KEY: Final = f"{AUDIT_PREFIX}turn"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,30 +58,34 @@ _HISTORY: Final = _Sweep("history", 3600)
 _RECENT: Final = _Sweep("recent", 600)
 
 
-def audit_step() -> None:
-    """Compare one page of the bucket with the catalogue, and the recent uploads if they are due.
+class AuditSteps:
+    """Takes this process's steps of the audit."""
 
-    Raises JobTakenError, MismatchError, UnavailableError, StorageError, redis.RedisError and django.db.DatabaseError.
-    """
-    client = processes.get_redis()
-    if not client.set(_TURN_KEY, "", ex=_TURN_SECONDS, nx=True):
-        raise JobTakenError
-    pause_ms = 0
-    try:
-        renew()
-        _advance_sweeps(client)
-        # Messages that piled up in the queue must not cause a burst of steps.
-        pause_ms = round(1000 * settings.INGEST.retention_interval_seconds / 2)
-    finally:
-        release_connection()
-        client.pexpire(_TURN_KEY, pause_ms)
+    def __init__(self) -> None:
+        self._is_first_step = True
+
+    def take_step(self) -> None:
+        """Compare one page of the bucket with the catalogue, and the recent uploads if they are due.
+
+        The first step of a process starts both sweeps at once, so that restarting a worker is a way to have an audit.
+        Raises MismatchError, UnavailableError, StorageError, redis.RedisError and django.db.DatabaseError.
+        """
+        client = processes.get_redis()
+        positions = {sweep: sweep.position(client, self._is_first_step) for sweep in (_RECENT, _HISTORY)}
+        self._is_first_step = False
+        try:
+            renew()
+            _advance_sweeps(client, positions)
+        finally:
+            release_connection()
 
 
-def _advance_sweeps(client: redis.Redis) -> None:
-    """The first step of a process ignores the periods, so that restarting a worker is a way to have an audit."""
-    has_run = _get_has_run()
-    positions = {sweep: sweep.position(client, not has_run.is_set()) for sweep in (_RECENT, _HISTORY)}
-    has_run.set()
+@singleton
+def get_audit_steps() -> AuditSteps:
+    return AuditSteps()
+
+
+def _advance_sweeps(client: redis.Redis, positions: dict[_Sweep, str | None]) -> None:
     due = {sweep: position for sweep, position in positions.items() if position is not None}
     if not due:
         return
@@ -97,7 +95,7 @@ def _advance_sweeps(client: redis.Redis) -> None:
         raise MismatchError(pairing.mismatch)
     if pairing.is_behind:
         raise UnavailableError("The database is being recovered from the bucket.")
-    # During a mismatch, nothing is deleted from the bucket on the word of this database.
+    # During a mismatch the catalogue may be wrong, so delete nothing.
     audit = BucketAudit(bucket, client, get_sum_maintenance().delete_orphans if pairing.is_consistent else _keep_all)
     recent_ns = round(settings.INGEST.upload_seconds * NS_PER_SECOND) + NS_PER_HOUR
     steps: dict[_Sweep, Callable[[str], str | None]] = {
@@ -114,8 +112,3 @@ def _advance_sweeps(client: redis.Redis) -> None:
 
 def _keep_all(_keys: object) -> None:
     """Delete no sums."""
-
-
-@singleton
-def _get_has_run() -> threading.Event:
-    return threading.Event()

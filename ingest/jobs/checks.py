@@ -165,7 +165,7 @@ def _due_checks_of(tenant: str, lane: Lane, last_push_ms: int, pauses: Backgroun
             if check is SERVICES:
                 state = finding_records.read_state(tenant, checks)
     if lane is Lane.MINUTE and any(sent.has(OUTGOING_CALLS) for sent in state.services.values()):
-        yield JobKey(tenant, "destinations"), partial(incidents.update_destinations, tenant)
+        yield JobKey(tenant, "destinations"), partial(incidents.get_destination_matcher().update, tenant)
 
 
 def _run_check(tenant: str, run: CheckRun, pauses: BackgroundReads) -> None:

@@ -62,10 +62,8 @@ def _due(scope: Sequence[range] = (ALL_DAYS,)) -> Sequence[int]:
     return [job for planning in get_plannings(scope) for job in planning.round()]
 
 
-def plan() -> bool:
-    """Plan jobs for all tenants, send them to workers, and return whether that succeeded. Errors are logged."""
-    if not settings.INGEST.compaction_enabled:
-        return True
+def plan() -> None:
+    """Plan jobs for all tenants, and send them to workers. Raises JobFailedError."""
     try:
         with database(CompactionDatabaseError):
             scope = get_compaction_scope().next_days()
@@ -73,11 +71,10 @@ def plan() -> bool:
         jobs = OrmCompaction().jobs()
     except CompactionDatabaseError as error:
         log.warning("compaction_not_planned", problem=str(error))
-        return False
+        raise JobFailedError from error
     show_compaction(jobs)
     if all(job.state is JobState.ASIDE for job in jobs):  # otherwise only a finished job is a success
         record_success(processes.get_redis(), Duty.COMPACTION)
-    return True
 
 
 def update_sums() -> int:

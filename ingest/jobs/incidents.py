@@ -103,21 +103,25 @@ def _subscribers(tenant: str) -> dict[str, ReceiverEndpoint]:
     return {endpoint.named.key: endpoint for endpoint in endpoints if receivers.gets_incidents(endpoint.named)}
 
 
+class DestinationMatcher:
+    """Matches each tenant's destinations to its services, less often the longer that takes."""
+
+    def __init__(self) -> None:
+        self._due_seconds: dict[str, float] = {}  #: by tenant, on the monotonic clock
+
+    def update(self, tenant: str) -> None:
+        """Match a tenant's destinations if that is due. Errors are logged."""
+        if (started := time.monotonic()) < self._due_seconds.get(tenant, started):
+            return
+        try:
+            traffic = read_traffic(ProcessStateReader(processes.get_querier()), tenant, unix_ms())
+            destination_records.save_matches(tenant, match_destinations(traffic), unix_ms())
+        except (QueryRejectedError, UnavailableError) as error:
+            log.warning("destinations_not_matched", tenant=tenant, problem=str(error))
+        paced = min(_MATCH_PAUSE_FACTOR * (time.monotonic() - started), _MAX_MATCH_PAUSE_SECONDS)
+        self._due_seconds[tenant] = started + max(_MATCH_TICKS * settings.INGEST.tick_seconds, paced)
+
+
 @singleton
-def _get_match_schedule() -> dict[str, float]:
-    """Return the monotonic time at which each tenant's destinations are due."""
-    return {}
-
-
-def update_destinations(tenant: str) -> None:
-    """Match a tenant's destinations to its services, if that is due. Errors are logged."""
-    due_seconds = _get_match_schedule()
-    if (started := time.monotonic()) < due_seconds.get(tenant, started):
-        return
-    try:
-        traffic = read_traffic(ProcessStateReader(processes.get_querier()), tenant, unix_ms())
-        destination_records.save_matches(tenant, match_destinations(traffic), unix_ms())
-    except (QueryRejectedError, UnavailableError) as error:
-        log.warning("destinations_not_matched", tenant=tenant, problem=str(error))
-    paced = min(_MATCH_PAUSE_FACTOR * (time.monotonic() - started), _MAX_MATCH_PAUSE_SECONDS)
-    due_seconds[tenant] = started + max(_MATCH_TICKS * settings.INGEST.tick_seconds, paced)
+def get_destination_matcher() -> DestinationMatcher:
+    return DestinationMatcher()

@@ -1,10 +1,10 @@
-"""What each periodic task does. The functions raise like :func:`ingest.jobs.runs.run_jobs`."""
+"""The code of each periodic job. :mod:`ingest.operations.duties` declares when it runs, and what health says of it."""
 
 from __future__ import annotations
 
 import math
-import time
-from functools import partial
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 import redis
 import structlog
@@ -13,7 +13,6 @@ from django.conf import settings
 from django.db import DatabaseError
 
 from ingest.adapters.cluster.duty_records import is_postponed
-from ingest.adapters.cluster.outcome_buckets import is_shedding_pushes
 from ingest.adapters.redis.clocks import ClockWatch
 from ingest.clock import unix_ms
 from ingest.jobs import (
@@ -31,11 +30,11 @@ from ingest.jobs import (
     storage,
     ticks,
 )
-from ingest.jobs.runs import Job, JobFailedError, repeat_until, run_jobs
+from ingest.jobs.runs import JobFailedError, job_of, new_throttle, repeat_for
 from ingest.maintenance.sums.service import GRACE_MS
 from ingest.operations.duties import Duty
 from ingest.operations.identity import MismatchError
-from ingest.operations.periodic import CoalescingRunner, OverloadThrottle, PeriodicRunner
+from ingest.operations.periodic import CoalescingRunner, OverloadThrottle
 from ingest.polling_thread import PollingThread
 from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import BucketError, StorageError
@@ -51,81 +50,12 @@ log = structlog.get_logger(__name__)
 RECHECK_SECONDS = 2.0
 #: Longest interval between a worker's checks. Each tick reaches only one worker, but all must notice a rollback.
 CHECK_SECONDS = 30.0
-#: During an overload, analysis and compaction run once in this many of their intervals. Checks count as stopped only
-#: after five.
-OVERLOAD_INTERVALS = 3
 _UNAVAILABLE = (StorageError, UnavailableError, DatabaseError, redis.RedisError)
 
 
+@job_of(Duty.TICK)
 def tick() -> None:
-    """Trigger maintenance on every ingester, reroute orphaned queues, and check that workers read blocks."""
-    run_jobs(
-        Job("tick", _get_runners().tick, _tick),
-        Job("block reads", _get_runners().block_reads, ticks.probe_reads, Duty.BLOCK_READS),
-    )
-
-
-def maintain_ingester(flush: bool) -> None:
-    """Trigger a maintenance cycle of this ingester, and wait for it.
-
-    The cycle runs on the ingester's own thread, because uploads must also go on without Redis and beat.
-    """
-    cycle = get_ingester().maintenance.wake(flush)
-    _get_clock_watch().poll()
-    processes.get_write_times().note({})  # retry write times that the last commit could not store in Redis
-    run_jobs(Job("maintenance", _get_runners().maintenance, cycle.result))
-
-
-def retain() -> None:
-    """Take one step of the bucket's audit, measure the disks, and apply retention unless there is a mismatch."""
-    run_jobs(
-        Job("audit", _get_runners().audit, _audit, Duty.AUDIT),
-        Job("disks", _get_runners().disks, _measure_disks),
-        Job("retention", _get_runners().retention, _retain, Duty.RETENTION),
-    )
-
-
-def compact() -> None:
-    """Plan compactions, send the jobs to workers, and update the sums, unless there is a mismatch."""
-    end_seconds = time.monotonic() + settings.INGEST.compaction_interval_seconds
-    if not (storage.get_storage_maintenance().is_consistent and _get_compaction_throttle().admit()):
-        raise Ignore
-    run_jobs(
-        Job("planning", _get_runners().planning, compaction.plan),
-        Job("sums", _get_runners().sums, partial(repeat_until, end_seconds, _update_sums)),
-    )
-
-
-def watch_releases() -> None:
-    """Send notifications of new releases and the weekly report to the operator's webhook."""
-    run_jobs(
-        Job("releases", _get_runners().releases, lambda: release_watch.notify_releases(get_verdicts())),
-        Job("weekly report", _get_runners().reports, lambda: reports.send_weekly(unix_ms())),
-    )
-
-
-def evaluate_rules() -> None:
-    """Evaluate the rules that are due before the next tick, and report whether notifications are being delivered."""
-    end_seconds = time.monotonic() + settings.INGEST.tick_seconds
-    rules.repeat_alerts()
-    run_jobs(
-        Job("notifications", _get_runners().notifications, rules.report_notifications, Duty.NOTIFICATIONS),
-        Job("rules", _get_runners().rules, partial(_evaluate_rules, end_seconds), Duty.RULES),
-    )
-
-
-def judge_findings() -> None:
-    """Analyse the tenants' profiles for findings, and track their incidents."""
-    if not checks.run_lanes(with_analysis=_get_analysis_throttle().admit()):
-        raise JobFailedError("Some checks did not succeed. See the worker's log.")
-
-
-def check_storage() -> None:
-    """Check the database against the bucket now. It is no task, because each tick reaches only one of the workers."""
-    _get_storage_thread().wake()
-
-
-def _tick() -> bool:
+    """Trigger maintenance on every ingester, reroute orphaned queues, and record that the workers are alive."""
     _get_clock_watch().poll()
     ticks.request_maintenance(flush=False)
     ticks.reroute_orphans()
@@ -133,50 +63,134 @@ def _tick() -> bool:
     check_storage()
     debuginfo.fetch_wanted()
     own_metrics.store_own_metrics()
-    return True
 
 
-def _evaluate_rules(end_seconds: float) -> bool:
-    """That no group is due is no success while a postponed one waits for its retry."""
-    return repeat_until(end_seconds, rules.evaluate_due) and not is_postponed(processes.get_redis(), Duty.RULES)
+@job_of(Duty.BLOCK_READS)
+def probe_block_reads() -> None:
+    """Check that a worker executes reads of blocks."""
+    _require(ticks.probe_reads())
 
 
-def _audit() -> bool:
-    try:
-        audit.audit_step()
-    except (MismatchError, *_UNAVAILABLE) as error:
-        log.warning("catalogue_not_compared", error=str(error))
-        return False
-    return True
+@job_of(Duty.NOTIFICATIONS)
+def report_notifications() -> None:
+    """Make sure that firing alerts are resent, and record whether notifications are being delivered."""
+    rules.repeat_alerts()
+    _require(rules.report_notifications())
 
 
-def _measure_disks() -> bool:
-    try:
+@job_of(Duty.RULES)
+def evaluate_rules() -> None:
+    """Evaluate the rule groups that become due before the next tick. Fails while any group awaits a retry."""
+
+    def evaluate_due() -> float:
+        if (pause_seconds := rules.evaluate_due()) is None:
+            raise JobFailedError
+        return pause_seconds
+
+    repeat_for(settings.INGEST.tick_seconds, evaluate_due)
+    _require(not is_postponed(processes.get_redis(), Duty.RULES))
+
+
+@job_of(Duty.CHECKS)
+def run_checks() -> None:
+    """Analyse the tenants' profiles for findings, and track their incidents."""
+    _require(checks.run_lanes(with_analysis=_get_analysis_throttle().admit()))
+
+
+def _is_storage_consistent() -> bool:
+    return storage.get_storage_maintenance().is_consistent
+
+
+@job_of(Duty.COMPACTION, only_if=_is_storage_consistent)
+def plan_compaction() -> None:
+    """Plan compaction jobs, and send them to the workers."""
+    compaction.plan()
+
+
+@job_of(Duty.SUMS, only_if=_is_storage_consistent)
+def update_sums() -> None:
+    """Update the sums. After a change, run again soon, to delete the replaced files and go on with a backlog."""
+
+    def update() -> float:
+        _require(_is_storage_consistent())
+        try:
+            return GRACE_MS / 1000 if compaction.update_sums() else math.inf
+        except (BucketError, UnavailableError) as error:
+            log.warning("sums_not_planned", problem=str(error))
+            raise JobFailedError from error
+
+    repeat_for(settings.INGEST.compaction_interval_seconds, update)
+
+
+@job_of(Duty.AUDIT)
+def audit_bucket() -> None:
+    """Take one step of the bucket's audit."""
+    with _failing_as("catalogue_not_compared", MismatchError, *_UNAVAILABLE):
+        audit.get_audit_steps().take_step()
+
+
+@job_of(Duty.DISKS)
+def measure_disks() -> None:
+    """Record the free space of the disks."""
+    with _failing_as("disks_not_measured", *_UNAVAILABLE):
         disks.measure_disks()
-    except _UNAVAILABLE as error:
-        log.warning("disks_not_measured", error=str(error))
-        return False
-    return True
 
 
-def _retain() -> bool:
-    """Incidents and verdicts expire only after a run over the blocks, which has checked the clock."""
-    if not storage.get_storage_maintenance().prepare_retention() or retention.retain() is None:
-        return False
+@job_of(Duty.RETENTION)
+def retain() -> None:
+    """Delete expired blocks, incidents and verdicts. The blocks come first, because that step checks the clock."""
+    _require(storage.get_storage_maintenance().prepare_retention())
+    retention.retain()
     incidents.delete_expired()
     release_watch.delete_expired()
-    return True
 
 
-def _update_sums() -> float | None:
-    """Return the seconds until the next run, which deletes the replaced files and goes on with a backlog."""
-    if not storage.get_storage_maintenance().is_consistent:
-        return None
+@job_of(Duty.RELEASE_MESSAGES)
+def announce_releases() -> None:
+    """Send messages about new releases to the operator's webhook."""
+    _require(release_watch.notify_releases(get_verdicts()))
+
+
+@job_of(Duty.WEEKLY_REPORT)
+def send_weekly_reports() -> None:
+    """Send last week's reports to the operator's webhook, unless they were sent already."""
+    _require(reports.send_weekly(unix_ms()))
+
+
+def maintain_ingester(flush: bool) -> None:
+    """Trigger a maintenance cycle of this ingester, and wait for it. Raises like :func:`ingest.jobs.runs.run_task`.
+
+    This is no declared job. The cycle runs on the ingester's own thread, because uploads must also go on without Redis
+    and beat, and the ingester reports that duty itself.
+    """
+    cycle = get_ingester().maintenance.wake(flush)
+    _get_clock_watch().poll()
+    processes.get_write_times().note({})  # retry write times that the last commit could not store in Redis
+    if not _get_maintenance_waiters().run(cycle.result):
+        raise Ignore
+    if not cycle.result():
+        raise JobFailedError("Maintenance did not succeed. See the ingester's log.")
+
+
+def check_storage() -> None:
+    """Check the database against the bucket now. It is no task, because each tick reaches only one of the workers."""
+    _get_storage_thread().wake()
+
+
+def _require(has_succeeded: bool) -> None:
+    """Fail the job after a step that has logged its own error."""
+    if not has_succeeded:
+        raise JobFailedError
+
+
+@contextmanager
+def _failing_as(event: str, *expected: type[Exception]) -> Iterator[None]:
+    """Log an expected error of the ``with`` block as ``event``, without a traceback, and fail the job."""
     try:
-        return GRACE_MS / 1000 if compaction.update_sums() else math.inf
-    except (BucketError, UnavailableError) as error:
-        log.warning("sums_not_planned", problem=str(error))
-        return None
+        yield
+    except expected as error:
+        log.warning(event, error=str(error))
+        raise JobFailedError from error
 
 
 def _check_storage() -> float:
@@ -188,28 +202,10 @@ def _check_storage() -> float:
     return RECHECK_SECONDS if needs_repair else CHECK_SECONDS
 
 
-class _Runners:
-    """Keeps the runs of each job apart in this process."""
-
-    def __init__(self) -> None:
-        config = settings.INGEST
-        self.tick = PeriodicRunner(config.tick_seconds, time.monotonic)
-        self.block_reads = PeriodicRunner(config.tick_seconds, time.monotonic)
-        self.notifications = PeriodicRunner(config.tick_seconds, time.monotonic)
-        self.audit = PeriodicRunner(config.retention_interval_seconds, time.monotonic)
-        self.disks = PeriodicRunner(config.retention_interval_seconds, time.monotonic)
-        self.retention = PeriodicRunner(config.retention_interval_seconds, time.monotonic)
-        self.planning = PeriodicRunner(config.compaction_interval_seconds, time.monotonic)
-        self.releases = PeriodicRunner(config.compaction_interval_seconds, time.monotonic)
-        self.maintenance = CoalescingRunner()
-        self.sums = CoalescingRunner()
-        self.reports = CoalescingRunner()
-        self.rules = CoalescingRunner()
-
-
 @singleton
-def _get_runners() -> _Runners:
-    return _Runners()
+def _get_maintenance_waiters() -> CoalescingRunner:
+    """Bounds the tasks that wait for a cycle that hangs."""
+    return CoalescingRunner()
 
 
 @singleton
@@ -225,15 +221,5 @@ def _get_storage_thread() -> PollingThread:
 
 
 @singleton
-def _get_compaction_throttle() -> OverloadThrottle:
-    return _new_throttle(settings.INGEST.compaction_interval_seconds)
-
-
-@singleton
 def _get_analysis_throttle() -> OverloadThrottle:
-    return _new_throttle(checks.interval_ms() / 1000)
-
-
-def _new_throttle(interval_seconds: float) -> OverloadThrottle:
-    is_overloaded = partial(is_shedding_pushes, processes.get_redis())
-    return OverloadThrottle(OVERLOAD_INTERVALS * interval_seconds, is_overloaded, time.monotonic)
+    return new_throttle(checks.interval_ms() / 1000)

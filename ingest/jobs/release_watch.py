@@ -72,5 +72,6 @@ def _notify(endpoint: ReceiverEndpoint, verdicts: ReleaseVerdicts) -> bool:
             return False
         except (QueryRejectedError, UnavailableError) as error:
             log.warning("releases_not_watched", tenant=tenant, problem=str(error))
-            has_succeeded = False
+            # A tenant's own limits are no fault of the server, and no retry would help.
+            has_succeeded &= isinstance(error, QueryRejectedError)
     return has_succeeded

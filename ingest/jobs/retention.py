@@ -1,4 +1,4 @@
-"""Runs retention. A Redis lock allows one run at a time across all workers."""
+"""Deletes the blocks and roll-ups that are past their retention period."""
 
 from __future__ import annotations
 
@@ -12,9 +12,8 @@ from django.conf import settings
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.overdue_data import save_overdue
-from ingest.adapters.redis.keys import RETENTION_KEY
 from ingest.adapters.write_path.metrics import count_retention
-from ingest.jobs.runs import JobTakenError
+from ingest.jobs.runs import JobFailedError
 from ingest.maintenance.retention.service import (
     ClockSkewError,
     RetentionDatabaseError,
@@ -30,32 +29,12 @@ log = structlog.get_logger(__name__)
 ROUND_SECONDS = 20.0
 #: Time limit for roll-ups and for metric blocks, of which there are only a few per day.
 ROLLUP_SECONDS = 5.0
-#: TTL of the lock, in case the lock's process is killed. A run that takes longer, for example because the bucket hangs,
-#: may overlap with another run. Such an overlap is harmless.
-LOCK_SECONDS = 30.0
 #: How long a block may wait for its compaction, once that is due, before the health status reports its expired data.
 COMPACTION_SECONDS = 1800.0
 
 
-def retain() -> RetentionResult | None:
-    """Run retention and return the result, or None after an error, which is logged. Raises JobTakenError."""
-    lock = processes.get_redis().lock(RETENTION_KEY, timeout=LOCK_SECONDS, blocking=False)
-    try:
-        if not lock.acquire():
-            raise JobTakenError
-    except redis.RedisError as error:
-        log.warning("retention_not_run", problem=f"Redis cannot be reached: {error}")
-        return None
-    try:
-        return _round()
-    finally:
-        try:
-            lock.release()
-        except redis.RedisError:  # the lock has already expired, or Redis is down and the lock will expire
-            log.warning("retention_lock_not_released")
-
-
-def _round() -> RetentionResult | None:
+def retain() -> None:
+    """Run retention once, within its time limits. Raises JobFailedError."""
     try:
         done = get_retention().round(round(ROUND_SECONDS * 1e9))
         rollups = get_rollup_retention().round(round(ROLLUP_SECONDS * 1e9))
@@ -65,7 +44,7 @@ def _round() -> RetentionResult | None:
         log.error("retention_not_run", problem=str(error))
         if isinstance(error, ClockSkewError):  # the database has a health check of its own
             _report([f"Retention is paused: {error}"])
-        return None
+        raise JobFailedError from error
     count_retention(done, time.time())
     if done != RetentionResult():
         log.info("retention_round", **asdict(done))
@@ -73,7 +52,6 @@ def _round() -> RetentionResult | None:
         log.info("rollup_retention_round", **asdict(rollups))
     if metrics != RetentionResult():
         log.info("metric_retention_round", **asdict(metrics))
-    return done
 
 
 def _awaiting_rules() -> list[str]:
@@ -90,7 +68,7 @@ def _awaiting_rules() -> list[str]:
 def _report(problems: list[str]) -> None:
     """Pass the problems to the health status. They outlast a few missed runs."""
     config = settings.INGEST
-    ttl_seconds = 3 * (config.retention_interval_seconds + config.tick_seconds + LOCK_SECONDS)
+    ttl_seconds = 3 * (config.retention_interval_seconds + config.tick_seconds + ROUND_SECONDS + 2 * ROLLUP_SECONDS)
     try:
         save_overdue(processes.get_redis(), problems, ttl_seconds)
     except redis.RedisError as error:

@@ -37,6 +37,7 @@ from ingest.alerting.rules.silences import Silence
 from ingest.alerting.rules.worker import MAX_LANES, Claims, RuleWorker
 from ingest.application import receivers, silences
 from ingest.application.rule_groups import evaluate_expression, shown_tenant
+from ingest.clock import unix_ms
 from ingest.operations.duties import Duty, tick_patience_seconds
 from ingest.operations.periodic import PeriodicRunner
 from ingest.polling_thread import PollingThread
@@ -147,7 +148,7 @@ def _get_tenant_notifiers() -> TenantNotifiers:
 
 
 def report_notifications() -> bool:
-    """Record whether this worker's notifications are being delivered. Raises redis.RedisError.
+    """Record and return whether notifications are being delivered. Raises redis.RedisError and UnavailableError.
 
     They are sent from one thread per receiver, so that a receiver that hangs delays neither a rule nor another
     receiver. With multi-tenancy, the receivers that tenants have added do not count: the operator cannot repair them.
@@ -155,7 +156,9 @@ def report_notifications() -> bool:
     notifiers = list(_notifiers())
     if not settings.INGEST.multitenancy_enabled:
         notifiers += _get_tenant_notifiers().all()
-    stall_seconds = max((notifier.stall_seconds() for notifier in notifiers), default=0.0)
+    # Retries move between the workers, so only the shared record shows how long a receiver has been failing.
+    shared_seconds = receivers.get_sender().records.stall_seconds([own.receiver.name for own in notifiers], unix_ms())
+    stall_seconds = max([shared_seconds, *(notifier.stall_seconds() for notifier in notifiers)])
     return not _get_notification_stalls().report(stall_seconds)
 
 

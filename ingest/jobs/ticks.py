@@ -13,7 +13,7 @@ from ingest.adapters.cluster.service_checks import probe_block_reads
 from ingest.adapters.redis.keys import TICK_KEY
 from ingest.adapters.redis.task_publisher import send_task
 from ingest.clock import unix_ms
-from ingest.operations.duties import tick_patience_seconds
+from ingest.operations.duties import enabled_duties, tick_patience_seconds
 from ingest.querier.types import UnavailableError
 from ingest.wiring.processes import (
     get_queue_redises,
@@ -32,7 +32,7 @@ REROUTE_SECONDS_PER_TICK = 5.0
 def note_tick() -> None:
     """Record the heartbeat of a periodic run, for the health checks of the scheduler and the workers."""
     get_redis().set(TICK_KEY, unix_ms(), ex=TICK_TTL_SECONDS)
-    record_tick(get_redis(), tick_patience_seconds(settings.INGEST))
+    record_tick(get_redis(), tick_patience_seconds(settings.INGEST), enabled_duties(settings.INGEST))
 
 
 def reroute_orphans() -> None:

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from ingest.operations.disk_forecast import SPACE_ADVICE
-from ingest.operations.duties import Duty, DutyStatus
+from ingest.operations.duties import JOBS, Duty
+from ingest.operations.duty_status import DutyStatus
 from ingest.operations.facts import EMPTY_REPORT, MUTE, Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
 from ingest.operations.outcomes import FailureReason, Failures
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -117,34 +118,7 @@ _OF_DUTIES = {
         "Uploads of {ingesters} have not succeeded for {time}, so new data is stored only on local disk.",
         "Check the bucket, and the disk and the log of {first}.",
     ),
-    Duty.BLOCK_READS: (
-        "No worker has executed a read for {time}, so queries that need the bucket fail.",
-        "Check that a worker consumes phlare.blocks, and that the bucket does not hang.",
-    ),
-    Duty.RULES: (
-        "Rules have been due for {time} without being evaluated, so their alerts are late or do not fire.",
-        "See the lag of each group on /alerts, and the workers' logs.",
-    ),
-    Duty.CHECKS: (
-        "The checks for findings have not completed for {time}, so no incident is reported.",
-        "See the workers' logs.",
-    ),
-    Duty.NOTIFICATIONS: (
-        "Notifications have been waiting for {time} without a delivery.",
-        "See the receivers on /alerts, and the workers' logs.",
-    ),
-    Duty.COMPACTION: (
-        "Compaction has made no progress for {time}.",
-        'See "phlareweb compaction status", and the workers\' logs.',
-    ),
-    Duty.RETENTION: (
-        "Retention has not succeeded for {time}, so data that should have expired may still be stored.",
-        "See the workers' logs.",
-    ),
-    Duty.AUDIT: (
-        "The audit of the bucket has made no progress for {time}, so damage may go unnoticed.",
-        "See the workers' logs.",
-    ),
+    **{duty: (job.overdue_text, job.advice) for duty, job in JOBS.items()},
 }
 
 #: The problem description and the advice for each fault of a Redis that holds push queues.

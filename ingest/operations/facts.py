@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from ingest.operations.duties import DutyStatus
+from ingest.operations.duty_status import DutyStatus
 from ingest.operations.identity import Mismatch
 from ingest.operations.outcomes import RecentOutcomes
 from ingest.operations.query_load import QueueLoad

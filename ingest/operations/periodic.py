@@ -57,7 +57,7 @@ class OverloadThrottle:
 
 
 class CoalescingRunner:
-    """Runs one task at a time. One more may wait for its turn, and it stands for all that arrive meanwhile."""
+    """Runs one call at a time. At most one further call waits for its turn; the others are dropped."""
 
     def __init__(self) -> None:
         self._running, self._waiting = threading.Lock(), threading.Lock()

@@ -20,6 +20,7 @@ from ingest.adapters.alerting.webhook import DELIVERY_SECONDS, DeliveryResult
 from ingest.adapters.cluster.redis_commands import send_command
 from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVER_PREFIX, RECEIVERS_KEY, new_name, payload_key
 from ingest.alerting.alertmanager.deliveries import DeliveryFailure
+from ingest.alerting.rules.notifier import RETRY_WITHIN_SECONDS
 from ingest.querier.types import UnavailableError
 from ingest.text.units import counted
 
@@ -157,13 +158,25 @@ class ReceiverRecords:
             pipeline.hset(key, mapping={"problem": result.problem, "advice": result.advice})
             pipeline.hsetnx(key, "failing_ms", now_ms)
             pipeline.hincrby(key, "failures", 1)
+            pipeline.set(_stall_key(receiver.key), now_ms, nx=True)
+            pipeline.expire(_stall_key(receiver.key), RETRY_WITHIN_SECONDS)
         else:
             pipeline.hdel(key, *_FAILING)
             pipeline.hset(key, "told_ms", now_ms)
+            pipeline.delete(_stall_key(receiver.key))
         pipeline.expire(key, _TTL_SECONDS)
         with _redis():
             before: bytes | None = pipeline.execute()[0]
         return (before or b"").decode()
+
+    def stall_seconds(self, receiver_keys: Sequence[str], now_ms: int) -> float:
+        """Return for how long any of these receivers has failed every delivery, on any worker, or 0.
+
+        A failure that no worker retries in time is forgotten, because its notification has become obsolete.
+        """
+        with _redis():
+            starts_ms: Any = self._client.mget(map(_stall_key, receiver_keys)) if receiver_keys else ()
+        return max((max(0, now_ms - int(start_ms)) / 1000 for start_ms in filter(None, starts_ms)), default=0.0)
 
     def record_rejection(self, receiver: ReceiverInfo, subject: NotificationSubject, why: str) -> bool:
         """Record that a working receiver rejected a notification. Return whether the rejection is new."""
@@ -259,6 +272,10 @@ def _time_text(unix_ms: int) -> str:
     """Format a timestamp in the user's time zone when rendering a page, and in UTC in all other cases."""
     zone = get_current_timezone()
     return f"{datetime.fromtimestamp(unix_ms / 1000, zone):%Y-%m-%d %H:%M:%S} {zone}"
+
+
+def _stall_key(receiver_key: str) -> str:
+    return f"{RECEIVER_PREFIX}{receiver_key}:stalled"
 
 
 def _pause_key(receiver: ReceiverInfo) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 import redis
@@ -10,7 +10,8 @@ import structlog
 
 from ingest.adapters.redis.clocks import redis_seconds
 from ingest.adapters.redis.keys import DUTIES_KEY
-from ingest.operations.duties import WORKER_DUTIES, Duty, WorkerRecords
+from ingest.operations.duties import JOBS, Duty
+from ingest.operations.duty_status import WorkerRecords
 
 log = structlog.get_logger(__name__)
 
@@ -68,14 +69,25 @@ class StallReporter:
         return is_stalled
 
 
-def record_tick(client: redis.Redis, patience_seconds: float) -> None:
-    """Record a tick. After a gap or a step of the clock, all deadlines begin again. Raises redis.RedisError."""
+def record_tick(client: redis.Redis, patience_seconds: float, enabled: Collection[Duty]) -> None:
+    """Record a tick, and which duties this worker has. Raises redis.RedisError.
+
+    After a gap or a step of the clock, all deadlines begin again.
+    """
     now_seconds = redis_seconds(client)
     last: Any = client.hget(DUTIES_KEY, _LAST_TICK)
     pipeline = client.pipeline()
     pipeline.hset(DUTIES_KEY, _LAST_TICK, str(now_seconds))
-    if last is None or not 0 <= now_seconds - float(last) <= patience_seconds:
+    is_new_start = last is None or not 0 <= now_seconds - float(last) <= patience_seconds
+    if is_new_start:
         pipeline.hset(DUTIES_KEY, _TICKING_SINCE, str(now_seconds))
+    for duty in JOBS:
+        if is_new_start or duty not in enabled:
+            pipeline.hdel(DUTIES_KEY, f"{duty}:since")
+        if duty in enabled:
+            pipeline.hsetnx(DUTIES_KEY, f"{duty}:since", str(now_seconds))
+        else:
+            pipeline.hdel(DUTIES_KEY, duty.value)
     pipeline.expire(DUTIES_KEY, _TTL_SECONDS)
     pipeline.execute()
 
@@ -84,10 +96,11 @@ def parse_records(stored: Mapping[bytes, bytes], now_seconds: float) -> WorkerRe
     """Return the records in the hash ``stored``."""
     fields = {name.decode(): float(value) for name, value in stored.items()}
     ages = {name: now_seconds - seconds for name, seconds in fields.items() if seconds <= now_seconds}
-    stalled = [duty for duty in WORKER_DUTIES if fields.get(f"{duty}:stall-until", 0) > now_seconds]
+    stalled = [duty for duty in JOBS if fields.get(f"{duty}:stall-until", 0) > now_seconds]
     return WorkerRecords(
-        successes={duty: ages[duty] for duty in WORKER_DUTIES if duty in ages},
+        successes={duty: ages[duty] for duty in JOBS if duty in ages},
         stalls={duty: fields[f"{duty}:stall"] for duty in stalled},
+        assignments={duty: ages[f"{duty}:since"] for duty in JOBS if f"{duty}:since" in ages},
         last_tick=ages.get(_LAST_TICK),
         ticking_since=ages.get(_TICKING_SINCE),
     )

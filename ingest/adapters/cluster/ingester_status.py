@@ -13,14 +13,8 @@ from django.conf import settings
 from ingest.adapters.cluster.duty_records import parse_records
 from ingest.adapters.redis.keys import DUTIES_KEY, GENERAL_QUEUE, TICK_KEY, ingester_status_key
 from ingest.operations.causes import DISK_ADVICE
-from ingest.operations.duties import (
-    WRITE_DEADLINE_SECONDS,
-    Duty,
-    DutyStatus,
-    WorkerRecords,
-    deadline_seconds,
-    worker_duties,
-)
+from ingest.operations.duties import WRITE_DEADLINE_SECONDS, Duty, deadline_seconds
+from ingest.operations.duty_status import DutyStatus, WorkerRecords, worker_duties
 from ingest.operations.facts import IngesterReport, Service
 from ring.core.desc import MAIN_REDIS, Instance
 
@@ -28,6 +22,9 @@ from ring.core.desc import MAIN_REDIS, Instance
 STATUS_TTL_SECONDS = 60
 #: A hanging disk can also block the status. After this long without one, nothing shows that waiting writes are stored.
 _STALE_STATUS_SECONDS = 20
+#: A worker that returns empties the queue before it records a tick, and a scheduler that returns fills it. So the queue
+#: must point to the other component for this long before that one is blamed.
+_RETURN_MS = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +134,8 @@ class PeriodicWork:
         self._from_ms = None if listens_anew else 0  #: start of uninterrupted monitoring
         self._latest_ms = 0
         self._had_lasting_heartbeat = False
+        self._culprit: Service | None = None  #: of the current outage
+        self._confirmed_ms = 0  #: when the queue last pointed to that culprit
 
     def away(self, snapshot: StatusSnapshot, now_ms: int) -> dict[Service, int]:
         """Return the services that are down, each with the start of its outage."""
@@ -152,6 +151,10 @@ class PeriodicWork:
         else:
             last_ms = now_ms - (self._ttl_ms - snapshot.tick_left_ms)
         if now_ms - max(last_ms, self._from_ms) <= self._patience_ms:
+            self._culprit = None
             return {}
         # Queued messages mean that the scheduler is running but no worker consumes them.
-        return {Service.WORKER if snapshot.waiting_rounds else Service.BEAT: last_ms}
+        suspect = Service.WORKER if snapshot.waiting_rounds else Service.BEAT
+        if self._culprit in (None, suspect) or now_ms - self._confirmed_ms > _RETURN_MS:
+            self._culprit, self._confirmed_ms = suspect, now_ms
+        return {self._culprit: last_ms}

@@ -34,8 +34,7 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:static-of:<digest>`` | string | empty; the static files of this version are stored | a day |
 | ``phlare:shut-down`` | set | ingesters that reported that they were shut down | a minute |
 | ``phlare:duties`` | hash | when (s) each duty of the workers last succeeded | a week after the last tick |
-| ``phlare:retention`` | string | the lease for deleting old blocks | half a minute |
-| ``phlare:audit:turn`` | string | empty; a worker is taking a step of the bucket's audit | two minutes at most |
+| ``phlare:retention``, ``phlare:audit:turn`` | string | the lock of that periodic job | as the job declares |
 | ``phlare:audit:<sweep>`` | string | the last key that a sweep of the audit has compared | until the sweep ends |
 | ``phlare:audit:<sweep>:begun`` | string | empty; the sweep began within its period | an hour at most |
 | ``phlare:unreadable`` | sorted set | blocks that could not be read, with the reason, by the time (s) | an hour |
@@ -43,6 +42,7 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:receivers`` | string | the workers' list of alert and release receivers | always |
 | ``phlare:receiver:<digest>`` | hash | the receiver's last delivery and current problem | a month |
 | ``phlare:receiver:<digest>:refused`` | hash | why the receiver rejects individual alerts | a day |
+| ``phlare:receiver:<name>:stalled`` | string | since when (ms) all workers' deliveries fail | two minutes |
 | ``phlare:receiver:<digest>:test`` | string | empty; a test of the receiver is running | half a minute |
 | ``phlare:unuploaded`` | sorted set | ingesters by the time (ms) of their oldest data not yet uploaded | always |
 """
@@ -66,7 +66,6 @@ FOREGROUND_KEY = f"{_PREFIX}phlare:foreground"
 TICK_KEY = f"{_PREFIX}phlare:tick"
 DUTIES_KEY = f"{_PREFIX}phlare:duties"
 QUERY_REPORTS_KEY = f"{_PREFIX}phlare:query-reports"
-RETENTION_KEY = f"{_PREFIX}phlare:retention"
 AUDIT_PREFIX = f"{_PREFIX}phlare:audit:"
 OVERDUE_KEY = f"{_PREFIX}phlare:overdue"
 UNREADABLE_KEY = f"{_PREFIX}phlare:unreadable"
@@ -131,6 +130,11 @@ def reply_key(query: str) -> str:
 def turns_key(tenant: str) -> str:
     """Key of a tenant's query slices that are waiting for block workers."""
     return f"{TURNS_KEY}:{tenant}"
+
+
+def job_lock_key(name: str) -> str:
+    """Key of a periodic job's lock."""
+    return f"{_PREFIX}phlare:{name}"
 
 
 def cancelled_key(query: uuid.UUID) -> str:

@@ -23,7 +23,7 @@ from ingest.alerting.rules.silences import Silence, silence_of
 log = structlog.get_logger(__name__)
 
 #: Dropped notifications that are not queued again within this time are obsolete, or another worker has sent them.
-_RETRY_WITHIN_SECONDS = 120.0
+RETRY_WITHIN_SECONDS = 120
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +193,7 @@ class Notifier:
                 self._failed_seconds, self._stalled_since_seconds = -math.inf, self._clock_seconds()
 
     def _awaits_retry(self) -> bool:
-        return self._clock_seconds() - self._failed_seconds <= _RETRY_WITHIN_SECONDS
+        return self._clock_seconds() - self._failed_seconds <= RETRY_WITHIN_SECONDS
 
     def _leave(self, pending: PendingNotifications) -> None:
         with self._changed:

@@ -14,7 +14,8 @@ from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.status_document import status_document
 from ingest.application.health_status import get_health_watch
-from ingest.operations.duties import Duty, DutyState
+from ingest.operations.duties import Duty
+from ingest.operations.duty_status import DutyState
 from ingest.operations.health import Health
 
 

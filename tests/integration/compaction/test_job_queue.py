@@ -94,7 +94,8 @@ def test_without_redis_a_job_stays_pending_and_is_sent_again(scene: Scene) -> No
 @pytest.mark.quick
 def test_nothing_is_planned_while_compaction_is_disabled(scene: Scene) -> None:
     with override_settings(INGEST=replace(settings.INGEST, compaction_enabled=False)):
-        compaction.plan()
+        storage.get_storage_maintenance().check()
+        tasks.compact()
     assert not CompactionJob.objects.exists()
 
 

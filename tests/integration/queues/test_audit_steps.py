@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -14,8 +13,7 @@ from ingest.adapters.catalogue import bucket_audit
 from ingest.adapters.catalogue.bucket_audit import BucketAudit
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.application import installation
-from ingest.jobs.audit import audit_step
-from ingest.jobs.runs import JobTakenError
+from ingest.jobs.audit import AuditSteps
 from ingest.models import BlockRecord
 from ingest.storage.files.errors import BucketError
 from tests.support.catalogue.block_metas import key_of, meta
@@ -31,7 +29,6 @@ def positions(client: redis.Redis, settings: Any, tmp_path: Path, monkeypatch) -
         **settings.STORAGES,
         "blocks": {**settings.STORAGES["blocks"], "OPTIONS": {"location": tmp_path}},
     }
-    settings.INGEST = replace(settings.INGEST, retention_interval_seconds=0)
     monkeypatch.setattr(bucket_audit, "PAGE_KEYS", 3)
     begun, compare = list[str](), BucketAudit.compare_history
     monkeypatch.setattr(
@@ -40,39 +37,29 @@ def positions(client: redis.Redis, settings: Any, tmp_path: Path, monkeypatch) -
     installation.synchronize()
     for block in map(meta, range(5)):
         blocks_bucket().put(key_of(block), block.to_json())
-    with override(redis=client, has_run=None):
+    with override(redis=client):
         yield begun
 
 
 def test_any_worker_continues_the_sweep_which_then_rests_until_a_worker_starts(positions: list[str]) -> None:
-    for _ in range(2):
-        with override(has_run=None):
-            audit_step()
+    worker = AuditSteps()
+    AuditSteps().take_step()
+    worker.take_step()
     assert BlockRecord.objects.count() == 4
     for _ in range(10):
-        audit_step()
+        worker.take_step()
     assert (BlockRecord.objects.count(), len(set(positions))) == (5, len(positions))
-    with override(has_run=None):
-        audit_step()
+    AuditSteps().take_step()
     assert positions[-1] == ""
 
 
-def test_messages_that_piled_up_cause_one_step(positions: list[str], settings: Any) -> None:
-    settings.INGEST = replace(settings.INGEST, retention_interval_seconds=60)
-    audit_step()
-    for _ in range(2):
-        with pytest.raises(JobTakenError):
-            audit_step()
-    assert positions == [""]
-
-
-def test_a_step_that_fails_raises_and_is_repeated(positions: list[str], settings: Any, monkeypatch) -> None:
+def test_a_step_that_fails_raises_and_is_repeated(positions: list[str], monkeypatch) -> None:
     def fail(*_: object) -> None:
         raise BucketError("timeout", transient=True)
 
-    settings.INGEST = replace(settings.INGEST, retention_interval_seconds=60)
     monkeypatch.setattr(bucket_audit, "add_unlisted", fail)
+    worker = AuditSteps()
     for _ in range(2):
         with pytest.raises(BucketError):
-            audit_step()
+            worker.take_step()
     assert positions == ["", ""]

@@ -9,21 +9,26 @@ import math
 import threading
 import time
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 from celery.exceptions import Ignore
 from django.conf import settings
 
+from ingest.adapters.alerting.receiver_records import ReceiverInfo, ReceiverKind, ReceiverRecords
+from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.cluster.ingester_status import listen
 from ingest.adapters.cluster.ring_view import publish_status
-from ingest.adapters.redis.keys import DUTIES_KEY
+from ingest.adapters.redis.keys import DUTIES_KEY, job_lock_key
 from ingest.adapters.write_path.batch_writer import BatchWriter, PushMessage
 from ingest.adapters.write_path.stall_monitor import StallMonitor
 from ingest.alerting.rules.notifier import DeliveryOutcome, Notifier, Receiver, ReceiverUnavailableError
-from ingest.jobs import audit, checks, compaction, disks, periodic, retention, rules, ticks
+from ingest.clock import unix_ms
+from ingest.jobs import audit, checks, compaction, disks, periodic, retention, rules, runs, ticks
 from ingest.jobs.runs import JobFailedError, JobTakenError
-from ingest.operations.duties import WORKER_DUTIES, Duty, DutyState, deadline_seconds
+from ingest.operations.duties import JOBS, Duty, PeriodicTask, deadline_seconds
+from ingest.operations.duty_status import DutyState
 from ingest.operations.facts import HealthFacts
 from ingest.operations.health_status import HealthState, judge
 from ingest.operations.periodic import CoalescingRunner
@@ -38,15 +43,8 @@ pytestmark = pytest.mark.integration
 RING = snapshot(spaced("AAA", "abc"), zones=True)
 INGESTER = RING.instances[0].id
 FAILS, HANGS, NEVER_STARTS = "fails", "hangs", "never starts"
-TASKS = {
-    Duty.BLOCK_READS: periodic.tick,
-    Duty.RULES: periodic.evaluate_rules,
-    Duty.NOTIFICATIONS: periodic.evaluate_rules,
-    Duty.CHECKS: periodic.judge_findings,
-    Duty.COMPACTION: periodic.compact,
-    Duty.RETENTION: periodic.retain,
-    Duty.AUDIT: periodic.retain,
-}
+RUNS = {task: partial(runs.run_task, task) for task in PeriodicTask}
+TASKS = {duty: RUNS[job.task] for duty, job in JOBS.items()}
 
 
 class Server:
@@ -73,7 +71,14 @@ class Server:
         consistent = SimpleNamespace(is_consistent=True, prepare_retention=lambda: True)
         for owner, name, replacement in (
             (periodic.storage, "get_storage_maintenance", lambda: consistent),
-            (periodic, "_tick", lambda: ticks.note_tick() or True),
+            (periodic, "_get_clock_watch", lambda: SimpleNamespace(poll=lambda: None)),
+            (ticks, "request_maintenance", lambda flush: None),
+            (ticks, "reroute_orphans", lambda: None),
+            (periodic, "check_storage", lambda: None),
+            (periodic.debuginfo, "fetch_wanted", lambda: self.work(Duty.TICK)),
+            (periodic, "get_verdicts", lambda: None),
+            (periodic.release_watch, "notify_releases", lambda _: self.work(Duty.RELEASE_MESSAGES, True)),
+            (periodic.reports, "send_weekly", lambda _: self.work(Duty.WEEKLY_REPORT, True)),
             (ticks, "probe_block_reads", lambda *_: self.work(Duty.BLOCK_READS, True)),
             (rules, "repeat_alerts", lambda: None),
             (rules, "evaluate_due", lambda: self.work(Duty.RULES, math.inf)),
@@ -85,13 +90,14 @@ class Server:
             (compaction, "get_compaction_scope", lambda: SimpleNamespace(next_days=list)),
             (compaction, "_due", lambda _: self.work(Duty.COMPACTION, [])),
             (compaction, "OrmCompaction", lambda: SimpleNamespace(jobs=list)),
-            (compaction, "update_sums", lambda: 0),
-            (retention, "retain", lambda: self.work(Duty.RETENTION, "result")),
+            (compaction, "update_sums", lambda: self.work(Duty.SUMS, 0)),
+            (retention, "retain", lambda: self.work(Duty.RETENTION)),
             (periodic.incidents, "delete_expired", lambda: None),
             (periodic.release_watch, "delete_expired", lambda: None),
-            (audit, "audit_step", lambda: self.work(Duty.AUDIT, True)),
-            (disks, "measure_disks", lambda: None),
-            (periodic, "PeriodicRunner", lambda *_: CoalescingRunner()),
+            (audit.AuditSteps, "take_step", lambda _: self.work(Duty.AUDIT)),
+            (disks, "measure_disks", lambda: self.work(Duty.DISKS)),
+            (runs, "PeriodicRunner", lambda *_: CoalescingRunner()),
+            (runs, "new_throttle", lambda _: SimpleNamespace(admit=lambda: True)),
         ):
             monkeypatch.setattr(owner, name, replacement)
         self.notifier = Notifier(Receiver("webhook", None, lambda *_: True), lambda: self.seconds)
@@ -110,6 +116,7 @@ class Server:
 
     def run_everything(self) -> None:
         """Run each task once, and wait until it has ended or hangs."""
+        self._expire_locks()
         steps = [(task, task) for task in dict.fromkeys(TASKS.values()) if not self._is_skipped_task(task)]
         steps += [(duty, step) for duty, step in self._other_steps().items() if not self._is_skipped(duty)]
         for name, step in steps:
@@ -120,6 +127,7 @@ class Server:
             was_hanging, thread = self.is_hanging.is_set(), threading.Thread(target=self._run, args=(name, step))
             self.threads.append(thread)
             thread.start()
+            thread.join(0.1)  # most tasks end long before the next poll of wait_for
             wait_for(lambda: not thread.is_alive() or self.is_hanging.is_set() != was_hanging, 30, f"{name} has run")  # noqa: B023
         ticks.note_tick()
 
@@ -172,6 +180,9 @@ class Server:
                     self.client.hset(DUTIES_KEY, name, float(value) - seconds / steps)
             self.run_everything()
 
+    def _expire_locks(self) -> None:
+        self.client.delete(*(job_lock_key(job.lock.name) for job in JOBS.values() if job.lock))
+
     def facts(self) -> HealthFacts:
         status = replace(self.scene.ingester.status(), write_stall_seconds=self.stall_monitor.poll())
         if self.broken is Duty.WRITES and self.fault == FAILS:
@@ -189,12 +200,13 @@ class Server:
 
 
 @pytest.fixture
-def installation(client, tmp_path, monkeypatch):
+def installation(client, tmp_path, monkeypatch, settings):
+    settings.INGEST = replace(settings.INGEST, release_webhook="http://127.0.0.1:9/", weekly_report=True)
     made = Server(client, tmp_path, monkeypatch)
-    admitting = SimpleNamespace(admit=lambda: True)
-    fresh = dict.fromkeys(("runners", "lanes", "notification_stalls", "tenant_notifiers"))
-    throttles = {"compaction_throttle": admitting, "analysis_throttle": admitting}
-    with override(redis=client, notifiers=[made.notifier], **throttles, **fresh):
+    fresh = dict.fromkeys(("job_runners", "lanes", "notification_stalls", "tenant_notifiers", "receiver_records"))
+    with override(
+        redis=client, notifiers=[made.notifier], analysis_throttle=SimpleNamespace(admit=lambda: True), **fresh
+    ):
         yield made
         made.repair()
     made.notifier.close()
@@ -239,12 +251,12 @@ def test_rules_are_overdue_while_every_group_waits_for_a_retry(installation) -> 
     rules.record_evaluation(is_complete=False)
     installation.pass_time(1.01 * deadline_seconds(Duty.RULES, settings.INGEST))
     assert state_of(installation.facts(), Duty.RULES) is DutyState.OVERDUE
-    assert not installation.task_results[periodic.evaluate_rules]
+    assert not installation.task_results[TASKS[Duty.RULES]]
 
     rules.record_evaluation(is_complete=True)
     installation.run_everything()
     assert state_of(installation.facts(), Duty.RULES) is DutyState.OK
-    assert installation.task_results[periodic.evaluate_rules]
+    assert installation.task_results[TASKS[Duty.RULES]]
 
 
 def test_checks_are_overdue_while_one_fails_for_every_service(installation, monkeypatch) -> None:
@@ -252,7 +264,7 @@ def test_checks_are_overdue_while_one_fails_for_every_service(installation, monk
     installation.run_everything()
     installation.pass_time(1.01 * deadline_seconds(Duty.CHECKS, settings.INGEST))
     assert state_of(installation.facts(), Duty.CHECKS) is DutyState.OVERDUE
-    assert not installation.task_results[periodic.judge_findings]
+    assert not installation.task_results[TASKS[Duty.CHECKS]]
 
 
 def test_a_job_that_another_worker_has_taken_is_neither_a_failure_nor_a_success(installation, monkeypatch) -> None:
@@ -261,14 +273,14 @@ def test_a_job_that_another_worker_has_taken_is_neither_a_failure_nor_a_success(
 
     monkeypatch.setattr(retention, "retain", taken)
     installation.run_everything()
-    assert installation.task_results[periodic.retain]
+    assert installation.task_results[TASKS[Duty.RETENTION]]
     assert state_of(installation.facts(), Duty.RETENTION) is DutyState.UNKNOWN
 
 
 def test_lost_records_mean_unknown_until_one_deadline_has_passed(installation, client) -> None:
     installation.run_everything()
     client.flushall()
-    assert {state_of(installation.facts(), duty) for duty in WORKER_DUTIES} == {DutyState.UNKNOWN}
+    assert {state_of(installation.facts(), duty) for duty in JOBS} == {DutyState.UNKNOWN}
 
     installation.broken, installation.fault = Duty.RULES, FAILS
     installation.run_everything()
@@ -286,3 +298,34 @@ def test_no_duty_is_overdue_after_a_night_without_a_server_or_a_step_of_the_cloc
     assert judge(installation.facts()).state is HealthState.OK
     ticks.note_tick()
     assert judge(installation.facts()).state is HealthState.OK
+
+
+def test_a_new_duty_is_not_overdue_during_or_after_an_upgrade(installation, client) -> None:
+    installation.run_everything()
+    client.hset(DUTIES_KEY, "ticking-since", time.time() - 86_400)
+    client.hdel(DUTIES_KEY, Duty.SUMS, f"{Duty.SUMS}:since")  # as if only older workers had run
+    assert state_of(installation.facts(), Duty.SUMS) is DutyState.UNKNOWN
+    ticks.note_tick()
+    assert state_of(installation.facts(), Duty.SUMS) is DutyState.UNKNOWN
+
+
+def test_a_disabled_job_is_idle(installation, settings) -> None:
+    installation.run_everything()
+    settings.INGEST = replace(settings.INGEST, weekly_report=False)
+    installation.broken, installation.fault = Duty.WEEKLY_REPORT, FAILS
+    installation.run_everything()
+    assert state_of(installation.facts(), Duty.WEEKLY_REPORT) is DutyState.IDLE
+    assert installation.task_results[TASKS[Duty.WEEKLY_REPORT]]
+
+
+def test_a_receiver_that_fails_on_other_workers_is_overdue_until_it_accepts(installation, client) -> None:
+    records, receiver = ReceiverRecords(client), ReceiverInfo("webhook", ReceiverKind.WEBHOOK, "", "digest")
+    deadline_ms = round(1000 * deadline_seconds(Duty.NOTIFICATIONS, settings.INGEST))
+    for age_ms in (deadline_ms + 1000, 0):
+        records.note(receiver, DeliveryResult(problem="Connection refused."), unix_ms() - age_ms)
+    installation.run_everything()
+    assert state_of(installation.facts(), Duty.NOTIFICATIONS) is DutyState.OVERDUE
+
+    records.note(receiver, DeliveryResult(), unix_ms())
+    installation.run_everything()
+    assert state_of(installation.facts(), Duty.NOTIFICATIONS) is DutyState.OK

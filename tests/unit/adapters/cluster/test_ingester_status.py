@@ -86,3 +86,16 @@ def test_a_redis_that_has_lost_its_data_is_no_sign_that_beat_is_down() -> None:
 def test_uploads_go_on_waiting_while_no_newer_status_arrives() -> None:
     status = {"upload_wait_seconds": 140, "upload_deadline_seconds": 150}
     assert [uploads_duty("ingester-0", status, age_seconds).is_overdue for age_seconds in (5, 20)] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("culprit", "other", "waiting"), [(Service.WORKER, Service.BEAT, 4), (Service.BEAT, Service.WORKER, 0)]
+)
+def test_the_return_of_one_component_does_not_blame_the_other(culprit: Service, other: Service, waiting: int) -> None:
+    work = PeriodicWork(TTL_SECONDS, PATIENCE_SECONDS, listens_anew=False)
+    assert set(work.away(status_snapshot(100, waiting=waiting), NOW_MS)) == {culprit}
+    blamed = [
+        set(work.away(status_snapshot(100 + second, waiting=4 - waiting), NOW_MS + 1000 * second))
+        for second in (2, 8, 12)
+    ]
+    assert blamed == [{culprit}, {culprit}, {other}]
