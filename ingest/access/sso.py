@@ -46,9 +46,9 @@ class SsoConfig:
     def rights_of(self, groups: Collection[str]) -> UserRights:
         """Return the combined rights of `groups`, with the highest role in each tenant."""
         granted = [rights for group, rights in self.grants if group in groups]
-        roles = (one for rights in granted for one in rights.roles.items())
+        roles = (role for rights in granted for role in rights.roles.items())
         return UserRights(
-            dict(sorted(roles, key=lambda one: len(SCOPES_OF_ROLE[one[1]]))),
+            dict(sorted(roles, key=lambda role: len(SCOPES_OF_ROLE[role[1]]))),
             is_staff=any(rights.is_staff for rights in granted),
             is_superuser=any(rights.is_superuser for rights in granted),
         )

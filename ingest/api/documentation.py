@@ -74,7 +74,7 @@ def page(request: HttpRequest) -> HttpResponse:
             "method": method.upper(),
             "path": path,
             "description": _plain(operation.get("description", "")),
-            "parameters": [_parameter(one) for one in operation.get("parameters", [])],
+            "parameters": [_parameter(parameter) for parameter in operation.get("parameters", [])],
             "answers": sorted(
                 status
                 for status in operation.get("responses", {})

@@ -68,7 +68,7 @@ def _write_dictionary(dictionary: otlp_pb2.ProfilesDictionary, source: profile_p
             target.lines.add(function_index=functions[line.function_id], line=line.line)
     dictionary.stack_table.add()
     for sample in source.sample:
-        dictionary.stack_table.add(location_indices=[locations[one] for one in sample.location_id])
+        dictionary.stack_table.add(location_indices=[locations[location_id] for location_id in sample.location_id])
 
 
 def _write_profile(

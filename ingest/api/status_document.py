@@ -41,16 +41,16 @@ def status_document() -> dict[str, Any]:
         "python_version": platform.python_version(),
         "now_ms": time.time_ns() // 1_000_000,
         "uptime_seconds": uptime_seconds(),
-        "health": worst([_HEALTH[verdict.state], *(one.health for one in components)]).value,
+        "health": worst([_HEALTH[verdict.state], *(component.health for component in components)]).value,
         "verdict": verdict.as_json(),
-        "components": [asdict(one) for one in components],
+        "components": [asdict(component) for component in components],
         "duties": [{**asdict(status), "state": status.state} for status in get_health_watch().facts.duties],
         "disks": [asdict(disk) | {"days_left": disk.days_left, "summary": disk.summary} for disk in disks],
         "disk_advice": advice_for(disks),
         "own_metrics_tenant": settings.INGEST.own_metrics_tenant,
         "configuration": [
-            {"name": one.name, "value": one.value, "default": one.default, "is_set": one.is_set}
-            for one in settings.PHLARE_ENVIRONMENT.in_force()
+            {"name": setting.name, "value": setting.value, "default": setting.default, "is_set": setting.is_set}
+            for setting in settings.PHLARE_ENVIRONMENT.in_force()
         ],
     }
 
@@ -65,7 +65,7 @@ def _disk_forecasts(components: Sequence[Component]) -> list[DiskForecast]:
 
 def status_text(document: Mapping[str, Any]) -> str:
     """Format the status document as columns for a terminal. The configuration is omitted."""
-    rows = [TEXT_COLUMNS, *(_cells(one) for one in document["components"])]
+    rows = [TEXT_COLUMNS, *(_cells(component) for component in document["components"])]
     widths = [max(len(row[column]) for row in rows) for column in range(len(TEXT_COLUMNS) - 1)]
     lines = [
         f"phlareweb {document['version']}, {document['health']}, up {document['uptime_seconds']:.0f} s",

@@ -27,10 +27,10 @@ def get_alert_groups(tenants: Sequence[str]) -> GroupedAlerts:
         return GroupedAlerts([])
     if len(tenants) > 1:
         return GroupedAlerts(group_alerts(stored), (), "Each tenant has its own silences. Select one tenant.")
-    by_id, problem = {one.id: one for one in silences.stored(tenants[0])}, ""
+    by_id, problem = {silence.id: silence for silence in silences.stored(tenants[0])}, ""
     try:
-        by_id = {one.id: one for one in silences.of_alertmanager(tenants[0])} | by_id
+        by_id = {silence.id: silence for silence in silences.of_alertmanager(tenants[0])} | by_id
     except UnavailableError as error:
         problem = str(error)
-    active = sorted(by_id.values(), key=lambda one: one.until_ms)
+    active = sorted(by_id.values(), key=lambda silence: silence.until_ms)
     return GroupedAlerts(group_alerts(stored, active), active, problem)

@@ -123,7 +123,7 @@ def _flush_stopped() -> Collection[str]:
             "Redis is unavailable, so the command cannot check whether ingesters have data to upload. Start Redis."
         )
     # An ingester leaves the ring only when it has uploaded everything.
-    if elsewhere := [one.id for one in (ring[0].instances if ring else ()) if one.id not in directories]:
+    if elsewhere := [instance.id for instance in (ring[0].instances if ring else ()) if instance.id not in directories]:
         raise BackupError(
             f"{', '.join(elsewhere)} stopped without leaving the ring and may have data to upload. Start them."
         )

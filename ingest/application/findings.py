@@ -83,7 +83,7 @@ def get_findings(tenant: str, person: str, may_silence: bool = False) -> TenantF
             *state.findings,
         ]
     )
-    dismissed = {one.id for one in found if any(other.hides(one) for other in seen)}
+    dismissed = {finding.id for finding in found if any(other.hides(finding) for other in seen)}
     ongoing: list[Incident] = known(lambda: get_ongoing(tenant), [])
     pushed = {row.document["profile"] for row in rows}
     has_profiles, has_metrics = bool(rows or state.judged_ms), METRICS_PUSH in pushed
@@ -93,8 +93,8 @@ def get_findings(tenant: str, person: str, may_silence: bool = False) -> TenantF
         has_profiles = known(lambda: _has_profiles(tenant), True)
         has_metrics = not has_profiles and known(lambda: _has_metrics(tenant), False)
     return TenantFindings(
-        [one for one in found if one.id not in dismissed],
-        [one for one in found if one.id in dismissed],
+        [finding for finding in found if finding.id not in dismissed],
+        [finding for finding in found if finding.id in dismissed],
         state.judged_ms,
         has_profiles,
         has_metrics and not has_profiles,
@@ -109,9 +109,9 @@ def dismiss(tenant: str, person: str, *ids: str) -> None:
 
     Skips those that no longer exist. Raises UnavailableError.
     """
-    for one in get_findings(tenant, person).findings:
-        if one.id in ids:
-            finding_records.dismiss(tenant, person, one, unix_ms())
+    for finding in get_findings(tenant, person).findings:
+        if finding.id in ids:
+            finding_records.dismiss(tenant, person, finding, unix_ms())
 
 
 def _has_profiles(tenant: str) -> bool:

@@ -93,12 +93,12 @@ def all_components() -> list[Component]:
     ingesters = [_seen(card, stale_seconds) for card in view.instances()]
     probe = get_source_probe()
     probes = [
-        ComponentCheck(one.member.id, KIND, partial(probe, one.member.id)) for one in ingesters if one.is_queryable
+        ComponentCheck(ingester.member.id, KIND, partial(probe, ingester.member.id)) for ingester in ingesters if ingester.is_queryable
     ]
     found = get_health_checks().components(probes)
-    results = {one.name: one for one in found if one.kind == KIND}
-    others = [one for one in found if one.kind != KIND]
-    return others + [judge_ingester(one, results.get(one.member.id)) for one in ingesters]
+    results = {component.name: component for component in found if component.kind == KIND}
+    others = [component for component in found if component.kind != KIND]
+    return others + [judge_ingester(ingester, results.get(ingester.member.id)) for ingester in ingesters]
 
 
 def _seen(card: InstanceCard, stale_seconds: float) -> IngesterObservation:

@@ -37,7 +37,7 @@ def importer(tenant: str, labels: Labels) -> Iterator[Importer]:
         except BlockingIOError:
             left = []
         else:
-            left = [one for one in scratch.iterdir() if one.is_dir()]
+            left = [entry for entry in scratch.iterdir() if entry.is_dir()]
         for folder in left:
             shutil.rmtree(folder)
         fcntl.flock(lock, fcntl.LOCK_SH)

@@ -59,7 +59,7 @@ CopiedSettings = MutableMapping[Pairing, object]
 
 def shared_variables() -> list[str]:
     """Return the names of this process's environment variables that configure the whole installation."""
-    return shared_names(one.name for one in settings.PHLARE_ENVIRONMENT.in_force() if one.is_set)
+    return shared_names(setting.name for setting in settings.PHLARE_ENVIRONMENT.in_force() if setting.is_set)
 
 
 def shared_names(variables: Iterable[str]) -> list[str]:

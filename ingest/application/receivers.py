@@ -104,7 +104,7 @@ def _endpoint(kind: ReceiverKind, name: str, url: str) -> ReceiverEndpoint:
 def announce() -> None:
     """Publish this worker's receivers for pages and commands. Errors are logged."""
     try:
-        _get_receiver_records().announce([one.named for one in endpoints(*ReceiverKind)])
+        _get_receiver_records().announce([endpoint.named for endpoint in endpoints(*ReceiverKind)])
     except UnavailableError as error:
         log.warning("receivers_not_named", problem=str(error))
 
@@ -132,10 +132,10 @@ def listed_for(tenants: Sequence[str]) -> ReceiverList:
     shared = [(named, record) for named, record in known if named != OF_TENANT.named]
     has_alertmanagers = len(shared) < len(known)
     with suppress(UnavailableError):  # the operator's receivers are listed even while the database is down
-        if added := [one.named for tenant in tenants for one in added_to(tenant)]:
+        if added := [endpoint.named for tenant in tenants for endpoint in added_to(tenant)]:
             shared += _get_receiver_records().states(added)
     own = [_own_state(tenant) for tenant in tenants if has_alertmanagers and alertmanager.config_of(tenant)]
-    own.sort(key=lambda one: (bool(one[1].problem), bool(one[1].undelivered), bool(one[1].refused)), reverse=True)
+    own.sort(key=lambda entry: (bool(entry[1].problem), bool(entry[1].undelivered), bool(entry[1].refused)), reverse=True)
     return ReceiverList([*shared, *own[:1]], announced is not None)
 
 
@@ -159,7 +159,7 @@ def is_operators(receiver: ReceiverInfo) -> bool:
 def find_receiver(name: str, tenant: str) -> ReceiverInfo | None:
     """Return the operator's or the tenant's receiver of this name. Raises UnavailableError."""
     configured = next((named for named, _ in listed() or () if named.name == name), None)
-    return configured or next((one.named for one in added_to(tenant) if one.named.name == name), None)
+    return configured or next((endpoint.named for endpoint in added_to(tenant) if endpoint.named.name == name), None)
 
 
 def send_test(receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
@@ -177,9 +177,9 @@ def carry_out_test(order_name: str, reply_to: str) -> None:
 
 
 def _tested(request: ReceiverTestRequest) -> DeliveryResult:
-    known = next((one for one in endpoints(*ReceiverKind) if one.named.name == request.receiver), None)
+    known = next((endpoint for endpoint in endpoints(*ReceiverKind) if endpoint.named.name == request.receiver), None)
     try:
-        known = known or next((one for one in added_to(request.tenant) if one.named.name == request.receiver), None)
+        known = known or next((endpoint for endpoint in added_to(request.tenant) if endpoint.named.name == request.receiver), None)
         if known is None:
             return DeliveryResult(
                 problem="The worker does not know this receiver.", advice="Give all processes the same settings."

@@ -53,7 +53,7 @@ def _work(tenant: str, services: Collection[str], now_ms: int) -> Mapping[str, W
     release_label = processes.get_limits(tenant).release_label
     group_by = (LABEL_SERVICE_NAME, release_label) if release_label else (LABEL_SERVICE_NAME,)
     sources, times_ns, released = [types.sources], dict[str, float](), set[str]()
-    for kind in [one for one in types.value if one.is_cpu_time]:
+    for kind in [profile_type for profile_type in types.value if profile_type.is_cpu_time]:
         # A point covers the step before it, so a single point covers the whole range.
         point = Selection((tenant,), (), kind, now_ms, now_ms)
         sums = querier.select_series(point, RECENT_MS, group_by, None, average=False)
@@ -72,7 +72,7 @@ def _work(tenant: str, services: Collection[str], now_ms: int) -> Mapping[str, W
         for service, time_ns in times_ns.items()
     }
     without_cpu = sorted(set(services) - found.keys())[:MAX_WITHOUT_CPU]
-    for kind in [one for one in types.value if (one.sample_type, one.sample_unit) == ("wall", "nanoseconds")]:
+    for kind in [profile_type for profile_type in types.value if (profile_type.sample_type, profile_type.sample_unit) == ("wall", "nanoseconds")]:
         for service in without_cpu:
             matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
             stacks = querier.merge_by_name(Selection((tenant,), matchers, kind, now_ms - RECENT_MS, now_ms), None)
@@ -80,4 +80,4 @@ def _work(tenant: str, services: Collection[str], now_ms: int) -> Mapping[str, W
             if times := top_functions(stacks.value):
                 waiting_ns = sum(own for name, own, _ in times if waits(name))
                 found[service] = Work(sum(own for _, own, _ in times), waiting_ns)
-    return found if all(one.complete for one in sources) else {}
+    return found if all(source.complete for source in sources) else {}

@@ -108,7 +108,7 @@ class Histograms:
         First come the number of histograms and each histogram's number of buckets, as u64. The heads, keys and counts
         follow as f64.
         """
-        numbers = (one.astype("<f8", copy=False).tobytes() for one in (self.heads, self.keys, self.counts))
+        numbers = (array.astype("<f8", copy=False).tobytes() for array in (self.heads, self.keys, self.counts))
         return b"".join((np.append(len(self), self.sizes).astype("<u8").tobytes(), *numbers))
 
     def __len__(self) -> int:

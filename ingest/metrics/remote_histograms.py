@@ -62,7 +62,7 @@ def read_histograms(found: Fields, series: int) -> tuple[SentHistograms | None, 
     heads[:, THRESHOLD], heads[:, SUM] = real(_THRESHOLD), real(_SUM)
     heads[:, ZERO] = np.where(is_float, real(_ZERO_FLOAT), whole(_ZERO_INT).view(np.uint64))
     heads[:, COUNT] = np.where(is_float, real(_COUNT_FLOAT), whole(_COUNT_INT).view(np.uint64))
-    (negative, is_bad), (positive, is_also_bad) = (_side(fields, one, is_float) for one in (_NEGATIVE, _POSITIVE))
+    (negative, is_bad), (positive, is_also_bad) = (_side(fields, number, is_float) for number in (_NEGATIVE, _POSITIVE))
     rows, bounds = _floats(fields, _BOUNDS)
     draft = UncheckedHistograms(
         found.message, whole(_TIME), heads, negative, positive, rows, bounds, ~is_float, is_bad | is_also_bad
@@ -113,8 +113,8 @@ def written_histograms(times_ms: I64, histograms: Histograms) -> list[bytes]:
     is_custom = histograms.is_custom[rows]
     indices = np.where(is_custom, np.arange(len(rows)) - histograms.offsets[rows], np.abs(keys) - KEY_BASE)
     head = [
-        *(_real(*one) for one in zip((_COUNT_FLOAT, _SUM), heads.T[[COUNT, SUM]], strict=True)),
-        *(_real(*one) for one in zip((_THRESHOLD, _ZERO_FLOAT), heads.T[[THRESHOLD, ZERO]], strict=True)),
+        *(_real(*pair) for pair in zip((_COUNT_FLOAT, _SUM), heads.T[[COUNT, SUM]], strict=True)),
+        *(_real(*pair) for pair in zip((_THRESHOLD, _ZERO_FLOAT), heads.T[[THRESHOLD, ZERO]], strict=True)),
         _whole(_SCHEMA, _zigzag(heads[:, SCHEMA].astype(np.int64)), 1),
         _whole(_HINT, heads[:, HINT].astype(np.int64), 1),
         _whole(_TIME, times_ms, 7),

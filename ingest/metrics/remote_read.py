@@ -124,9 +124,9 @@ def written_series(
     septets = (times_ms[:, None] >> np.arange(0, 49, 7)) & 0x7F
     samples["time"] = septets | ([0x80] * 6 + [0])
     bounds = pairwise(offsets.tolist()), pairwise(before.tolist())
-    for one, (start, end), (first, last) in sorted(zip(labels, *bounds, strict=True)):
+    for label_set, (start, end), (first, last) in sorted(zip(labels, *bounds, strict=True)):
         if start < end or first < last:
-            named = b"".join([_field(1, _text(1, name) + _text(2, value)) for name, value in one])
+            named = b"".join([_field(1, _text(1, name) + _text(2, value)) for name, value in label_set])
             yield b"".join((named, samples[start:end].tobytes(), *written[first:last]))
 
 

@@ -99,7 +99,7 @@ def _version_1(message: bytes) -> SentSamples:
         values,
         histograms=histograms,
         refused=rejected,
-        metadata=[_metadata(one) for one in fields.of(3).texts()],
+        metadata=[_metadata(message) for message in fields.of(3).texts()],
         exemplars=_exemplars(others.of(3), lambda labels, count: map(_labels_of_messages, labels.runs(count, message))),
     )
 
@@ -173,7 +173,7 @@ def _exemplars(found: Fields, labels_of: Callable[[Fields, int], Iterable[Labels
     fields, count = some.inner(), len(some)
     times_ms, values = fields.of(3, VARINT).numbers(count), fields.of(2, FIXED64).bits(count).view(np.float64)
     own = [
-        tuple((_valid_utf8(name), _valid_utf8(value)) for name, value in one) for one in labels_of(fields.of(1), count)
+        tuple((_valid_utf8(name), _valid_utf8(value)) for name, value in label_set) for label_set in labels_of(fields.of(1), count)
     ]
     return list(map(Exemplar, some.message.tolist(), own, times_ms.tolist(), values.tolist()))
 
@@ -211,7 +211,7 @@ def _described(texts: list[bytes], names: I64, bounds: I64, metadata: Fields) ->
     is_name = names[::2] == texts.index(b"__name__")
     metrics = np.zeros(len(bounds) - 1, np.int64)
     metrics[np.repeat(np.arange(len(metrics)), np.diff(bounds) // 2)[is_name]] = names[1::2][is_name]
-    columns = [one.tolist() for one in (metrics[metadata.message], *about)]
+    columns = [column.tolist() for column in (metrics[metadata.message], *about)]
     for metric, kind, help_text, unit in dict.fromkeys(zip(*columns, strict=True)):
         if kind or help_text or unit:
             yield _family(texts[metric], kind, texts[help_text], texts[unit])

@@ -190,7 +190,7 @@ def _sums(vector: Vector, group_of: Grouping) -> Vector:
 def _groups(vector: Vector, group_of: Grouping) -> tuple[list[Labels], I64]:
     """Return the labels of each group, and the group number of each row."""
     numbers: dict[Labels, int] = {}
-    groups = np.array([numbers.setdefault(group_of(one), len(numbers)) for one in vector.labels], np.int64)
+    groups = np.array([numbers.setdefault(group_of(labels), len(numbers)) for labels in vector.labels], np.int64)
     return list(numbers), groups
 
 
@@ -199,7 +199,7 @@ def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Groupin
     if np.isnan(parameter).any():
         raise QueryError("Ratio value is NaN" if operation == "limit_ratio" else "Parameter value is NaN")
     if operation == "limit_ratio":
-        mask = np.array([_falls_into(one, parameter) for one in vector.labels]).reshape(vector.present.shape)
+        mask = np.array([_falls_into(labels, parameter) for labels in vector.labels]).reshape(vector.present.shape)
         present = vector.present & mask
         return vector.where(mask).selected(np.flatnonzero(present.any(axis=1)))
     members = Members(vector, group_of)
@@ -236,7 +236,7 @@ def _count_values(name: str, vector: Vector, group_of: Grouping) -> Vector:
         texts += _histogram_texts(placed.table[firsts])
     rows, steps = np.nonzero(vector.present)
     labels: dict[Labels, int] = {}
-    groups = [group_of(one) for one in vector.labels]
+    groups = [group_of(labels) for labels in vector.labels]
     pairs, pair_of = np.unique(np.stack([rows, value_of.ravel()]), axis=1, return_inverse=True)
     targets = [
         labels.setdefault(with_label(groups[row], name, texts[value]), len(labels)) for row, value in pairs.T.tolist()

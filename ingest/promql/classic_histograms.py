@@ -151,4 +151,4 @@ def _below(bounds: F64, counts: F64, limit: Scalar) -> F64:
 
 def has_label(vector: Vector, name: str) -> bool:
     """Return whether any series has the label ``name``. Always false for the metric name and ``le``."""
-    return name not in (METRIC_NAME_LABEL, _BUCKET) and any(name in dict(one) for one in vector.labels)
+    return name not in (METRIC_NAME_LABEL, _BUCKET) and any(name in dict(labels) for labels in vector.labels)

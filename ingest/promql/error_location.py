@@ -72,8 +72,8 @@ class _Locator:
 
     def __init__(self, query: str) -> None:
         self._query, self._index = query, 0
-        found = (one for one in _TOKEN.finditer(query) if one.lastgroup != "space")
-        self._tokens = [_Token(str(one.lastgroup), one[0].lower(), *one.span()) for one in found]
+        found = (match for match in _TOKEN.finditer(query) if match.lastgroup != "space")
+        self._tokens = [_Token(str(match.lastgroup), match[0].lower(), *match.span()) for match in found]
         end = self._tokens[-1].end if self._tokens else 0
         self._tokens.append(_Token("end", "", end, end))
 

@@ -165,19 +165,19 @@ class Evaluator:
             return np.concatenate([part for part in parts if isinstance(part, np.ndarray)])
         vectors = [part for part in parts if isinstance(part, Vector)]
         rows: dict[Labels, int] = {}
-        places = [[rows.setdefault(labels, len(rows)) for labels in one.labels] for one in vectors]
-        ends = np.cumsum([0, *(one.values.shape[1] for one in vectors)]).tolist()
+        places = [[rows.setdefault(labels, len(rows)) for labels in vector.labels] for vector in vectors]
+        ends = np.cumsum([0, *(vector.values.shape[1] for vector in vectors)]).tolist()
         self._check_size(len(rows), ends[-1])
         values, present = np.zeros((len(rows), ends[-1])), np.zeros((len(rows), ends[-1]), np.bool_)
-        for one, place, (first, last) in zip(vectors, places, pairwise(ends), strict=True):
-            values[place, first:last], present[place, first:last] = one.values, one.present
-        if not any(one.histograms for one in vectors):
+        for vector, place, (first, last) in zip(vectors, places, pairwise(ends), strict=True):
+            values[place, first:last], present[place, first:last] = vector.values, vector.present
+        if not any(vector.histograms for vector in vectors):
             return Vector(list(rows), values, present)
-        tables = [one.table_of(one.present) for one in vectors]
+        tables = [vector.table_of(vector.present) for vector in vectors]
         check_buckets(sum(len(table.keys) for table in tables))
         numbers, before = np.full(values.shape, -1), 0
-        for one, table, place, (first, last) in zip(vectors, tables, places, pairwise(ends), strict=True):
-            own = IndexedHistograms.of(one.is_histogram, table)
+        for vector, table, place, (first, last) in zip(vectors, tables, places, pairwise(ends), strict=True):
+            own = IndexedHistograms.of(vector.is_histogram, table)
             numbers[place, first:last], before = np.where(own.flags, own.rows + before, -1), before + len(table)
         return Vector(list(rows), values, present, IndexedHistograms(numbers, Histograms.joined(tables)))
 
@@ -277,7 +277,7 @@ class Evaluator:
             return self._latest(node, steps)
         if isinstance(node, ast.Call) and node.func.name in range_functions.OF_ONE_RANGE:
             name = node.func.name
-            return (_named(name, one) for one in self._of_range(name, node.args[0], steps))
+            return (_named(name, windows) for windows in self._of_range(name, node.args[0], steps))
         return [self._vector(node, steps)]
 
     def _stacked(self, parts: Iterable[Vector]) -> Vector:
@@ -333,7 +333,7 @@ class Evaluator:
 
     def _of_floats(self, node: Any, steps: I64, function: Callable[[Windows], Vector]) -> Vector:
         """Evaluate a range function that supports only floats. Histograms are ignored."""
-        floats = (histogram_ranges.floats_of(one, self.notes) for one in self._windows(node, steps))
+        floats = (histogram_ranges.floats_of(windows, self.notes) for windows in self._windows(node, steps))
         return self._stacked(map(function, floats)).unnamed()
 
     def _pages(
@@ -438,7 +438,7 @@ class Evaluator:
 
     def _of_values(self, name: str, arguments: Sequence[Any], steps: I64) -> Vector:
         vector = self._vector(arguments[0], steps).floats()
-        numbers = [self._scalar(one, steps) for one in arguments[1:]]
+        numbers = [self._scalar(argument, steps) for argument in arguments[1:]]
         present = vector.present
         if name == "round" and not numbers:
             numbers = [np.ones(len(steps))]
@@ -500,27 +500,27 @@ class Evaluator:
 
     def _call_quantile_over_time(self, arguments: Sequence[Any], steps: I64) -> Value:
         part = self._quantile(arguments[0], steps)
-        return self._of_floats(arguments[1], steps, lambda one: range_functions.quantile_over_time(part, one))
+        return self._of_floats(arguments[1], steps, lambda windows: range_functions.quantile_over_time(part, windows))
 
     def _call_predict_linear(self, arguments: Sequence[Any], steps: I64) -> Value:
         seconds = self._scalar(arguments[1], steps)
-        return self._of_floats(arguments[0], steps, lambda one: range_functions.predict_linear(one, seconds))
+        return self._of_floats(arguments[0], steps, lambda windows: range_functions.predict_linear(windows, seconds))
 
     def _call_double_exponential_smoothing(self, arguments: Sequence[Any], steps: I64) -> Value:
-        factors = [self._scalar(one, steps) for one in arguments[1:]]
+        factors = [self._scalar(argument, steps) for argument in arguments[1:]]
         return self._of_floats(
-            arguments[0], steps, lambda one: range_functions.double_exponential_smoothing(one, *factors)
+            arguments[0], steps, lambda windows: range_functions.double_exponential_smoothing(windows, *factors)
         )
 
     _call_holt_winters = _call_double_exponential_smoothing
 
     def _call_label_replace(self, arguments: Sequence[Any], steps: I64) -> Value:
-        target, replacement, source, regex = (self._text(one, steps) for one in arguments[1:])
+        target, replacement, source, regex = (self._text(argument, steps) for argument in arguments[1:])
         vector = self._vector(arguments[0], steps)
         return label_functions.label_replace(vector, target, replacement, source, regex)
 
     def _call_label_join(self, arguments: Sequence[Any], steps: I64) -> Value:
-        target, separator, *sources = (self._text(one, steps) for one in arguments[1:])
+        target, separator, *sources = (self._text(argument, steps) for argument in arguments[1:])
         return label_functions.label_join(self._vector(arguments[0], steps), target, separator, sources)
 
     def _call_sort(self, arguments: Sequence[Any], steps: I64) -> Value:
@@ -541,7 +541,7 @@ class Evaluator:
 
     def _sorted_by_label(self, arguments: Sequence[Any], steps: I64, *, descending: bool) -> Value:
         vector = self._vector(arguments[0], steps)
-        names = [self._text(one, steps) for one in arguments[1:]]
+        names = [self._text(argument, steps) for argument in arguments[1:]]
         return label_functions.sorted_by_label(vector, names, descending=descending) if self._can_sort() else vector
 
     def _can_sort(self) -> bool:
@@ -559,8 +559,8 @@ class Evaluator:
         if classic_histograms.has_label(vector, name):
             raise QueryError(f"the label {name} of histogram_quantiles() exists already")
         found = empty_vector(len(steps))
-        for one in arguments[2:]:
-            part = self._quantile(one, steps)
+        for argument in arguments[2:]:
+            part = self._quantile(argument, steps)
             quantile = histogram_functions.histogram_quantile(part, vector, self.notes)
             text = _float_text(float(part[0]))
             labels = [with_label(labels, name, text) for labels in quantile.labels]
@@ -568,7 +568,7 @@ class Evaluator:
         return found
 
     def _call_histogram_fraction(self, arguments: Sequence[Any], steps: I64) -> Value:
-        low, high = (self._scalar(one, steps) for one in arguments[:2])
+        low, high = (self._scalar(argument, steps) for argument in arguments[:2])
         return histogram_functions.histogram_fraction(low, high, self._vector(arguments[2], steps), self.notes)
 
 

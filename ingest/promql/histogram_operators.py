@@ -32,7 +32,7 @@ def with_histograms(
     both operands have a value. Most operators are undefined for histograms, and give no result in a cell that has a
     histogram.
     """
-    lefts, rights = (Vector(floats.labels, one.values, paired, one.histograms) for one in (left, right))
+    lefts, rights = (Vector(floats.labels, side.values, paired, side.histograms) for side in (left, right))
     is_left, is_right = lefts.is_histogram, rights.is_histogram
     found = floats.where(~(is_left | is_right))
     for kinds, cells in (

@@ -26,8 +26,8 @@ def label_replace(vector: Vector, target: str, replacement: str, source: str, re
 
 
 def _relabelled(labels: Iterable[Labels], rule: RelabelRule) -> Iterable[Labels]:
-    for one in labels:
-        changed = dict(one)
+    for label_set in labels:
+        changed = dict(label_set)
         rule.apply(changed)
         yield tuple(sorted(changed.items()))
 
@@ -35,9 +35,9 @@ def _relabelled(labels: Iterable[Labels], rule: RelabelRule) -> Iterable[Labels]
 def label_join(vector: Vector, target: str, separator: str, sources: Sequence[str]) -> Vector:
     """Set ``target`` to the values of the ``sources`` labels, joined by ``separator``."""
     _check_name(target)
-    values = [dict(one) for one in vector.labels]
-    joined = (separator.join(one.get(name, "") for name in sources) for one in values)
-    return vector.renamed(with_label(one, target, text) for one, text in zip(vector.labels, joined, strict=True))
+    values = [dict(labels) for labels in vector.labels]
+    joined = (separator.join(labels.get(name, "") for name in sources) for labels in values)
+    return vector.renamed(with_label(labels, target, text) for labels, text in zip(vector.labels, joined, strict=True))
 
 
 def _check_name(name: str) -> None:

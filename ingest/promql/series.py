@@ -149,8 +149,8 @@ class Series:
 
         If a series has a float and a histogram at the same timestamp, the histogram is retained.
         """
-        numbers = {one: row for row, one in enumerate(self.labels)}
-        targets = np.array([numbers.setdefault(one, len(numbers)) for one in labels], np.int64)
+        numbers = {label_set: row for row, label_set in enumerate(self.labels)}
+        targets = np.array([numbers.setdefault(label_set, len(numbers)) for label_set in labels], np.int64)
         sizes = np.concatenate((np.diff(self.offsets), np.diff(offsets)))
         series = np.repeat(np.concatenate((np.arange(len(self.labels)), targets)), sizes)
         times_ms = np.concatenate((self.times_ms, times_ms))
@@ -246,7 +246,7 @@ class Vector:
         Raises QueryError if two such rows have a value at the same step.
         """
         rows: dict[Labels, int] = {}
-        target = np.array([rows.setdefault(one, len(rows)) for one in labels], np.intp)
+        target = np.array([rows.setdefault(label_set, len(rows)) for label_set in labels], np.intp)
         if len(rows) == len(target):
             return Vector(list(rows), self.values, self.present, self.histograms)
         values = np.zeros((len(rows), self.values.shape[1]))
@@ -270,9 +270,9 @@ class Vector:
 def stacked(vectors: Sequence[Vector]) -> Vector:
     """Concatenate the rows of one or more vectors."""
     return Vector(
-        [labels for one in vectors for labels in one.labels],
-        np.concatenate([one.values for one in vectors]),
-        np.concatenate([one.present for one in vectors]),
+        [labels for vector in vectors for labels in vector.labels],
+        np.concatenate([vector.values for vector in vectors]),
+        np.concatenate([vector.present for vector in vectors]),
         IndexedHistograms.joined(vectors),
     )
 

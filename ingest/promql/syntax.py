@@ -105,8 +105,8 @@ def selectors(node: Any) -> Iterator[ast.VectorSelector]:
         yield node
     elif isinstance(node, ast.MatrixSelector):
         yield node.vector_selector
-    for one in _inner(node):
-        yield from selectors(one)
+    for child in _inner(node):
+        yield from selectors(child)
 
 
 def reach_ms(node: Any, lookback_ms: int) -> int | None:
@@ -125,14 +125,14 @@ def reach_ms(node: Any, lookback_ms: int) -> int | None:
         own_ms = offset_ms + milliseconds(node.range)
     elif isinstance(node, ast.Call) and node.func.name in _OF_THE_RANGE:
         return None
-    inner = [reach_ms(one, lookback_ms) for one in _inner(node)]
+    inner = [reach_ms(child, lookback_ms) for child in _inner(node)]
     return None if None in inner else own_ms + max(filter(None, inner), default=0)
 
 
 def _inner(node: Any) -> list[Any]:
     """Return the node's direct subexpressions."""
     named = [getattr(node, name, None) for name in ("expr", "param", "lhs", "rhs")]
-    return [one for one in (*named, *getattr(node, "args", ())) if one is not None]
+    return [child for child in (*named, *getattr(node, "args", ())) if child is not None]
 
 
 def milliseconds(duration: timedelta | None) -> int:
@@ -172,8 +172,8 @@ def are_of_profiles(matchers: Iterable[Matcher]) -> bool:
     Other selectors, such as ``{__name__=~".*_total"}``, match only stored metrics, because matching profile metrics too
     would require reading all profiles.
     """
-    name_matchers = (one for one in matchers if one.name == METRIC_NAME_LABEL and one.op in ("=", "=~"))
-    return any(one.value.startswith(_OF_PROFILES) for one in name_matchers)
+    name_matchers = (matcher for matcher in matchers if matcher.name == METRIC_NAME_LABEL and matcher.op in ("=", "=~"))
+    return any(matcher.value.startswith(_OF_PROFILES) for matcher in name_matchers)
 
 
 def reads_profiles(node: Any) -> bool:
@@ -183,7 +183,7 @@ def reads_profiles(node: Any) -> bool:
 
 def metric_name(selector: ast.VectorSelector) -> str:
     """Return the exact metric name that a selector requires, or an empty string if there is none."""
-    named = [one.value for one in selector.matchers.matchers if one.name == METRIC_NAME_LABEL and one.op == _EQUAL]
+    named = [matcher.value for matcher in selector.matchers.matchers if matcher.name == METRIC_NAME_LABEL and matcher.op == _EQUAL]
     return selector.name or next(iter(named), "")
 
 
@@ -216,7 +216,7 @@ def fixed_labels(node: Any) -> Labels:
     selector = node.vector_selector if isinstance(node, ast.MatrixSelector) else node
     if not isinstance(selector, ast.VectorSelector):
         return ()
-    matchers = [one for one in selector.matchers.matchers if one.name != METRIC_NAME_LABEL]
-    names = [one.name for one in matchers]
-    fixed = {one.name: one.value for one in matchers if one.op == ast.MatchOp.Equal and names.count(one.name) == 1}
+    matchers = [matcher for matcher in selector.matchers.matchers if matcher.name != METRIC_NAME_LABEL]
+    names = [matcher.name for matcher in matchers]
+    fixed = {matcher.name: matcher.value for matcher in matchers if matcher.op == ast.MatchOp.Equal and names.count(matcher.name) == 1}
     return tuple(sorted((name, value) for name, value in fixed.items() if value))

@@ -43,7 +43,7 @@ def tree(node: Any) -> dict[str, Any] | None:
             return _aggregation(node)
         case ast.BinaryExpr():
             return _binary(node)
-    return {"type": "call", "func": _function(node.func), "args": [tree(one) for one in node.args]}
+    return {"type": "call", "func": _function(node.func), "args": [tree(argument) for argument in node.args]}
 
 
 def _aggregation(node: ast.AggregateExpr) -> dict[str, Any]:
@@ -106,7 +106,7 @@ def _is_vector(node: Any) -> bool:
 def _function(function: ast.Function) -> dict[str, Any]:
     return {
         "name": function.name,
-        "argTypes": [_type(one) for one in function.arg_types],
+        "argTypes": [_type(argument_type) for argument_type in function.arg_types],
         "variadic": function.variadic,
         "returnType": _type(function.return_type),
     }
@@ -118,8 +118,8 @@ def _type(value: ast.ValueType) -> str:
 
 def _selector(node: ast.VectorSelector) -> dict[str, Any]:
     matchers = [
-        {"name": one.name, "value": one.value, "type": next(text for known, text in OPERATORS if known == one.op)}
-        for one in node.matchers.matchers
+        {"name": matcher.name, "value": matcher.value, "type": next(text for known, text in OPERATORS if known == matcher.op)}
+        for matcher in node.matchers.matchers
     ]
     if node.name:
         matchers.append({"name": METRIC_NAME_LABEL, "value": node.name, "type": "="})

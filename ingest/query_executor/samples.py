@@ -93,7 +93,7 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
     held = 0
     for part in parts:
         check_wanted()
-        deleted = [one for one in request.deleted if one.overlaps(part.min_time_ns, part.max_time_ns)]
+        deleted = [deletion for deletion in request.deleted if deletion.overlaps(part.min_time_ns, part.max_time_ns)]
         try:
             for one in part.read(matchers, *_range_ms(request), page.series_range):
                 found.append(undeleted(one.in_windows(page.end_ms, page.step_ms, page.length_ms), deleted))
@@ -159,13 +159,13 @@ def _series(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[str
     read = []
     for part in parts:
         check_wanted()
-        deleted = [one for one in request.deleted if one.overlaps(part.min_time_ns, part.max_time_ns)]
+        deleted = [deletion for deletion in request.deleted if deletion.overlaps(part.min_time_ns, part.max_time_ns)]
         try:
             labels = part.label_sets(matchers)
             if deleted:
-                left = (undeleted(one, deleted) for one in part.read(matchers, *_range_ms(request)))
-                labels = (labels_of(identity) for one in left for identity in one.series)
-            series.update(_projected(one, names) for one in labels)
+                left = (undeleted(samples, deleted) for samples in part.read(matchers, *_range_ms(request)))
+                labels = (labels_of(identity) for samples in left for identity in samples.series)
+            series.update(_projected(label_set, names) for label_set in labels)
             read.append(part.part_id)
         except StorageError as error:
             damaged.append(f"{part.part_id} {error}")

@@ -77,11 +77,11 @@ class Alertmanagers:
 
     def failures(self) -> Mapping[str, Sequence[DeliveryFailure]]:
         """Return the integrations whose last notification failed, by tenant. Tenants without failures are omitted."""
-        return {tenant: found for tenant, one in self._running.items() if (found := one.log.failures())}
+        return {tenant: found for tenant, running in self._running.items() if (found := running.log.failures())}
 
     def stop(self) -> None:
         """Stop all processes. They save their silences on exit."""
-        _stop([one.process for one in self._running.values()])
+        _stop([running.process for running in self._running.values()])
         with suppress(UnavailableError):
             for tenant in self._running:
                 records.note_running(tenant, "", "")

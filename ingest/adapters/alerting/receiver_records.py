@@ -92,10 +92,10 @@ class ReceiverState(msgspec.Struct, frozen=True):
         The explanation says why deliveries fail, since when, and what to do. A rejected notification is mentioned only
         if it belongs to one of `tenants`.
         """
-        sentences = [f"Refuses {one.name}: {why}" for one, why in self.refused.items() if one.tenant in tenants]
+        sentences = [f"Refuses {receiver.name}: {why}" for receiver, why in self.refused.items() if receiver.tenant in tenants]
         sentences += [
-            f"Notifications to {one.integration} have failed since {_time_text(one.since_ms)}: {one.cause.rstrip('.')}."
-            for one in self.undelivered
+            f"Notifications to {failure.integration} have failed since {_time_text(failure.since_ms)}: {failure.cause.rstrip('.')}."
+            for failure in self.undelivered
         ]
         if self.problem:
             failures = f"{counted(self.failures, 'message')} failed since {_time_text(self.failing_ms)}."
@@ -140,11 +140,11 @@ class ReceiverRecords:
         """Return the given receivers with their states."""
         with _redis():
             pipeline = self._client.pipeline(transaction=False)
-            for one in receivers:
-                pipeline.hgetall(RECEIVER_PREFIX + one.digest)
-                pipeline.hgetall(_rejections_key(one))
+            for receiver in receivers:
+                pipeline.hgetall(RECEIVER_PREFIX + receiver.digest)
+                pipeline.hgetall(_rejections_key(receiver))
             found = pipeline.execute()
-            return [(one, _record(*found[2 * at : 2 * at + 2])) for at, one in enumerate(receivers)]
+            return [(receiver, _record(*found[2 * at : 2 * at + 2])) for at, receiver in enumerate(receivers)]
 
     def note(self, receiver: ReceiverInfo, result: DeliveryResult, now_ms: int) -> str:
         """Record a delivery result. Return the receiver's previous error message, or "" if there was none.

@@ -41,7 +41,7 @@ def make_room(tenant: str, now_ms: int) -> None:
 
 def save(tenant: str, silence: Silence, actor: Actor) -> None:
     """Store a silence that has only equality matchers."""
-    labels = json.dumps({one.name: one.value for one in silence.matchers})
+    labels = json.dumps({matcher.name: matcher.value for matcher in silence.matchers})
     with database(UnavailableError), transaction.atomic():
         SilenceRecord.objects.create(
             id=silence.id,

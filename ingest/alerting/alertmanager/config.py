@@ -81,11 +81,11 @@ def parse_config(text: str) -> AlertmanagerConfig:
             "configuration file."
         )
     files = {} if templates is None or _is_empty(templates) else _fields(templates, "template_files")
-    if len(files) > MAX_TEMPLATES or not all(isinstance(one, yaml.ScalarNode) for one in files.values()):
+    if len(files) > MAX_TEMPLATES or not all(isinstance(node, yaml.ScalarNode) for node in files.values()):
         raise InvalidConfigError(
             f"template_files must be a mapping from file names to template text, with at most {MAX_TEMPLATES} entries."
         )
-    found = AlertmanagerConfig(config.value, {name: one.value for name, one in files.items()})
+    found = AlertmanagerConfig(config.value, {name: node.value for name, node in files.items()})
     if len(msgspec.json.encode(found)) > 2 * MAX_BYTES:  # YAML aliases can expand the document
         raise InvalidConfigError(f"The configuration has more than {MAX_BYTES} bytes.")
     return found
@@ -103,8 +103,8 @@ def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
         raise InvalidConfigError(
             f"The configuration has the unknown section {min(unknown)[:100]!r}. Valid sections: {', '.join(_SECTIONS)}."
         )
-    templates = {f"templates/{number}": one for number, one in enumerate(sorted(config.template_files.items()))}
-    sections["templates"] = yaml.SequenceNode("tag:yaml.org,2002:seq", [_plain(f"{one}/*") for one in templates])
+    templates = {f"templates/{number}": template for number, template in enumerate(sorted(config.template_files.items()))}
+    sections["templates"] = yaml.SequenceNode("tag:yaml.org,2002:seq", [_plain(f"{folder}/*") for folder in templates])
     root = yaml.MappingNode("tag:yaml.org,2002:map", [(_plain(name), node) for name, node in sections.items()])
     _reject_file_fields(root)
     return {

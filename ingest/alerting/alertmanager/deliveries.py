@@ -87,8 +87,8 @@ class DeliveryTracker:
 
     def failures(self, now_ms: int) -> tuple[DeliveryFailure, ...]:
         """Return the failures that have not expired, by name."""
-        self._failures = {name: one for name, one in self._failures.items() if now_ms - one.last_ms < EXPIRY_MS}
-        return tuple(one for _, one in sorted(self._failures.items()))
+        self._failures = {name: failure for name, failure in self._failures.items() if now_ms - failure.last_ms < EXPIRY_MS}
+        return tuple(failure for _, failure in sorted(self._failures.items()))
 
 
 def _failures_in(entry: LogEntry) -> Iterator[tuple[str, str]]:

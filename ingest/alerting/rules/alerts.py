@@ -55,7 +55,7 @@ def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, float],
 
     ``found`` has the values that the rule's expression returned at ``time_ms``.
     """
-    alerts = {labels: _present(rule, known.get(labels), labels, one, time_ms) for labels, one in found.items()}
+    alerts = {labels: _present(rule, known.get(labels), labels, sample, time_ms) for labels, sample in found.items()}
     for labels, alert in known.items():
         if labels not in found:
             left = _absent(rule, alert, time_ms)

@@ -150,8 +150,8 @@ def _needs(rule: Rule, waiting: Sequence[_Result]) -> bool:
     if not waiting:
         return False
     read = _metrics_read(rule)
-    is_full = sum(len(one.samples.times_ms) for one in waiting) >= _WRITTEN_AT_ONCE
-    return is_full or "" in read or any(one.metric in read for one in waiting)
+    is_full = sum(len(result.samples.times_ms) for result in waiting) >= _WRITTEN_AT_ONCE
+    return is_full or "" in read or any(result.metric in read for result in waiting)
 
 
 def _written(results: Sequence[_Result], write: Write, after: dict[str, RuleState]) -> bool:
@@ -161,11 +161,11 @@ def _written(results: Sequence[_Result], write: Write, after: dict[str, RuleStat
     """
     try:
         if results:
-            write([one.samples for one in results])
+            write([result.samples for result in results])
     except (RetryLaterError, QueryError) as error:
         is_rejected = isinstance(error, QueryError)
         if is_rejected and len(results) > 1:  # retry one by one to find the rejected rule
-            each = [_written([one], write, after) for one in results]
+            each = [_written([result], write, after) for result in results]
             return all(each)
         for key, rule, before, _ in results:
             if rule.is_alert:
@@ -173,7 +173,7 @@ def _written(results: Sequence[_Result], write: Write, after: dict[str, RuleStat
             else:
                 until_ms = after[key].until_ms if is_rejected else before.until_ms
                 after[key] = msgspec.structs.replace(before, until_ms=until_ms, error=str(error))
-        return is_rejected or all(one.rule.is_alert for one in results)
+        return is_rejected or all(result.rule.is_alert for result in results)
     return True
 
 
@@ -302,7 +302,7 @@ def _alerts(
                 active[tuple(sorted((*labels, ("alertstate", alert.state.value))))].append(number)
     # Expand annotations only for the last step. The annotations of catch-up steps are never shown, and expanding them
     # may run queries.
-    return tuple(_annotated(one, rule, latest[one.labels]) if one.labels in latest else one for one in known.values())
+    return tuple(_annotated(alert, rule, latest[alert.labels]) if alert.labels in latest else alert for alert in known.values())
 
 
 def _annotated(alert: Alert, rule: Rule, subject: Subject) -> Alert:
@@ -327,7 +327,7 @@ def recorded(
     values = np.concatenate([vector.values, np.zeros((len(lost), len(steps)))])
     present = np.concatenate([vector.present, np.zeros((len(lost), len(steps)), np.bool_)])
     known = set(before)
-    was_there = np.array([[one in known] for one in labels], np.bool_).reshape(-1, 1)
+    was_there = np.array([[label_set in known] for label_set in labels], np.bool_).reshape(-1, 1)
     is_over = ~present & np.concatenate([was_there, present[:, :-1]], axis=1)
     values[is_over] = STALE.view(np.float64)
     is_written = present | is_over

@@ -131,7 +131,7 @@ def parse_groups(text: str) -> tuple[Group, ...]:
 
 def _file(node: yaml.Node) -> tuple[Group, ...]:
     fields = _fields(node, _FILE, "a file of rules")
-    groups = [_group(one) for one in _items(fields.get("groups"), "groups")]
+    groups = [_group(group) for group in _items(fields.get("groups"), "groups")]
     for name, count in Counter(group.name for group in groups).items():
         if count > 1:
             raise InvalidRulesError(f"The group {name!r} occurs {count} times.")
@@ -170,7 +170,7 @@ def _group(node: yaml.Node) -> Group:
         raise _fault(fields["interval"], "interval must be at least one second")
     return Group(
         _name(fields, "name", node),
-        tuple(_rule(one) for one in rules),
+        tuple(_rule(rule) for rule in rules),
         interval_ms,
         _duration(fields.get("query_offset", fields.get("evaluation_delay"))),
         limit,
@@ -198,7 +198,7 @@ def _rule(node: yaml.Node) -> Rule:
     if not is_alert:
         if not _METRIC.fullmatch(name):
             raise _fault(fields["record"], f"{name!r} is not a valid metric name")
-        if others := sorted(one for one in _OF_ALERTS & fields.keys() if fields[one].value not in ("0s", [])):
+        if others := sorted(key for key in _OF_ALERTS & fields.keys() if fields[key].value not in ("0s", [])):
             raise _fault(fields[others[0]], f"{others[0]} is only allowed in alerting rules")
     if "expr" not in fields:
         raise _fault(node, f"{name} has no expr")

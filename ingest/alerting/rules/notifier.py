@@ -199,8 +199,8 @@ class Notifier:
         with self._changed:
             left = [pending, *self._waiting.values()]
             self._waiting.clear()
-        for one in left:
-            one.keeper.try_again()
+        for dropped in left:
+            dropped.keeper.try_again()
 
 
 class TenantNotifiers:
@@ -215,7 +215,7 @@ class TenantNotifiers:
         with self._lock:
             former = self._running.get(tenant, {})
             self._running[tenant] = {
-                one.name: former.pop(one.name) if one.name in former else Notifier(one) for one in receivers
+                receiver.name: former.pop(receiver.name) if receiver.name in former else Notifier(receiver) for receiver in receivers
             }
             for notifier in former.values():
                 notifier.close()

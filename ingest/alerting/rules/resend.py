@@ -45,7 +45,7 @@ def repeat(
 
     At startup, all firing alerts are resent, because the receivers may have restarted too.
     """
-    wanting = [one for one in notifiers if one.receiver.again_ms is not None]
+    wanting = [notifier for notifier in notifiers if notifier.receiver.again_ms is not None]
     if not wanting:
         return
     try:

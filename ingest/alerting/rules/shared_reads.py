@@ -120,7 +120,7 @@ class SharedReads:
 
     def select(self, tenant: str, alternatives: Sequence[Sequence[Matcher]], start_ms: int, end_ms: int) -> Series:
         """Like ``select`` of the tenant's source, but served from a shared read where possible."""
-        names = [one.value for one in alternatives[0] if (one.name, one.op) == (METRIC_NAME_LABEL, "=")]
+        names = [matcher.value for matcher in alternatives[0] if (matcher.name, matcher.op) == (METRIC_NAME_LABEL, "=")]
         if len(alternatives) > 1 or len(names) != 1:
             return self._source(tenant).select(alternatives, start_ms, end_ms)
         key, wanted = _Key(tenant, names[0], end_ms - start_ms, end_ms), frozenset(alternatives[0])
@@ -132,7 +132,7 @@ class SharedReads:
                 raise
             read.family.is_large = True
             return self.select(tenant, alternatives, start_ms, end_ms)
-        further = [read.satisfying(series, one) for one in wanted - read.matchers]
+        further = [read.satisfying(series, matcher) for matcher in wanted - read.matchers]
         if further:
             series = series.selected(np.array(sorted(set.intersection(*further)), np.int64))
         if read.written and series.histograms is not None:
@@ -179,7 +179,7 @@ class SharedReads:
                 with suppress(QueryError):  # another metric in the combined read has grown too large
                     self._read_with_others(key, read)
             if read.series is None:
-                matchers = sorted(read.matchers, key=lambda one: (one.name != METRIC_NAME_LABEL, one.name, one.value))
+                matchers = sorted(read.matchers, key=lambda matcher: (matcher.name != METRIC_NAME_LABEL, matcher.name, matcher.value))
                 self._store(
                     key, read, self._source(key.tenant).select([matchers], key.end_ms - key.length_ms, key.end_ms)
                 )
@@ -197,13 +197,13 @@ class SharedReads:
                     self._reads[other] = [reads[other]]
             if len(reads) == 1:
                 return
-            for one in reads:  # if this read fails, each metric is read alone next time
-                self._beside(one)[one.metric].whole_size = 0
-            names = Matcher(METRIC_NAME_LABEL, "=~", "|".join(one.metric for one in reads))
+            for request in reads:  # if this read fails, each metric is read alone next time
+                self._beside(request)[request.metric].whole_size = 0
+            names = Matcher(METRIC_NAME_LABEL, "=~", "|".join(request.metric for request in reads))
             found = self._source(key.tenant).select([[names]], key.end_ms - key.length_ms, key.end_ms)
             by_metric = _rows_by(METRIC_NAME_LABEL, found)
-            for one, own in reads.items():
-                self._store(one, own, found.selected(np.array(by_metric.get(one.metric, []), np.int64)))
+            for request, own in reads.items():
+                self._store(request, own, found.selected(np.array(by_metric.get(request.metric, []), np.int64)))
 
     def _companions(self, key: _Key) -> Iterator[tuple[_Key, Family]]:
         """Yield the other metrics to fetch in the same read as the metric of ``key``.
@@ -263,8 +263,8 @@ def _with_written(
     """Merge newly written samples into the float samples of a cached read, as an ingester would merge them."""
     numbers = {labels: row for row, labels in enumerate(read.labels)}
     columns = [(np.arange(len(numbers)).repeat(np.diff(read.offsets)), read.times_ms, read.values)]
-    for one in written:
-        own = one.where((one.times_ms > start_ms) & (one.times_ms <= end_ms))
+    for samples in written:
+        own = samples.where((samples.times_ms > start_ms) & (samples.times_ms <= end_ms))
         counts = np.diff(own.offsets)
         targets = [
             numbers.setdefault(labels, len(numbers)) if count and select_labels(matchers, labels) else -1

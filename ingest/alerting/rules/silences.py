@@ -51,14 +51,14 @@ def active_silences(body: bytes) -> list[Silence]:
     """Return the active silences in a response to ``GET /api/v2/silences``. Raises ValueError if it is malformed."""
     return [
         Silence(
-            one.id,
-            tuple(matcher.converted() for matcher in one.matchers),
-            round(one.ends_at.timestamp() * 1000),
-            one.created_by,
-            one.comment,
+            silence.id,
+            tuple(matcher.converted() for matcher in silence.matchers),
+            round(silence.ends_at.timestamp() * 1000),
+            silence.created_by,
+            silence.comment,
         )
-        for one in msgspec.json.decode(body, type=list[_ApiSilence])
-        if one.status.state == "active"
+        for silence in msgspec.json.decode(body, type=list[_ApiSilence])
+        if silence.status.state == "active"
     ]
 
 
@@ -71,7 +71,7 @@ def silence_request(silence: Silence, now_ms: int) -> bytes:
     """Return the body of ``POST /api/v2/silences`` for a silence that has only equality matchers."""
     return msgspec.json.encode(
         {
-            "matchers": [_ApiMatcher(one.name, one.value, is_regex=False) for one in silence.matchers],
+            "matchers": [_ApiMatcher(matcher.name, matcher.value, is_regex=False) for matcher in silence.matchers],
             # Alertmanager moves a past start to the present; a start that is ahead of its clock would be pending.
             "startsAt": datetime.fromtimestamp(now_ms // 1000 - 60, UTC),
             "endsAt": datetime.fromtimestamp(silence.until_ms / 1000, UTC),
@@ -83,5 +83,5 @@ def silence_request(silence: Silence, now_ms: int) -> bytes:
 
 def silence_of(labels: Texts, silences: Iterable[Silence]) -> Silence | None:
     """Return the matching silence that ends last, or None if no silence matches an alert's labels."""
-    matching = (one for one in silences if select_labels(one.matchers, labels))
-    return max(matching, key=lambda one: one.until_ms, default=None)
+    matching = (silence for silence in silences if select_labels(silence.matchers, labels))
+    return max(matching, key=lambda silence: silence.until_ms, default=None)

@@ -43,7 +43,7 @@ def bounded(text: str) -> str:
 def shown(value: object) -> str:
     """Format a value the way a Go template prints it by default."""
     if isinstance(value, Mapping):
-        return bounded(f"map[{' '.join(f'{name}:{shown(one)}' for name, one in sorted(value.items()))}]")
+        return bounded(f"map[{' '.join(f'{name}:{shown(item)}' for name, item in sorted(value.items()))}]")
     if isinstance(value, list):
         return bounded(f"[{' '.join(map(shown, value))}]")
     if isinstance(value, bool):
@@ -163,9 +163,9 @@ def printf(template: Any, *values: Any) -> str:
 
 def joined(*values: Any) -> str:
     """Implement Go's ``print``: a space is added between two operands if neither is a string."""
-    is_text = [isinstance(one, str) for one in values]
+    is_text = [isinstance(value, str) for value in values]
     blanks = [bool(at) and not (is_text[at - 1] or is_text[at]) for at in range(len(values))]
-    return "".join(" " * blank + shown(one) for blank, one in zip(blanks, values, strict=True))
+    return "".join(" " * blank + shown(value) for blank, value in zip(blanks, values, strict=True))
 
 
 def first(results: Any) -> object:

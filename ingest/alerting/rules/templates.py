@@ -111,8 +111,8 @@ def _check_call(name: str, count: int) -> None:
 
 def _arguments_of(function: Callable[..., object]) -> tuple[int, int]:
     parameters = inspect.signature(function).parameters.values()
-    single = [one for one in parameters if one.kind is not one.VAR_POSITIONAL]
-    return sum(one.default is one.empty for one in single), len(single) if len(single) == len(parameters) else MAX_CHARS
+    single = [parameter for parameter in parameters if parameter.kind is not parameter.VAR_POSITIONAL]
+    return sum(parameter.default is parameter.empty for parameter in single), len(single) if len(single) == len(parameters) else MAX_CHARS
 
 
 Scope = ChainMap[str, Any]
@@ -193,9 +193,9 @@ class _Expansion:
                 value = scope[expression.of] if isinstance(expression.of, str) else self._piped(expression.of, scope)
                 for number, name in enumerate(expression.names, 1):
                     given = expression.arguments if number == len(expression.names) else ()
-                    value = _field(value, name, [self._value(one, scope) for one in given])
+                    value = _field(value, name, [self._value(argument, scope) for argument in given])
             case Call():
-                value = self._call(expression.name, (self._value(one, scope) for one in expression.arguments))
+                value = self._call(expression.name, (self._value(argument, scope) for argument in expression.arguments))
         return bounded(value) if isinstance(value, str) else value
 
     def _call(self, name: str, arguments: Iterable[Any]) -> Any:
@@ -223,7 +223,7 @@ def _entries(value: Any) -> Iterable[tuple[object, object]]:
 def _assign(pipeline: Pipeline, values: tuple[object, object], scope: Scope) -> None:
     """Assign a pair of values to the pipeline's variables. If there is only one variable, it gets the second value."""
     for name, value in zip(reversed(pipeline.variables), reversed(values), strict=False):
-        owner = scope if pipeline.declares else next((one for one in scope.maps if name in one), scope)
+        owner = scope if pipeline.declares else next((variables for variables in scope.maps if name in variables), scope)
         owner[name] = value
 
 

@@ -60,8 +60,8 @@ def get(call: RpcCall, request: messages.AdHocProfilesGetRequest) -> RpcResponse
 def list_all(call: RpcCall, _request: messages.AdHocProfilesListRequest) -> RpcResponse:
     """List the uploads of the tenant, the newest first."""
     response = messages.AdHocProfilesListResponse()
-    for one in pages.get_adhoc_profiles().all(call.tenant):
-        response.profiles.add(id=one.key, name=one.name, uploaded_at=one.uploaded_at_ms)
+    for profile in pages.get_adhoc_profiles().all(call.tenant):
+        response.profiles.add(id=profile.key, name=profile.name, uploaded_at=profile.uploaded_at_ms)
     return RpcResponse(MessageBody(response))
 
 
@@ -130,11 +130,11 @@ def _found(entry: AdHocUpload, profiles: tuple[UploadedProfile, ...], chosen: st
 
 
 def _types(profiles: tuple[UploadedProfile, ...]) -> list[str]:
-    return list(dict.fromkeys(one.profile_type.sample_type for one in profiles))
+    return list(dict.fromkeys(profile.profile_type.sample_type for profile in profiles))
 
 
 def _of_type(profiles: tuple[UploadedProfile, ...], name: str) -> UploadedProfile:
-    return next(one for one in profiles if one.profile_type.sample_type == name)
+    return next(profile for profile in profiles if profile.profile_type.sample_type == name)
 
 
 def _nodes(tenant: str, request: Any) -> int:

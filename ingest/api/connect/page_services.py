@@ -51,8 +51,8 @@ def feature_flags(_call: RpcCall, _request: capabilities_pb2.GetFeatureFlagsRequ
 def get_settings(call: RpcCall, _request: settings_pb2.GetSettingsRequest) -> RpcResponse:
     """List the tenant's UI settings."""
     response = settings_pb2.GetSettingsResponse()
-    for one in pages.get_page_settings().all(call.tenant):
-        response.settings.add(name=one.name, value=one.value, modifiedAt=one.modified_at_ms)
+    for setting in pages.get_page_settings().all(call.tenant):
+        response.settings.add(name=setting.name, value=setting.value, modifiedAt=setting.modified_at_ms)
     return RpcResponse(MessageBody(response))
 
 

@@ -39,14 +39,14 @@ def profile_types(call: RpcCall, request: querier_pb2.ProfileTypesRequest) -> Rp
         return RpcResponse(MessageBody(querier_pb2.ProfileTypesResponse()))
     result = processes.get_querier().profile_types(call.tenants, request.start, request.end)
     response = querier_pb2.ProfileTypesResponse()
-    for one in result.value:
+    for profile_type in result.value:
         response.profile_types.add(
-            ID=one.id,
-            name=one.name,
-            sample_type=one.sample_type,
-            sample_unit=one.sample_unit,
-            period_type=one.period_type,
-            period_unit=one.period_unit,
+            ID=profile_type.id,
+            name=profile_type.name,
+            sample_type=profile_type.sample_type,
+            sample_unit=profile_type.sample_unit,
+            period_type=profile_type.period_type,
+            period_unit=profile_type.period_unit,
         )
     return RpcResponse(MessageBody(response), result.sources)
 
@@ -98,7 +98,7 @@ def get_profile_stats(call: RpcCall, _request: types_pb2.GetProfileStatsRequest)
 
 def analyze_query(call: RpcCall, request: querier_pb2.AnalyzeQueryRequest) -> RpcResponse:
     """Estimate how much data a query would read. In ``query``, the metric name may be a profile type."""
-    matchers = tuple(_with_type(one) for one in all_of([request.query])) if request.query.strip() else ()
+    matchers = tuple(_with_type(selector) for selector in all_of([request.query])) if request.query.strip() else ()
     result = processes.get_querier().cost(Selection(call.tenants, matchers, None, request.start, request.end))
     cost = result.value
     scopes = [_scope("Short term storage", cost.ingesters), _scope("Long term storage", cost.bucket)]

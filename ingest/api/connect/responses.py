@@ -165,11 +165,11 @@ class SeriesBody:
 
     def proto(self) -> bytes:
         """Serialize as binary protobuf."""
-        return b"".join(_field(_LABELS_SET_FIELD, one) for one in self._each_once(_label_proto))
+        return b"".join(_field(_LABELS_SET_FIELD, encoded) for encoded in self._each_once(_label_proto))
 
     def json(self) -> bytes:
         """Return canonical JSON."""
-        found = [b'{"labels":[' + one[1:] + b"]}" if one else b"{}" for one in self._each_once(_label_json)]
+        found = [b'{"labels":[' + encoded[1:] + b"]}" if encoded else b"{}" for encoded in self._each_once(_label_json)]
         return b'{"labelsSet":[' + b",".join(found) + b"]}" if found else b"{}"
 
     def _each_once(self, write: Callable[[str, str], bytes]) -> Iterable[bytes]:

@@ -73,14 +73,14 @@ def _choice(request: Any) -> SampleFilter:
     spans = _ids(request, _SPANS, _SPAN_ID, "a span id of 16 hex digits") if _SPANS in fields else ()
     if traces and spans:
         raise invalid("trace_id_selector and span_selector cannot be used together.")
-    if any(not any(one) for one in (*traces, *spans)):
+    if any(not any(identifier) for identifier in (*traces, *spans)):
         raise invalid("A trace id or span id must not be all zeros.")
     stacks = request.stack_trace_selector if _STACKS in fields else types_pb2.StackTraceSelector()
     return SampleFilter(
         profile_ids=profile_ids,
-        spans=tuple(int.from_bytes(one, "big") for one in spans),
+        spans=tuple(int.from_bytes(span_id, "big") for span_id in spans),
         traces=traces,
-        call_site=tuple(one.name for one in stacks.call_site),
+        call_site=tuple(location.name for location in stacks.call_site),
         keep_locations=stacks.go_pgo.keep_locations,
         aggregate_callees=stacks.go_pgo.aggregate_callees,
         frame_filter=_frame_filter(stacks.frame_filter),

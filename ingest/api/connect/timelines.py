@@ -71,8 +71,8 @@ def select_series(call: RpcCall, request: querier_pb2.SelectSeriesRequest) -> Rp
 
 def _with_exemplars(lines: Sequence[TimeSeries]) -> Body:
     response = TimelineBody(lines).message()
-    for line, one in zip(lines, response.series, strict=True):
-        for point, exemplar in zip(one.points, line.exemplars or (), strict=True):
+    for line, series in zip(lines, response.series, strict=True):
+        for point, exemplar in zip(series.points, line.exemplars or (), strict=True):
             if exemplar is not None:
                 _add_exemplar(point, exemplar)
     return MessageBody(response)

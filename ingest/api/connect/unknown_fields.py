@@ -64,26 +64,26 @@ def check_unknown_fields(message: Message, codec: Codec, body: bytes) -> tuple[t
     found = list(_in_message(message, ()))
     if codec is Codec.JSON:
         found += _in_json(msgspec.json.decode(body), message.DESCRIPTOR, ())
-    if one := next((one for one in found if one.is_format), None):
+    if one := next((unknown for unknown in found if unknown.is_format), None):
         text = f"{one.name} {repr(one.value)[:_MAX_SHOWN_CHARS]} is not implemented. Omit it to get a flame graph."
         raise ConnectError(ConnectCode.UNIMPLEMENTED, text)
-    if one := next((one for one in found if one.is_filter), None):
+    if one := next((unknown for unknown in found if unknown.is_filter), None):
         raise invalid(f"This method cannot filter by {one.name[:_MAX_SHOWN_CHARS]!r}. Remove it from the request.")
-    return ignored_header(one.name for one in found)
+    return ignored_header(unknown.name for unknown in found)
 
 
 def _in_message(message: Message, path: tuple[str, ...]) -> Iterator[_Unknown]:
     for unknown in islice(UnknownFieldSet(message), _MAX_UNKNOWN_NUMBERS):
         yield _Unknown(message.DESCRIPTOR, (*path, str(unknown.field_number)), None)
     for field, value in message.ListFields():
-        for one in value if field.is_repeated else (value,):
+        for item in value if field.is_repeated else (value,):
             if field.message_type is not None:
-                yield from _in_message(one, (*path, field.json_name))
-            elif field.enum_type is not None and one not in field.enum_type.values_by_number:
+                yield from _in_message(item, (*path, field.json_name))
+            elif field.enum_type is not None and item not in field.enum_type.values_by_number:
                 if field.enum_type is not _FORMATS:
                     known = ", ".join(field.enum_type.values_by_name)
-                    raise invalid(f"{field.name} {one} is not known. Use one of {known}.")
-                yield _Unknown(message.DESCRIPTOR, (*path, field.json_name), one)
+                    raise invalid(f"{field.name} {item} is not known. Use one of {known}.")
+                yield _Unknown(message.DESCRIPTOR, (*path, field.json_name), item)
 
 
 def _in_json(document: dict[str, Any], descriptor: Descriptor, path: tuple[str, ...]) -> Iterator[_Unknown]:
@@ -95,11 +95,11 @@ def _in_json(document: dict[str, Any], descriptor: Descriptor, path: tuple[str, 
         if (field := fields.get(name)) is None:
             yield _Unknown(descriptor, (*path, name), value)
             continue
-        for one in value if field.is_repeated else (value,):
-            if field.message_type is not None and isinstance(one, dict):
-                yield from _in_json(one, field.message_type, (*path, field.json_name))
-            elif field.enum_type is not None and _is_name(one) and one not in field.enum_type.values_by_name:
-                yield _Unknown(descriptor, (*path, field.json_name), one)
+        for item in value if field.is_repeated else (value,):
+            if field.message_type is not None and isinstance(item, dict):
+                yield from _in_json(item, field.message_type, (*path, field.json_name))
+            elif field.enum_type is not None and _is_name(item) and item not in field.enum_type.values_by_name:
+                yield _Unknown(descriptor, (*path, field.json_name), item)
 
 
 def _is_name(value: object) -> bool:

@@ -101,7 +101,7 @@ def _push(request: HttpRequest) -> HttpResponse:
         converted = _converted(body, environ.get("CONTENT_TYPE", ""), limits)
         if isinstance(converted, Rejection):
             return _unread(origin, converted, responses.status_of_conversion(converted, BodyFormat.FORM))
-        result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted])
+        result = store(origin, [RawSeries(profile.labels, (profile.pprof,)) for profile in converted])
     return responses.ingest_response(result, BodyFormat.FORM)
 
 

@@ -102,9 +102,9 @@ def _convert_and_store(
         return _unread(origin, converted, responses.status_of_conversion(converted, body_format))
     if not converted:
         return responses.stored("")
-    result = store(origin, [RawSeries(one.labels, one.stored) for one in converted])
+    result = store(origin, [RawSeries(profile.labels, profile.stored) for profile in converted])
     response = responses.ingest_response(result, body_format)
-    if notes := dict.fromkeys(note for one in converted for note in one.notes):
+    if notes := dict.fromkeys(note for profile in converted for note in profile.notes):
         response["Phlare-Notes"] = " ".join(notes)
     return response
 

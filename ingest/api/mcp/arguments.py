@@ -165,10 +165,10 @@ def typed(selection: Selection, wanted: str) -> Selection:
     :func:`_type_priority` decides.
     """
     ids = complete(processes.get_querier().label_values(selection, LABEL_PROFILE_TYPE))
-    types = [one for one in map(parse_profile_type, ids) if isinstance(one, ProfileType)]
+    types = [profile_type for profile_type in map(parse_profile_type, ids) if isinstance(profile_type, ProfileType)]
     if not types:
         raise ToolError(_nothing_there(selection))
-    fitting = [one for one in types if wanted.strip().lower() in one.id.lower()]
+    fitting = [profile_type for profile_type in types if wanted.strip().lower() in profile_type.id.lower()]
     if not fitting:
         raise ToolError(
             f"The service has no profile type {wanted[:100]!r}. Available types: {', '.join(map(short_type, types))}."

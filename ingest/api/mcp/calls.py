@@ -39,16 +39,16 @@ def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
     selector = selector_text(matchers)
     report = TextBuilder(caller.link("calls", query=selector, from_=sel.start_ms, until=sel.end_ms))
     report.add(f"{shown(selector)}, {span(table.start_ms, table.end_ms)}")
-    report.add(*(shown(one, _NOTE_CHARS) for one in table.notes))
+    report.add(*(shown(note, _NOTE_CHARS) for note in table.notes))
     if not table.rows:
         report.add("top_functions and compare work without call counts.")
         return report
     report.add(f"{share(round(table.outside_ns), round(table.cpu_ns))} of the CPU time is outside any call.")
-    report.add(*([ROUGH_NOTE] if any(one.is_rough for one in table.rows) else []))
+    report.add(*([ROUGH_NOTE] if any(row.is_rough for row in table.rows) else []))
     release = table.release
     change = "" if release is None else f" | from release {shown(release.before)} to {shown(release.value)}"
     report.add(f"label=name | calls per second | {' | '.join(f'{title} per call' for title in MEAN_TITLES)}{change}")
-    for one in table.rows:
-        name = f"{one.label}={shown(one.name)}" if one.label else one.title
-        report.add(" | ".join(filter(None, (name, *one.figures, one.change_text))))
+    for row in table.rows:
+        name = f"{row.label}={shown(row.name)}" if row.label else row.title
+        report.add(" | ".join(filter(None, (name, *row.figures, row.change_text))))
     return report

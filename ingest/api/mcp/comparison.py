@@ -62,7 +62,7 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
     assert after.profile_type is not None
     before = typed(_base_of(caller, args, after), after.profile_type.id)
     found = complete(get_comparer().compare(before, after, _SMALLEST_CHANGE))
-    first, *others = (shown(one, _SENTENCE_CHARS) for one in summary_lines(found, after.profile_type, _SMALLEST_CHANGE))
+    first, *others = (shown(line, _SENTENCE_CHARS) for line in summary_lines(found, after.profile_type, _SMALLEST_CHANGE))
     report = TextBuilder(_link(caller, before, after))
     report.add(
         first,
@@ -83,8 +83,8 @@ def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
     ``after`` is the other side of the comparison. Values that the arguments omit are derived from ``after``.
     """
     matchers = matchers_of(args.base) or after.matchers
-    if not any(one.name == LABEL_SERVICE_NAME for one in matchers):
-        matchers = (*(one for one in after.matchers if one.name == LABEL_SERVICE_NAME), *matchers)
+    if not any(matcher.name == LABEL_SERVICE_NAME for matcher in matchers):
+        matchers = (*(matcher for matcher in after.matchers if matcher.name == LABEL_SERVICE_NAME), *matchers)
     length_ms = after.end_ms - after.start_ms
     is_earlier = selector_text(matchers) == selector_text(after.matchers)
     start_ms, end_ms = (
@@ -110,7 +110,7 @@ def _link(caller: Caller, before: Selection, after: Selection) -> str:
     assert after.profile_type is not None
     sides = {
         f"{side}_{name}": value
-        for side, one in (("left", before), ("right", after))
-        for name, value in (("query", selector_text(one.matchers)), ("from", one.start_ms), ("until", one.end_ms))
+        for side, selection in (("left", before), ("right", after))
+        for name, value in (("query", selector_text(selection.matchers)), ("from", selection.start_ms), ("until", selection.end_ms))
     }
     return caller.link("diff", type=after.profile_type.id, **sides)

@@ -85,7 +85,7 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
         return report
     report.add(_largest_change(points), *notes, "Start of the step (UTC), self, total:")
     report.add(
-        *(f"{format_time(one.start_ms)} {part(one.own, one.whole)} {part(one.total, one.whole)}" for one in points)
+        *(f"{format_time(point.start_ms)} {part(point.own, point.whole)} {part(point.total, point.whole)}" for point in points)
     )
     return report
 
@@ -140,9 +140,9 @@ def _from_rollups(selection: Selection, function: str) -> tuple[list[Point], lis
         )
     )
     points = [
-        Point(one.timestamp_ms, one.self_value, one.total_value, one.whole)
+        Point(point.timestamp_ms, point.self_value, point.total_value, point.whole)
         for line in found.lines
-        for one in line.points
+        for point in line.points
     ]
     notes = (
         (
@@ -152,13 +152,13 @@ def _from_rollups(selection: Selection, function: str) -> tuple[list[Point], lis
         ("Totals may be too high for: {}. Percentages are still valid.", found.repeated),
     )
     return points, [
-        text.format("; ".join(span(one.from_ms, one.until_ms) for one in spans[:5])) for text, spans in notes if spans
+        text.format("; ".join(span(interval.from_ms, interval.until_ms) for interval in spans[:5])) for text, spans in notes if spans
     ]
 
 
 def _largest_change(points: Sequence[Point]) -> str:
     """Return the step at which the share of a function changed most."""
-    shares = [100 * one.total / one.whole if one.whole else 0.0 for one in points]
+    shares = [100 * point.total / point.whole if point.whole else 0.0 for point in points]
     changes = [after - before for before, after in pairwise(shares)]
     at = max(range(len(changes)), key=lambda number: abs(changes[number]), default=None)
     if at is None or abs(changes[at]) < _MIN_CHANGE:

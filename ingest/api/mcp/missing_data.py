@@ -96,10 +96,10 @@ def _pushes(tenant: str, matchers: tuple[Matcher, ...]) -> list[str]:
         rows = get_inbox().rows(tenant)
     except UnavailableError as error:
         return [f"The push inbox cannot be read: {error}"]
-    services = [one for one in matchers if one.name == LABEL_SERVICE_NAME]
+    services = [matcher for matcher in matchers if matcher.name == LABEL_SERVICE_NAME]
     # A push that was rejected before parsing has no service name, so it may belong to the service whose data is
     # missing.
-    rows = [row for row in rows if all(one.matches(_service(row)) for one in services) or not _service(row)]
+    rows = [row for row in rows if all(matcher.matches(_service(row)) for matcher in services) or not _service(row)]
     if not rows:
         return ["No recent push arrived: the agent is not running, or sends to another URL or tenant."]
     trouble = [row for row in rows if row.document["verdict"] != PushStatus.ACCEPTED or row.document["suspects"]]

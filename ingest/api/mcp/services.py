@@ -41,8 +41,8 @@ def list_services(caller: Caller, args: ListServices) -> TextBuilder:
     querier = processes.get_querier()
     names = (LABEL_SERVICE_NAME, LABEL_PROFILE_TYPE, *settings.INGEST.rollup_labels)
     found: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
-    for one in complete(querier.series(everything, names)):
-        labels = dict(one)
+    for series in complete(querier.series(everything, names)):
+        labels = dict(series)
         service = labels.pop(LABEL_SERVICE_NAME, "")
         for name, value in labels.items():
             found[service][name].add(value)
@@ -79,12 +79,12 @@ def _last_data(everything: Selection, services: list[str]) -> dict[str, int]:
     step_ms = max(_MIN_STEP_MS, (everything.end_ms - everything.start_ms) // _STEPS)
     selection = replace(everything, matchers=matchers)
     lines = complete(querier.select_series(selection, step_ms, (LABEL_SERVICE_NAME,), None, False))
-    last = {dict(one.labels).get(LABEL_SERVICE_NAME, ""): one.timestamps_ms[-1] for one in lines}
+    last = {dict(series.labels).get(LABEL_SERVICE_NAME, ""): series.timestamps_ms[-1] for series in lines}
     return {service: min(last.get(service, everything.start_ms), everything.end_ms) for service in ended}
 
 
 def _types(ids: set[str]) -> str:
-    types = [one for one in map(parse_profile_type, sorted(ids)) if isinstance(one, ProfileType)]
+    types = [profile_type for profile_type in map(parse_profile_type, sorted(ids)) if isinstance(profile_type, ProfileType)]
     return ", ".join(map(short_type, types))
 
 

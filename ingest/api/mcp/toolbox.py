@@ -200,7 +200,7 @@ class Tools:
 
         Errors are returned as results, so that the model can read them and correct its call.
         """
-        tool = next((one for one in TOOLS if one.name == name), None)
+        tool = next((tool for tool in TOOLS if tool.name == name), None)
         if tool is None:
             return None
         try:

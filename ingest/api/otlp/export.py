@@ -44,7 +44,7 @@ def export(origin: PushOrigin, data: bytes) -> otlp_pb2.ExportProfilesServiceRes
         raise rejection_error(converted)
     _record_rejections(origin, converted)
     if converted.profiles:
-        result = store(origin, [RawSeries(one.labels, (one.pprof,)) for one in converted.profiles])
+        result = store(origin, [RawSeries(profile.labels, (profile.pprof,)) for profile in converted.profiles])
         return _response(converted, result)
     if converted.rejected:
         raise rejection_error(Rejection(converted.rejected[0][1].reason, _described(converted, {})))
@@ -53,7 +53,7 @@ def export(origin: PushOrigin, data: bytes) -> otlp_pb2.ExportProfilesServiceRes
 
 def _record_rejections(origin: PushOrigin, converted: ConvertedRequest) -> None:
     """Count and log the profiles that could not be converted, once per reason."""
-    for rejection in {one.reason: one for _, one in converted.rejected}.values():
+    for rejection in {rejection.reason: rejection for _, rejection in converted.rejected}.values():
         reject_unread(origin, rejection)
 
 
@@ -86,7 +86,7 @@ def _partial(count: int, message: str) -> otlp_pb2.ExportProfilesServiceResponse
 def _described(converted: ConvertedRequest, rejected: dict[int, Rejection]) -> str:
     """List the rejected profiles of a request with their reasons."""
     bad = sorted({**rejected, **dict(converted.rejected)}.items())
-    named = [f"profile {number}: {one.reason.value}: {one.message}" for number, one in bad[:_MAX_NAMED]]
+    named = [f"profile {number}: {rejection.reason.value}: {rejection.message}" for number, rejection in bad[:_MAX_NAMED]]
     if len(bad) > _MAX_NAMED:
         named.append(f"and {len(bad) - _MAX_NAMED} more")
     return f"{len(bad)} of {converted.profile_count} profiles were not stored: " + "; ".join(named)
@@ -115,9 +115,9 @@ def export_metrics(origin: PushOrigin, data: bytes) -> otlp_metrics_pb2.ExportMe
         raise push_error(result)
     if not bad and not warnings:
         return otlp_metrics_pb2.ExportMetricsServiceResponse()
-    message = "; ".join([*(f"{sum(one.dropped.values())} {one.reason}: {one.message}" for one in bad), *warnings])
+    message = "; ".join([*(f"{sum(rejection.dropped.values())} {rejection.reason}: {rejection.message}" for rejection in bad), *warnings])
     partial = otlp_metrics_pb2.ExportMetricsPartialSuccess(
-        rejected_data_points=sum(sum(one.dropped.values()) for one in bad),
+        rejected_data_points=sum(sum(rejection.dropped.values()) for rejection in bad),
         error_message=message[:MAX_MESSAGE_CHARS].encode("utf-8", "replace").decode(),
     )
     return otlp_metrics_pb2.ExportMetricsServiceResponse(partial_success=partial)

@@ -44,7 +44,7 @@ def metrics_of(body: bytes) -> bytes | Rejection:
         document = _document(body)
         found = [document]
         for names in _TO_METRICS:
-            found = [inner for one in found for inner in _list_of(one, *names)]
+            found = [inner for item in found for inner in _list_of(item, *names)]
         for metric, kind in product(found, _WITH_EXEMPLARS):
             for point in _objects(metric, kind, "dataPoints", "data_points"):
                 for exemplar in _list_of(point, "exemplars"):
@@ -101,7 +101,7 @@ def _list_of(document: dict[str, Any], *names: str) -> list[dict[str, Any]]:
     objects are skipped here; the decoder rejects them later.
     """
     found = next((document[name] for name in names if name in document), None)
-    return [one for one in found if isinstance(one, dict)] if isinstance(found, list) else []
+    return [item for item in found if isinstance(item, dict)] if isinstance(found, list) else []
 
 
 def _rename(document: dict[str, Any], old: str, new: str) -> None:

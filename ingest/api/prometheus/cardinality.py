@@ -139,5 +139,5 @@ def _entries(counts: Mapping[str, int], top: int, name: str, value: str) -> list
 
     ``top`` is the number of entries. ``name`` and ``value`` are the keys to use in each object.
     """
-    ordered = sorted(counts.items(), key=lambda one: (-one[1], one[0]))
+    ordered = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
     return [{name: key, value: count} for key, count in ordered[:top]]

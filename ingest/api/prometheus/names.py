@@ -26,9 +26,9 @@ def unescaped(name: str) -> str:
     unchanged.
     """
     found = list(_ESCAPED.finditer(name.removeprefix("U__")))
-    if not name.startswith("U__") or sum(len(one[0]) for one in found) != len(name) - 3:
+    if not name.startswith("U__") or sum(len(match[0]) for match in found) != len(name) - 3:
         return name
-    return "".join([_character(one) for one in found])
+    return "".join([_character(match) for match in found])
 
 
 def _character(found: re.Match[str]) -> str:

@@ -187,7 +187,7 @@ def _column(numbers: F64) -> Any:
 def _joined(*parts: Any) -> Any:
     """Concatenate Arrow string arrays and constant byte strings element by element."""
     return pc.binary_join_element_wise(
-        *(pa.scalar(one, _TEXTS) if isinstance(one, bytes) else one for one in (*parts, b""))
+        *(pa.scalar(part, _TEXTS) if isinstance(part, bytes) else part for part in (*parts, b""))
     )
 
 

@@ -219,7 +219,7 @@ class GroupView(_ConfigView):
         """
         address = f"{first}/{rest}"
         groups = [(stored.namespace, stored.group.name) for stored in groups_of((self.tenant(),))]
-        found: set[tuple[str, str | None]] = {one for one in groups if "/".join(one) == address}
+        found: set[tuple[str, str | None]] = {group for group in groups if "/".join(group) == address}
         found |= {(namespace, None) for namespace, _ in groups if namespace == address}
         if len(found) > 1:
             raise BadParameterError(f"{address} matches several namespaces or groups; rename one of them")
@@ -271,7 +271,7 @@ def _rule(group: Group, rule: Rule, state: RuleState, tenant: str, with_alerts: 
     return {
         **document,
         "type": "alerting",
-        "state": next((one for one in ("firing", "pending") if one in found), "inactive"),
+        "state": next((state for state in ("firing", "pending") if state in found), "inactive"),
         "duration": rule.for_ms / 1000,
         "keepFiringFor": rule.keep_firing_ms / 1000,
         "annotations": dict(rule.annotations),

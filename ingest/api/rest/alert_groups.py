@@ -80,7 +80,7 @@ class AlertGroupsView(ApiView):
         return self.shown(
             {
                 "groups": [_group(group) for group in found.groups],
-                "silences": [silence_document(one) for one in found.silences],
+                "silences": [silence_document(silence) for silence in found.silences],
                 "may_silence": all(caller.may(tenant, Scope.ADMIN) for tenant in self.tenants()),
                 "silences_problem": found.silences_problem,
             }
@@ -88,15 +88,15 @@ class AlertGroupsView(ApiView):
 
 
 def _group(group: AlertGroup) -> dict[str, Any]:
-    labels = common_pairs([one.alert.labels for one in group.alerts])
-    annotations = common_pairs([one.alert.annotations for one in group.alerts])
+    labels = common_pairs([member.alert.labels for member in group.alerts])
+    annotations = common_pairs([member.alert.annotations for member in group.alerts])
     return {
         "id": group.id,
         "name": group.rule.name,
         "query": group.rule.expr,
         "labels": labels,
         "annotations": annotations,
-        "alerts": [_alert(one, labels, annotations, shown_tenant(group.tenant)) for one in group.alerts],
+        "alerts": [_alert(member, labels, annotations, shown_tenant(group.tenant)) for member in group.alerts],
     }
 
 

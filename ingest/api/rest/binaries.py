@@ -48,4 +48,4 @@ class BinariesView(ApiView):
     @extend_schema(operation_id="binaries", responses={200: BinariesResponse, 400: ErrorResponse, 503: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
         """List the native binaries that have uploaded debug information, or that appear in flame graphs without it."""
-        return json_response({"binaries": [asdict(one) for one in get_debug_uploads().all(self.tenant())]})
+        return json_response({"binaries": [asdict(upload) for upload in get_debug_uploads().all(self.tenant())]})

@@ -66,7 +66,7 @@ class ReleaseCostsResponse(serializers.Serializer):
     before = PerCallResponse()
     after = PerCallResponse()
     verdict = serializers.ChoiceField(
-        choices=[one.value for one in CostVerdict],
+        choices=[verdict.value for verdict in CostVerdict],
         help_text="Whether failures, CPU time, queries or duration changed significantly.",
     )
     grown = serializers.ListField(child=serializers.CharField(), help_text="The measures that grew significantly.")
@@ -93,7 +93,7 @@ class CallsResponse(shapes.QueryResponse):
     """The routes and tasks of a service, most CPU time first."""
 
     source = serializers.ChoiceField(
-        choices=[one.value for one in CallSource],
+        choices=[source.value for source in CallSource],
         help_text="Source of the call counts. If it is `none`, `notes` explains why.",
     )
     from_ms = serializers.IntegerField(help_text="Start of the data within the requested range.")

@@ -62,7 +62,7 @@ class FindingResponse(serializers.Serializer):
     """
 
     function = serializers.CharField()
-    change = serializers.ChoiceField(choices=[one.value for one in ChangeKind])
+    change = serializers.ChoiceField(choices=[kind.value for kind in ChangeKind])
     left_share = serializers.FloatField()
     right_share = serializers.FloatField()
     points = serializers.FloatField(help_text="Difference in percentage points.")
@@ -219,7 +219,7 @@ class CompareResponse(ValuesResponse):
     named = serializers.ListField(
         child=serializers.CharField(), help_text="The functions that the summary sentence mentions, in order."
     )
-    verdict = serializers.ChoiceField(choices=[one.value for one in ComparisonVerdict])
+    verdict = serializers.ChoiceField(choices=[verdict.value for verdict in ComparisonVerdict])
     why_unsure = serializers.CharField(
         help_text="Why the result is inconclusive. Empty unless the verdict is `unsure`."
     )

@@ -31,7 +31,7 @@ class ConfigurationView(ApiView):
     @extend_schema(operation_id="configuration", responses=_RESPONSES)
     def get(self, request: Request) -> HttpResponse:
         """Return every setting with its value. Secrets and passwords in URLs are redacted."""
-        return _yaml((one.name, one.value) for one in settings.PHLARE_ENVIRONMENT.in_force())
+        return _yaml((setting.name, setting.value) for setting in settings.PHLARE_ENVIRONMENT.in_force())
 
 
 @audience(Audience.STAFF)
@@ -43,7 +43,7 @@ class ConfigurationDiffView(ApiView):
     @extend_schema(operation_id="configurationDiff", responses=_RESPONSES)
     def get(self, request: Request) -> HttpResponse:
         """Return the settings that were set explicitly."""
-        return _yaml((one.name, one.value) for one in settings.PHLARE_ENVIRONMENT.in_force() if one.is_set)
+        return _yaml((setting.name, setting.value) for setting in settings.PHLARE_ENVIRONMENT.in_force() if setting.is_set)
 
 
 @audience(Audience.STAFF)
@@ -55,7 +55,7 @@ class ConfigurationDefaultView(ApiView):
     @extend_schema(operation_id="configurationDefault", responses=_RESPONSES)
     def get(self, request: Request) -> HttpResponse:
         """Return every setting with its default."""
-        return _yaml((one.name, one.default) for one in settings.PHLARE_ENVIRONMENT.in_force())
+        return _yaml((setting.name, setting.default) for setting in settings.PHLARE_ENVIRONMENT.in_force())
 
 
 def _yaml(pairs: Iterable[tuple[str, str]]) -> HttpResponse:

@@ -164,7 +164,7 @@ class CostsView(ApiView):
         query = cost_query(self.tenants(), self.read_query(CostsQuery))
         found = cost_report(processes.get_querier(), query)
         report = found.value
-        lists = {name: [_row(row) for row in one.rows] for name, one in report.lists.items()}
+        lists = {name: [_row(row) for row in cost_list.rows] for name, cost_list in report.lists.items()}
         if "callers" in lists:
             names = list(CallerResponse().fields)
             lists["callers"] = [{name: row[name] for name in names} for row in lists["callers"]]
@@ -175,7 +175,7 @@ class CostsView(ApiView):
             cores=report.cores,
             service_count=report.service_count,
             chosen=None if report.chosen is None else _row(report.chosen),
-            counts={name: one.count for name, one in report.lists.items()},
+            counts={name: cost_list.count for name, cost_list in report.lists.items()},
             **lists,
         )
 

@@ -43,7 +43,7 @@ _OTLP_SOURCE_BYTES = 1 << 26
 #: Media types of exports. The binary type comes first, because generated clients use the first media type for every
 #: format.
 _CONTENT_TYPES = sorted(
-    {one.content_type.partition(";")[0] for one in EXPORTERS.values()}, key=lambda kind: (kind != _BYTES, kind)
+    {exporter.content_type.partition(";")[0] for exporter in EXPORTERS.values()}, key=lambda kind: (kind != _BYTES, kind)
 )
 _SHAPES = {"application/json": OpenApiTypes.OBJECT}
 
@@ -177,4 +177,4 @@ def _with(result: QueryResult[Any], value: bytes) -> QueryResult[bytes]:
 
 def _service_name(selection: Selection) -> str:
     """Return the value of the selection's ``service_name`` equality matcher, or an empty string."""
-    return next((one.value for one in selection.matchers if (one.name, one.op) == ("service_name", "=")), "")
+    return next((matcher.value for matcher in selection.matchers if (matcher.name, matcher.op) == ("service_name", "=")), "")

@@ -28,7 +28,7 @@ class ChoiceField(serializers.ChoiceField):
         try:
             return super().to_internal_value(data)
         except serializers.ValidationError:
-            choices = ", ".join(str(one) for one in self.choices if one != "")
+            choices = ", ".join(str(choice) for choice in self.choices if choice != "")
             raise serializers.ValidationError(f"{str(data)[:40]!r} is not one of the choices: {choices}.") from None
 
 

@@ -136,7 +136,7 @@ class FunctionView(ApiView):
             whole=found.whole,
             revision=repository.revision if repository is not None else "",
             lines=[_line(line, repository) for line in found.lines],
-            listings=[listing_document(one, repository if origin.is_one_revision else None) for one in listings],
+            listings=[listing_document(listing, repository if origin.is_one_revision else None) for listing in listings],
             has_repository=repository is not None,
             release_label=origin.release_label,
             releases=origin.releases,
@@ -203,7 +203,7 @@ def _origin(selection: Selection) -> _CodeOrigin:
     names = tuple(dict.fromkeys((*labels_to_query(rules), label)))
     found = processes.get_querier().select_series(every, step_ms, names, None, False)
     # The first point covers the step before the range.
-    series = [one for one in found.value if one.timestamps_ms[-1] > selection.start_ms] or found.value
+    series = [line for line in found.value if line.timestamps_ms[-1] > selection.start_ms] or found.value
     revisions = values_by_recency(series, LABEL_REVISION)
     if len(revisions) > len(values_by_recency(series, label)):
         label = LABEL_REVISION

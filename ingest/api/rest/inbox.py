@@ -61,7 +61,7 @@ class InboxHoursView(ApiView):
         """Count the tenant's profiles by verdict and reason, for the last 24 hours and the current hour."""
         now_ms = unix_ms()
         hours = get_inbox().hours(self.tenant(), now_ms)
-        counts = [{**asdict(one), "limit": LIMIT_OF.get(one.reason, "")} for one in hours]
+        counts = [{**asdict(hour), "limit": LIMIT_OF.get(hour.reason, "")} for hour in hours]
         return json_response({"now_ms": now_ms, "counts": counts, "enabled": settings.INGEST.inbox_rows > 0})
 
 

@@ -79,14 +79,14 @@ class OccurrencesView(ApiView):
             "missing": result.missing,
             "occurrences": [
                 {
-                    "function": one.function,
-                    "labels": dict(one.labels),
-                    "from_ms": one.span.from_ms,
-                    "until_ms": one.span.until_ms,
-                    "profile_types": one.profile_types,
-                    "profiles": one.profiles,
+                    "function": occurrence.function,
+                    "labels": dict(occurrence.labels),
+                    "from_ms": occurrence.span.from_ms,
+                    "until_ms": occurrence.span.until_ms,
+                    "profile_types": occurrence.profile_types,
+                    "profiles": occurrence.profiles,
                 }
-                for one in result.found
+                for occurrence in result.found
             ],
         }
         return self.shown(document)

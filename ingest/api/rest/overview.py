@@ -91,7 +91,7 @@ class OverviewView(ApiView):
             release_label=release_label,
             cores=cores,
             cores_from_ms=found.value.cores_from_ms,
-            services=[_service(one, cores) for one in found.value.services],
+            services=[_service(service, cores) for service in found.value.services],
         )
 
 

@@ -108,7 +108,7 @@ def _value(name: str, field: serializers.Field, pairs: list[tuple[str, str]]) ->
     if isinstance(field, WordsField):
         return ",".join(values)
     written, first = pairs[0]
-    other = next((one for one in pairs if trimmed(one[1]) != trimmed(first)), None)
+    other = next((pair for pair in pairs if trimmed(pair[1]) != trimmed(first)), None)
     if other is not None:
         both = f"{written}={first[:40]} and {other[0]}={other[1][:40]}"
         raise serializers.ValidationError({name: f"is given twice, by {both}."})

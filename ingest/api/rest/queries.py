@@ -68,14 +68,14 @@ class ProfileTypesView(ApiView):
         result = processes.get_querier().profile_types(self.tenants(), query["from"], query["until"])
         types = [
             {
-                "id": one.id,
-                "name": one.name,
-                "sample_type": one.sample_type,
-                "sample_unit": one.sample_unit,
-                "period_type": one.period_type,
-                "period_unit": one.period_unit,
+                "id": profile_type.id,
+                "name": profile_type.name,
+                "sample_type": profile_type.sample_type,
+                "sample_unit": profile_type.sample_unit,
+                "period_type": profile_type.period_type,
+                "period_unit": profile_type.period_unit,
             }
-            for one in result.value
+            for profile_type in result.value
         ]
         return self.result_response(result, profile_types=types)
 
@@ -186,7 +186,7 @@ class TimelineView(ApiView):
             step_ms = fitted_step_ms(querier, selection, group_by, step_ms, result.value)
         if step_ms != query["step"]:
             result = querier.select_series(selection, step_ms, group_by, limit, False)
-        lines = [_line(one) for one in result.value]
+        lines = [_line(series) for series in result.value]
         return self.result_response(result, **about_values(query["profile_type"]), step_ms=step_ms, series=lines)
 
 
@@ -220,7 +220,7 @@ class HeatmapView(ApiView):
             {
                 "timestamp_ms": slot.timestamp_ms,
                 "counts": slot.counts,
-                "exemplars": [_exemplar(one) for one in slot.exemplars],
+                "exemplars": [_exemplar(exemplar) for exemplar in slot.exemplars],
             }
             for line in result.value.series
             for slot in line.slots

@@ -159,7 +159,7 @@ class ReceiversView(ApiView):
         if not settings.ACCESS_ENABLED:
             return True
         principal = principal_of(request._request)
-        return isinstance(principal, Principal) and all(principal.may(one, Scope.ADMIN) for one in self.tenants())
+        return isinstance(principal, Principal) and all(principal.may(tenant, Scope.ADMIN) for tenant in self.tenants())
 
 
 class ReceiverView(ApiView):

@@ -53,4 +53,4 @@ class ReleasesView(ApiView):
         if label:
             selection = Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
             found = processes.get_releases().of(selection, label)
-        return self.result_response(found, label=label, releases=[asdict(one) for one in found.value])
+        return self.result_response(found, label=label, releases=[asdict(release) for release in found.value])

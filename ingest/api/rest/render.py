@@ -226,13 +226,13 @@ def _query(text: str, parameter: str) -> tuple[ProfileType, Any]:
     if not text:
         raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{parameter} is missing."))
     matchers = accepted(parse_selector(text))
-    names = [one for one in matchers if one.name == "__name__" and one.op == "="]
+    names = [matcher for matcher in matchers if matcher.name == "__name__" and matcher.op == "="]
     if not names:
         raise RequestRejectedError(
             Rejection(Reason.BAD_REQUEST, f"{parameter} has no profile type in front of its braces.")
         )
     profile_type = accepted(parse_profile_type(names[0].value))
-    return profile_type, tuple(one for one in matchers if one is not names[0])
+    return profile_type, tuple(matcher for matcher in matchers if matcher is not names[0])
 
 
 def _time_ms(request: Request, name: str, now_ns: int, default_ns: int) -> int:

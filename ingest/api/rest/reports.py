@@ -83,8 +83,8 @@ class ComparisonFileQuery(DiffQuery):
 def sides_of(tenants: tuple[str, ...], query: dict[str, Any]) -> tuple[Selection, Selection]:
     """Return the two selections of a validated query."""
     left, right = (
-        Selection(tenants, one["matchers"], one["profile_type"], one["from"], one["until"])
-        for one in (query["left"], query["right"])
+        Selection(tenants, side["matchers"], side["profile_type"], side["from"], side["until"])
+        for side in (query["left"], query["right"])
     )
     return left, right
 

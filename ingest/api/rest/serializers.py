@@ -610,9 +610,9 @@ def comma_separated(text: str) -> tuple[str, ...]:
 
 def _split_type(matchers: tuple[Matcher, ...]) -> tuple[str | None, tuple[Matcher, ...]]:
     """Separate the profile type id from the matchers. A metric name that contains a colon is a profile type id."""
-    for index, one in enumerate(matchers):
-        if one.name == "__name__" and one.op == "=" and ":" in one.value:
-            return one.value, (*matchers[:index], *matchers[index + 1 :])
+    for index, matcher in enumerate(matchers):
+        if matcher.name == "__name__" and matcher.op == "=" and ":" in matcher.value:
+            return matcher.value, (*matchers[:index], *matchers[index + 1 :])
     return None, matchers
 
 
@@ -621,10 +621,10 @@ def _check_name(profile_type: ProfileType | None, matchers: tuple[Matcher, ...])
 
     Usually the user meant to give a service name.
     """
-    for one in matchers:
-        if profile_type is not None and (one.name, one.op) == ("__name__", "=") and one.value != profile_type.name:
-            service = json.dumps(one.value, ensure_ascii=False)
-            message = f"{one.value!r} is not a name of {profile_type.id}. Did you mean {{service_name={service}}}?"
+    for matcher in matchers:
+        if profile_type is not None and (matcher.name, matcher.op) == ("__name__", "=") and matcher.value != profile_type.name:
+            service = json.dumps(matcher.value, ensure_ascii=False)
+            message = f"{matcher.value!r} is not a name of {profile_type.id}. Did you mean {{service_name={service}}}?"
             raise serializers.ValidationError({"query": message}, code=Reason.BAD_SELECTOR.value)
 
 

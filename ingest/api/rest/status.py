@@ -24,7 +24,7 @@ class ComponentResponse(serializers.Serializer):
 
     name = serializers.CharField()
     kind = serializers.CharField(help_text="Kind of component: service, process or ingester.")
-    health = serializers.ChoiceField(choices=[one.value for one in Health])
+    health = serializers.ChoiceField(choices=[health.value for health in Health])
     latency_ms = serializers.FloatField(allow_null=True, help_text="Response time; null if it is not measured.")
     detail = serializers.CharField()
 
@@ -71,7 +71,7 @@ class StatusResponse(serializers.Serializer):
     now_ms = serializers.IntegerField()
     uptime_seconds = serializers.FloatField(help_text="Uptime of the web process that responded.")
     health = serializers.ChoiceField(
-        choices=[one.value for one in Health],
+        choices=[health.value for health in Health],
         help_text="The worst health of the installation or any of its components.",
     )
     verdict = VerdictResponse()

@@ -50,7 +50,7 @@ class FormatQuery(serializers.Serializer):
     """The format of a file."""
 
     format = ChoiceField(
-        [one.value for one in FileFormat], required=False, help_text="Format of the file; by default it is detected."
+        [file_format.value for file_format in FileFormat], required=False, help_text="Format of the file; by default it is detected."
     )
 
 
@@ -303,7 +303,7 @@ class UploadView(_FileView):
         if not imported.profiles:
             self.reject(upload.tenant, Rejection(Reason.NO_PROFILES, "The file contains no profile."))
         series = [
-            RawSeries(tuple({**dict(one.labels), **upload.labels}.items()), one.stored) for one in imported.profiles
+            RawSeries(tuple({**dict(profile.labels), **upload.labels}.items()), profile.stored) for profile in imported.profiles
         ]
         result = store(self._origin(upload.tenant), series)
         return push_response(result, imported.dropped, [*upload.notes, *imported.notes], format=imported.format.value)
@@ -353,7 +353,7 @@ class InspectFunctionView(_FileView):
             query = upload.query
             wanted = query["profile"], query["function"], MAX_LINES, query["format"]
             found = accepted(read_file(inspect_function, upload.data, upload.hints, upload.limits, *wanted))
-            listings = [listing_document(one, None) for one in found.listings]
+            listings = [listing_document(listing, None) for listing in found.listings]
             return json_response({"whole": found.whole, "listings": listings})
 
 
@@ -394,7 +394,7 @@ def _inspected(upload: _UploadedFile) -> HttpResponse:
     document = {
         "format": inspected.format.value,
         "may_have_times": inspected.may_have_times,
-        "profiles": [_graph(one) for one in inspected.graphs],
+        "profiles": [_graph(graph) for graph in inspected.graphs],
         "left_out": inspected.left_out,
         "dropped": inspected.dropped,
         "notes": inspected.notes,

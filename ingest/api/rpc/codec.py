@@ -143,8 +143,8 @@ def _misfit(document: object, descriptor: Descriptor, max_items: int) -> str | N
             raise rejection_error(too_many_items(f"entries in {name}", max_items))
         if field.message_type is None:
             continue
-        for one in value if field.is_repeated else (value,):
-            misfit = _misfit(one, field.message_type, max_items)
+        for item in value if field.is_repeated else (value,):
+            misfit = _misfit(item, field.message_type, max_items)
             if misfit is not None:
                 return misfit
     return None

@@ -23,14 +23,14 @@ def read_exponential(fields: Fields, series: I64, times_ms: I64, is_stale: Flags
     """Convert data points to unvalidated histograms, one series per point. Raises MalformedMessageError."""
     count = len(series)
     total, observed, zero, threshold = (
-        fields.of(one, FIXED64).bits(count) for one in (_SUM, _COUNT, _ZERO, _THRESHOLD)
+        fields.of(number, FIXED64).bits(count) for number in (_SUM, _COUNT, _ZERO, _THRESHOLD)
     )
     heads = np.zeros((count, HEAD_NUMBERS))
     # Clamp the scale, so that a very coarse scale is not mistaken for the custom bucket schema.
     heads[:, SCHEMA] = np.maximum(signed(fields.of(_SCALE, VARINT).numbers(count)), COARSEST - 1)
     heads[:, THRESHOLD] = np.where(threshold, threshold.view(np.float64), _MIN_THRESHOLD)
     heads[:, ZERO], heads[:, COUNT], heads[:, SUM] = zero, observed, np.where(is_stale, STALE, total).view(np.float64)
-    (negative, is_bad), (positive, is_also_bad) = (_side(fields.of(one), count) for one in (_NEGATIVE, _POSITIVE))
+    (negative, is_bad), (positive, is_also_bad) = (_side(fields.of(number), count) for number in (_NEGATIVE, _POSITIVE))
     no_bounds = np.zeros(0, np.int64), np.zeros(0)
     return UncheckedHistograms(
         series, times_ms, heads, negative, positive, *no_bounds, np.ones(count, np.bool_), is_bad | is_also_bad

@@ -396,7 +396,7 @@ def _with_numbers(start: bytes, numbers: F64) -> list[bytes]:
     Each distinct number is formatted only once.
     """
     distinct, inverse = np.unique(numbers, return_inverse=True)
-    texts = [start + _number(one).encode() for one in distinct.tolist()]
+    texts = [start + _number(value).encode() for value in distinct.tolist()]
     return [texts[index] for index in inverse.tolist()]
 
 
