@@ -49,7 +49,11 @@ def _likeness(name: str, other: str) -> float:
         return 1.0
     if len(words) != len(others):
         return 0.0
-    return min(_likeness_of_words(word, other_word) for word, other_word in zip(words, others, strict=True) if word != other_word)
+    return min(
+        _likeness_of_words(word, other_word)
+        for word, other_word in zip(words, others, strict=True)
+        if word != other_word
+    )
 
 
 def _likeness_of_words(word: str, other: str) -> float:

@@ -93,7 +93,9 @@ def all_components() -> list[Component]:
     ingesters = [_seen(card, stale_seconds) for card in view.instances()]
     probe = get_source_probe()
     probes = [
-        ComponentCheck(ingester.member.id, KIND, partial(probe, ingester.member.id)) for ingester in ingesters if ingester.is_queryable
+        ComponentCheck(ingester.member.id, KIND, partial(probe, ingester.member.id))
+        for ingester in ingesters
+        if ingester.is_queryable
     ]
     found = get_health_checks().components(probes)
     results = {component.name: component for component in found if component.kind == KIND}

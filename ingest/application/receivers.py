@@ -135,7 +135,9 @@ def listed_for(tenants: Sequence[str]) -> ReceiverList:
         if added := [endpoint.named for tenant in tenants for endpoint in added_to(tenant)]:
             shared += _get_receiver_records().states(added)
     own = [_own_state(tenant) for tenant in tenants if has_alertmanagers and alertmanager.config_of(tenant)]
-    own.sort(key=lambda entry: (bool(entry[1].problem), bool(entry[1].undelivered), bool(entry[1].refused)), reverse=True)
+    own.sort(
+        key=lambda entry: (bool(entry[1].problem), bool(entry[1].undelivered), bool(entry[1].refused)), reverse=True
+    )
     return ReceiverList([*shared, *own[:1]], announced is not None)
 
 
@@ -179,7 +181,9 @@ def carry_out_test(order_name: str, reply_to: str) -> None:
 def _tested(request: ReceiverTestRequest) -> DeliveryResult:
     known = next((endpoint for endpoint in endpoints(*ReceiverKind) if endpoint.named.name == request.receiver), None)
     try:
-        known = known or next((endpoint for endpoint in added_to(request.tenant) if endpoint.named.name == request.receiver), None)
+        known = known or next(
+            (endpoint for endpoint in added_to(request.tenant) if endpoint.named.name == request.receiver), None
+        )
         if known is None:
             return DeliveryResult(
                 problem="The worker does not know this receiver.", advice="Give all processes the same settings."

@@ -46,7 +46,9 @@ def get_report(tenant: str, service: str, period: Period, seconds: float = _WAIT
 def get_explanation(left: Selection, right: Selection) -> Explanation:
     """Return a comparison with source lines and graphs. Raises QueryRejectedError and UnavailableError."""
     explainer = Explainer(
-        processes.get_querier(), get_comparer(), [repository for tenant in left.tenants for repository in _repositories(tenant)]
+        processes.get_querier(),
+        get_comparer(),
+        [repository for tenant in left.tenants for repository in _repositories(tenant)],
     )
     return explainer.with_graphs(explainer.with_lines(explainer.compared(left, right)))
 

@@ -72,7 +72,11 @@ def _work(tenant: str, services: Collection[str], now_ms: int) -> Mapping[str, W
         for service, time_ns in times_ns.items()
     }
     without_cpu = sorted(set(services) - found.keys())[:MAX_WITHOUT_CPU]
-    for kind in [profile_type for profile_type in types.value if (profile_type.sample_type, profile_type.sample_unit) == ("wall", "nanoseconds")]:
+    for kind in [
+        profile_type
+        for profile_type in types.value
+        if (profile_type.sample_type, profile_type.sample_unit) == ("wall", "nanoseconds")
+    ]:
         for service in without_cpu:
             matchers = (Matcher(LABEL_SERVICE_NAME, "=", service),)
             stacks = querier.merge_by_name(Selection((tenant,), matchers, kind, now_ms - RECENT_MS, now_ms), None)

@@ -108,7 +108,7 @@ def _evict_from_ingesters(tenant: str) -> int:
     """Have each ingester evict a tenant's uploaded blocks. Return how many heads and blocks they had before."""
     ingesters, held = RedisIngesters(get_redis()), 0
     for instance in get_ring().snapshot.instances:
-        result = ingesters.tell(instance.id, IngesterCommand.EVICT_REMOVED_TENANTS, FLUSH_SECONDS)
+        result = ingesters.send_command(instance.id, IngesterCommand.EVICT_REMOVED_TENANTS, FLUSH_SECONDS)
         if not result.is_good or tenant not in result.details:
             raise RemovalError(f"Every ingester must take part, and run this version: {result.message}")
         held += cast(int, result.details[tenant])

@@ -96,7 +96,9 @@ def _advance_sweeps(client: redis.Redis, positions: dict[_Sweep, str | None]) ->
     if pairing.is_behind:
         raise UnavailableError("The database is being recovered from the bucket.")
     # During a mismatch the catalogue may be wrong, so delete nothing.
-    audit = BucketAudit(bucket, client, get_sum_maintenance().delete_orphans if pairing.is_consistent else _keep_all)
+    audit = BucketAudit(
+        bucket, client, get_sum_maintenance().delete_orphans if pairing.is_consistent else _delete_nothing
+    )
     recent_ns = round(settings.INGEST.upload_seconds * NS_PER_SECOND) + NS_PER_HOUR
     steps: dict[_Sweep, Callable[[str], str | None]] = {
         _RECENT: partial(audit.compare_recent, since_ns=database_now_ns() - recent_ns),
@@ -110,5 +112,5 @@ def _advance_sweeps(client: redis.Redis, positions: dict[_Sweep, str | None]) ->
             SessionStore.clear_expired()
 
 
-def _keep_all(_keys: object) -> None:
+def _delete_nothing(_keys: object) -> None:
     """Delete no sums."""

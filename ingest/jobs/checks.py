@@ -1,4 +1,8 @@
-"""Runs the checks on a worker, lane by lane. The step from findings to messages has a lane too."""
+"""Runs the checks on a worker.
+
+Each kind of check has a lane (:class:`ingest.operations.job_lane.JobLane`), so that a slow kind does not delay the
+others. Turning findings into incidents and notifications has a lane too.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +103,10 @@ def are_checks_running() -> bool:
 
 
 def _does_each_check_succeed() -> bool:
-    """A check stores its errors instead of raising them. A success for one service is enough."""
+    """Return whether every check has a recent success, for at least one service.
+
+    A check stores its errors instead of raising them, so a lane that ends normally does not show this.
+    """
     try:
         return not finding_records.failing_everywhere(_NOTIFYING_CHECKS, unix_ms() - _overdue_ms())
     except UnavailableError:  # the lanes have logged it
@@ -169,7 +176,7 @@ def _due_checks_of(tenant: str, lane: Lane, last_push_ms: int, pauses: Backgroun
 
 
 def _run_check(tenant: str, run: CheckRun, pauses: BackgroundReads) -> None:
-    """``pauses`` limits how long the whole round yields to users' queries."""
+    """Run one check for a tenant. ``pauses`` limits how long the whole round yields to users' queries."""
     started = time.monotonic()
     with _retried_later(tenant=tenant), background_account(tenant, WorkOrigin.CHECK):
         if run.check.lane is Lane.TICK:
@@ -227,7 +234,10 @@ def _may_be_delayed(tenant: str, service: str) -> bool:
 
 
 def _loses_uploads(tenant: str) -> bool:
-    """An overloaded server fails some pushes while its health is good, so the inbox counts too."""
+    """Return whether the server may be losing this tenant's uploads.
+
+    An overloaded server fails some pushes while its health is good, so rejections in the inbox count too.
+    """
     since_ms = unix_ms() - _PUSH_INTERVAL_MS
     for row in get_inbox().rows(tenant):
         push = row.document
@@ -239,7 +249,7 @@ def _loses_uploads(tenant: str) -> bool:
 
 @lru_cache(maxsize=1)
 def _stores_all_pushes(_tick: float) -> bool:
-    """The checks of all tenants share one probe per tick."""
+    """Return whether the cluster is storing all pushes. The result is cached for one tick, for all tenants."""
     return check_once().pushes is Coverage.ALL
 
 

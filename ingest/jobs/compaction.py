@@ -49,7 +49,10 @@ def _run(job: int) -> JobResult | None:
 
 
 def _record_job(outputs: Sequence[str]) -> None:
-    """If this fails, retention still advances the sequence number before it deletes the job's sources."""
+    """Record a finished job in the bucket's identity.
+
+    A failure is harmless: retention advances the sequence number itself before it deletes the job's sources.
+    """
     try:
         with database(CompactionDatabaseError):
             record_change_or_defer(upload_bucket(), outputs)

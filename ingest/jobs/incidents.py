@@ -54,7 +54,7 @@ def follow(tenant: str, is_active: bool, is_unsettled: bool) -> None:
             notifiers = {notifier.receiver.name: notifier for notifier in rules.notifiers_of(tenant)}
             for receiver, incident_id, pending in due_notifications(tenant, unix_ms):
                 if receiver in notifiers:
-                    notifiers[receiver].take((tenant, incident_id), pending)
+                    notifiers[receiver].enqueue((tenant, incident_id), pending)
     except (UnavailableError, RetryLaterError) as error:
         log.warning("incidents_not_tracked", tenant=tenant, problem=str(error))
 

@@ -173,7 +173,10 @@ def maintain_ingester(flush: bool) -> None:
 
 
 def check_storage() -> None:
-    """Check the database against the bucket now. It is no task, because each tick reaches only one of the workers."""
+    """Check the database against the bucket now.
+
+    Every worker needs the result, so this is not a periodic job: each task reaches only one worker.
+    """
     _get_storage_thread().wake()
 
 
@@ -204,7 +207,7 @@ def _check_storage() -> float:
 
 @singleton
 def _get_maintenance_waiters() -> CoalescingRunner:
-    """Bounds the tasks that wait for a cycle that hangs."""
+    """Return the runner that limits how many tasks wait for a maintenance cycle, in case that cycle hangs."""
     return CoalescingRunner()
 
 

@@ -66,7 +66,7 @@ def _awaiting_rules() -> list[str]:
 
 
 def _report(problems: list[str]) -> None:
-    """Pass the problems to the health status. They outlast a few missed runs."""
+    """Store the problems for the health status. They expire only after a few missed runs."""
     config = settings.INGEST
     ttl_seconds = 3 * (config.retention_interval_seconds + config.tick_seconds + ROUND_SECONDS + 2 * ROLLUP_SECONDS)
     try:

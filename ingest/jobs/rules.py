@@ -104,7 +104,7 @@ def evaluate_due() -> float | None:
 
 
 def _report_delay(seconds: float) -> None:
-    """Show the delay of the oldest due group in its metric, and let the duty wait for as long."""
+    """Publish the delay of the oldest due group, as a metric and as the time for which the duty has been waiting."""
     show_rule_delay(seconds)
     with suppress(redis.RedisError):  # health has its own cause for that
         _get_rule_stalls().report(seconds)

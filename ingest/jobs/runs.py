@@ -106,7 +106,7 @@ class JobRunner:
     def _attempt(self) -> bool:
         lock = self._job.lock
         try:
-            with nullcontext() if lock is None else _holding(lock, self._interval_seconds / 2):
+            with nullcontext() if lock is None else _cluster_lock(lock, self._interval_seconds / 2):
                 self._implementation.work()
         except JobTakenError:
             raise
@@ -127,7 +127,7 @@ def get_job_runners() -> dict[Duty, JobRunner]:
 
 
 @contextmanager
-def _holding(declared: ClusterLock, pause_seconds: float) -> Iterator[None]:
+def _cluster_lock(declared: ClusterLock, pause_seconds: float) -> Iterator[None]:
     """Hold a job's lock during the ``with`` block. Raises JobTakenError, and JobFailedError without Redis.
 
     After a success, the lock is held for ``pause_seconds`` more, so that messages that have piled up in the queue do

@@ -173,7 +173,8 @@ def _exemplars(found: Fields, labels_of: Callable[[Fields, int], Iterable[Labels
     fields, count = some.inner(), len(some)
     times_ms, values = fields.of(3, VARINT).numbers(count), fields.of(2, FIXED64).bits(count).view(np.float64)
     own = [
-        tuple((_valid_utf8(name), _valid_utf8(value)) for name, value in label_set) for label_set in labels_of(fields.of(1), count)
+        tuple((_valid_utf8(name), _valid_utf8(value)) for name, value in label_set)
+        for label_set in labels_of(fields.of(1), count)
     ]
     return list(map(Exemplar, some.message.tolist(), own, times_ms.tolist(), values.tolist()))
 

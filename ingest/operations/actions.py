@@ -155,7 +155,7 @@ class RingActions:
         # An ingester that has left the ring accepts commands until its process exits.
         if not self._entries.is_registered(instance) and not self._ingesters.has_recent_status(instance):
             return _unknown(instance)
-        return self._ingesters.tell(instance, command, self._timeouts.of(command))
+        return self._ingesters.send_command(instance, command, self._timeouts.of(command))
 
     def _audited(
         self, actor: Actor, action: RingAction, instance: str, act: Callable[[], ActionResult]

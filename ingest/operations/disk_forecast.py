@@ -60,7 +60,7 @@ class DiskForecast:
 
     @property
     def days_left(self) -> float | None:
-        """None if the disk is not known to fill up."""
+        """The days until the disk is full, or None if it is not known to fill up."""
         growth = self.growth_bytes_per_day
         return self.free_bytes / growth if growth is not None and growth > 0 else None
 

@@ -86,7 +86,7 @@ def _after_three_retention_runs(config: IngestConfig) -> float:
 
 
 def _after_six_compaction_runs(config: IngestConfig) -> float:
-    """Six, because a job that yields to pushes may get only one run in three."""
+    """Return a deadline of six compaction intervals: during an overload, only one run in three takes place."""
     return 6 * config.compaction_interval_seconds + 1800
 
 

@@ -25,9 +25,10 @@ class JobKey(NamedTuple):
 
 
 class JobLane:
-    """Runs one job at a time while jobs are quick. A slow one goes on in its thread, and the next one passes it.
+    """Runs jobs one at a time, but starts the next job without waiting further if one is slow.
 
-    Threads are reused because they hold connections. They are daemons, so a job that hangs does not delay a shutdown.
+    The slow job continues in its thread. Threads are reused because they hold connections. They are daemons, so a job
+    that hangs does not delay a shutdown.
     """
 
     def __init__(self, name: str, patience_seconds: float) -> None:

@@ -51,7 +51,7 @@ class Failures:
 
 @dataclass(frozen=True, slots=True)
 class RecentOutcomes:
-    """What fails often enough to affect health."""
+    """The kinds of requests that have recently failed often enough to affect health."""
 
     failing: Mapping[str, Failures] = field(default_factory=dict)  #: of PUSHES and QUERIES
     late_ingesters: frozenset[str] = frozenset()  #: their latest acks were late, or are missing
@@ -110,7 +110,7 @@ class OutcomeRecorder:
             self._counts[subject, failure] += 1
 
     def defer(self, faulty: Collection[str]) -> None:
-        """Replace a call of ``take`` while the buckets are unavailable. The outcomes keep their time."""
+        """Keep the counted outcomes, with their times, for a later ``take``. Call it while Redis is unavailable."""
         self._faulty = {*self._faulty, *faulty}
         self._close_interval()
 

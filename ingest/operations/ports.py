@@ -39,7 +39,7 @@ class Ingesters(Protocol):
     def has_recent_status(self, instance: str) -> bool:
         """Return whether the ingester has reported its status in the last minute, even if it is not in the ring."""
 
-    def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
+    def send_command(self, instance: str, command: IngesterCommand, timeout_seconds: float) -> ActionResult:
         """Send a command and wait for its result. The outcome is NO_ANSWER after the timeout."""
 
 

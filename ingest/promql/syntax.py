@@ -183,7 +183,11 @@ def reads_profiles(node: Any) -> bool:
 
 def metric_name(selector: ast.VectorSelector) -> str:
     """Return the exact metric name that a selector requires, or an empty string if there is none."""
-    named = [matcher.value for matcher in selector.matchers.matchers if matcher.name == METRIC_NAME_LABEL and matcher.op == _EQUAL]
+    named = [
+        matcher.value
+        for matcher in selector.matchers.matchers
+        if matcher.name == METRIC_NAME_LABEL and matcher.op == _EQUAL
+    ]
     return selector.name or next(iter(named), "")
 
 
@@ -218,5 +222,9 @@ def fixed_labels(node: Any) -> Labels:
         return ()
     matchers = [matcher for matcher in selector.matchers.matchers if matcher.name != METRIC_NAME_LABEL]
     names = [matcher.name for matcher in matchers]
-    fixed = {matcher.name: matcher.value for matcher in matchers if matcher.op == ast.MatchOp.Equal and names.count(matcher.name) == 1}
+    fixed = {
+        matcher.name: matcher.value
+        for matcher in matchers
+        if matcher.op == ast.MatchOp.Equal and names.count(matcher.name) == 1
+    }
     return tuple(sorted((name, value) for name, value in fixed.items() if value))

@@ -118,7 +118,11 @@ def _type(value: ast.ValueType) -> str:
 
 def _selector(node: ast.VectorSelector) -> dict[str, Any]:
     matchers = [
-        {"name": matcher.name, "value": matcher.value, "type": next(text for known, text in OPERATORS if known == matcher.op)}
+        {
+            "name": matcher.name,
+            "value": matcher.value,
+            "type": next(text for known, text in OPERATORS if known == matcher.op),
+        }
         for matcher in node.matchers.matchers
     ]
     if node.name:

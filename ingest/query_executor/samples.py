@@ -95,8 +95,8 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
         check_wanted()
         deleted = [deletion for deletion in request.deleted if deletion.overlaps(part.min_time_ns, part.max_time_ns)]
         try:
-            for one in part.read(matchers, *_range_ms(request), page.series_range):
-                found.append(undeleted(one.in_windows(page.end_ms, page.step_ms, page.length_ms), deleted))
+            for batch in part.read(matchers, *_range_ms(request), page.series_range):
+                found.append(undeleted(batch.in_windows(page.end_ms, page.step_ms, page.length_ms), deleted))
                 held += found[-1].weight
                 if 0 < page.most < held:
                     return _weights(request, chain(read, [part], parts), damaged)

@@ -92,9 +92,12 @@ class ReceiverState(msgspec.Struct, frozen=True):
         The explanation says why deliveries fail, since when, and what to do. A rejected notification is mentioned only
         if it belongs to one of `tenants`.
         """
-        sentences = [f"Refuses {receiver.name}: {why}" for receiver, why in self.refused.items() if receiver.tenant in tenants]
+        sentences = [
+            f"Refuses {receiver.name}: {why}" for receiver, why in self.refused.items() if receiver.tenant in tenants
+        ]
         sentences += [
-            f"Notifications to {failure.integration} have failed since {_time_text(failure.since_ms)}: {failure.cause.rstrip('.')}."
+            f"Notifications to {failure.integration} have failed since {_time_text(failure.since_ms)}: "
+            f"{failure.cause.rstrip('.')}."
             for failure in self.undelivered
         ]
         if self.problem:

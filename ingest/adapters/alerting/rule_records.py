@@ -155,26 +155,26 @@ def _ahead_ns(clock: Callable[[], int], _second: int) -> int:
     return clock() - time.monotonic_ns()
 
 
-def hold(kept: StoredRuleGroup, after_ms: int) -> bool:
+def renew_lease(stored: StoredRuleGroup, after_ms: int) -> bool:
     """Renew the lease on a group that this worker claimed `after_ms` milliseconds ago.
 
     Returns False if another worker has claimed the group since. Raises RetryLaterError.
     """
     with database(RetryLaterError):
-        mine = RuleGroup.objects.filter(id=kept.id, token=kept.token)
-        return bool(mine.update(due_ms=kept.now_ms + after_ms + _LEASE_MS))
+        mine = RuleGroup.objects.filter(id=stored.id, token=stored.token)
+        return bool(mine.update(due_ms=stored.now_ms + after_ms + _LEASE_MS))
 
 
-def keep(kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+def save_state(stored: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
     """Store a group's state. Return False if another worker has claimed the group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return _changes(_SAVE_STATE, state, due_ms, kept.id, kept.token)
+        return _changes(_SAVE_STATE, state, due_ms, stored.id, stored.token)
 
 
-def is_latest(kept: StoredRuleGroup) -> bool:
+def is_latest(stored: StoredRuleGroup) -> bool:
     """Return whether this worker is the last to have claimed the rule group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return RuleGroup.objects.filter(id=kept.id, token=kept.token).exists()
+        return RuleGroup.objects.filter(id=stored.id, token=stored.token).exists()
 
 
 def firing() -> Sequence[StoredRuleGroup]:
@@ -197,32 +197,32 @@ def states_with(tenant: str, alert_name: str) -> Sequence[States]:
     return [msgspec.msgpack.decode(state, type=dict[str, RuleState]) for state in encoded]
 
 
-def is_unchanged(kept: StoredRuleGroup) -> bool:
+def is_unchanged(stored: StoredRuleGroup) -> bool:
     """Return whether the group's stored state is unchanged since it was read. Raises RetryLaterError."""
     with database(RetryLaterError):
-        return RuleGroup.objects.filter(id=kept.id, state=kept.state).exists()
+        return RuleGroup.objects.filter(id=stored.id, state=stored.state).exists()
 
 
-def save_notifications(kept: StoredRuleGroup, state: bytes) -> None:
+def save_notifications(stored: StoredRuleGroup, state: bytes) -> None:
     """Store which notifications were delivered, unless another worker has claimed the group. Raises RetryLaterError."""
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=kept.id, token=kept.token).update(state=state)
+        RuleGroup.objects.filter(id=stored.id, token=stored.token).update(state=state)
 
 
-def reschedule(kept: StoredRuleGroup, due_ms: int) -> None:
+def reschedule(stored: StoredRuleGroup, due_ms: int) -> None:
     """Make the group's next evaluation due earlier, at `due_ms`.
 
     Does nothing if the evaluation is already due before that time, or if another worker has claimed the group in the
     meantime. Raises RetryLaterError if the database is unavailable.
     """
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=kept.id, token=kept.token, due_ms__gt=due_ms).update(due_ms=due_ms)
+        RuleGroup.objects.filter(id=stored.id, token=stored.token, due_ms__gt=due_ms).update(due_ms=due_ms)
 
 
-def forget(kept: StoredRuleGroup) -> None:
+def forget(stored: StoredRuleGroup) -> None:
     """Remove the row of a deleted group, unless the group has been recreated. Raises RetryLaterError."""
     with database(RetryLaterError):
-        RuleGroup.objects.filter(id=kept.id, token=kept.token, definition="").delete()
+        RuleGroup.objects.filter(id=stored.id, token=stored.token, definition="").delete()
 
 
 def decoded(row: RuleGroup) -> Group:

@@ -66,7 +66,7 @@ class RedisIngesters(Ingesters):
         except redis.RedisError as error:
             raise ServiceUnreachableError(f"Redis cannot be reached: {error}") from error
 
-    def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
+    def send_command(self, instance: str, command: IngesterCommand, timeout_seconds: float) -> ActionResult:
         """Send a command and wait for its result. Raises ServiceUnreachableError.
 
         The outcome is NO_ANSWER if the timeout passes. For a slow command, the outcome is also NO_ANSWER if the
@@ -75,10 +75,10 @@ class RedisIngesters(Ingesters):
         name = new_name()
         queue = read_queue(instance)
         began = time.monotonic()
-        is_there = self._liveness_check(instance) if order in SLOW_COMMANDS else lambda: True
+        is_there = self._liveness_check(instance) if command in SLOW_COMMANDS else lambda: True
         try:
             reply = send_command(
-                self._client, name, queue, CONTROL_TASK, order.value.encode(), timeout_seconds, is_there
+                self._client, name, queue, CONTROL_TASK, command.value.encode(), timeout_seconds, is_there
             )
             if reply is not None:
                 wire = _decoder.decode(reply)

@@ -35,13 +35,13 @@ class QueryProgress:
     def count(self, query: UUID) -> Progress:
         """Return a counter of the blocks that a query has read. The counter publishes the progress to Redis."""
 
-        def tell(read: int, blocks: int) -> None:
+        def report(read: int, blocks: int) -> None:
             try:
                 self._client.set(progress_key(query), msgspec.msgpack.encode((read, blocks)), ex=TTL_SECONDS)
             except redis.RedisError as error:  # progress is optional, so the query continues
                 log.warning("query_progress_not_told", problem=str(error))
 
-        return Progress(tell, UPDATE_SECONDS, time.monotonic)
+        return Progress(report, UPDATE_SECONDS, time.monotonic)
 
     def of(self, query: UUID) -> tuple[int, int]:
         """Return ``(blocks read, total blocks)``, or zeros if the progress is not known yet.

@@ -93,11 +93,11 @@ class _Round:
         self.labels.append(label)
         return name
 
-    def keep(self, name: str, request: ReadRequest) -> None:
+    def store_request(self, name: str, request: ReadRequest) -> None:
         """Queue the command that stores a request under its name."""
         self.unsent.append(("SET", payload_key(name), encode_request(request), "EX", self.ttl_seconds))
 
-    def take_back(self) -> None:
+    def withdraw(self) -> None:
         """Withdraw the requests that have no reply yet.
 
         A reply that arrives later is never read, and its Redis key expires.
@@ -182,9 +182,9 @@ class RedisSources(Sources, QuorumSources):
             try:
                 yield fanout
             except (QueryCancelledError, TooManySeriesError):
-                fanout.take_back()
+                fanout.withdraw()
                 raise
-            fanout.take_back()
+            fanout.withdraw()
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
         finally:
@@ -228,7 +228,7 @@ class RedisSources(Sources, QuorumSources):
                 self._send_to_workers(fanout, request)
                 continue
             name, queue = fanout.name(source), self._queue_of(source)
-            fanout.keep(name, request)
+            fanout.store_request(name, request)
             fanout.unsent.append(
                 ("LPUSH", queue, read_message(READ_TASK, [source, name, reply_key(fanout.query)], queue))
             )
@@ -238,7 +238,7 @@ class RedisSources(Sources, QuorumSources):
         for number, sliced_request in enumerate(sliced(request)):
             label = f"{BUCKET}/{number}"
             slices.append(Slice(label, fanout.name(label), reply_key(fanout.query)))
-            fanout.keep(slices[-1].request_name, sliced_request)
+            fanout.store_request(slices[-1].request_name, sliced_request)
             if sliced_request.op not in LIGHT:
                 fanout.blocks[label] = len(sliced_request.sums or sliced_request.blocks)
         if fanout.blocks:

@@ -103,7 +103,9 @@ def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
         raise InvalidConfigError(
             f"The configuration has the unknown section {min(unknown)[:100]!r}. Valid sections: {', '.join(_SECTIONS)}."
         )
-    templates = {f"templates/{number}": template for number, template in enumerate(sorted(config.template_files.items()))}
+    templates = {
+        f"templates/{number}": template for number, template in enumerate(sorted(config.template_files.items()))
+    }
     sections["templates"] = yaml.SequenceNode("tag:yaml.org,2002:seq", [_plain(f"{folder}/*") for folder in templates])
     root = yaml.MappingNode("tag:yaml.org,2002:map", [(_plain(name), node) for name, node in sections.items()])
     _reject_file_fields(root)

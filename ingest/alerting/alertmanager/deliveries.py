@@ -87,7 +87,9 @@ class DeliveryTracker:
 
     def failures(self, now_ms: int) -> tuple[DeliveryFailure, ...]:
         """Return the failures that have not expired, by name."""
-        self._failures = {name: failure for name, failure in self._failures.items() if now_ms - failure.last_ms < EXPIRY_MS}
+        self._failures = {
+            name: failure for name, failure in self._failures.items() if now_ms - failure.last_ms < EXPIRY_MS
+        }
         return tuple(failure for _, failure in sorted(self._failures.items()))
 
 

@@ -31,7 +31,9 @@ def _rewound(alert: Alert, last_ms: int) -> Alert:
         absent_ms=min(alert.absent_ms, last_ms),
         resolved_ms=min(alert.resolved_ms, last_ms),
         told={
-            receiver: replace(notification, fired_ms=min(notification.fired_ms, last_ms), at_ms=min(notification.at_ms, last_ms))
+            receiver: replace(
+                notification, fired_ms=min(notification.fired_ms, last_ms), at_ms=min(notification.at_ms, last_ms)
+            )
             for receiver, notification in alert.told.items()
         },
     )

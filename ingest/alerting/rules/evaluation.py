@@ -89,20 +89,20 @@ def evaluate(
     keys = group.rule_keys()
     removed = {key: states[key] for key in states.keys() - keys}
     # Before the other rules, which may read the series that end.
-    retired = {key: _retired(state, last_ms, group.every_ms, write) for key, state in removed.items()}
+    retired = {key: _retire_rule(state, last_ms, group.every_ms, write) for key, state in removed.items()}
     after: dict[str, RuleState] = {}
     waiting: list[_Result] = []
     is_unavailable = False
     for key, rule in zip(keys, group.rules, strict=True):
         after[key] = before = states.get(key) or RuleState(_replaced_until_ms(rule, removed))
         when = due(before.until_ms, last_ms, group.every_ms)
-        if when is not None and not is_unavailable and _needs(rule, waiting):
-            is_unavailable, waiting = not _written(waiting, write, after), []
+        if when is not None and not is_unavailable and _reads_buffered_samples(rule, waiting):
+            is_unavailable, waiting = not _write_results(waiting, write, after), []
         if when is None or is_unavailable:
             continue
         started = seconds()
         try:
-            state, samples = _evaluated(group, rule, before, when, run_query, site)
+            state, samples = _evaluate_rule(group, rule, before, when, run_query, site)
             waiting += [_Result(key, rule, before, samples)] if len(samples.times_ms) else []
         except QueryError as error:
             state = msgspec.structs.replace(before, until_ms=last_ms, error=str(error))
@@ -110,11 +110,11 @@ def evaluate(
             state = msgspec.structs.replace(before, error=str(error))
             is_unavailable = True
         after[key] = msgspec.structs.replace(state, took_seconds=seconds() - started)
-    _written(waiting, write, after)
+    _write_results(waiting, write, after)
     return after | {key: state for key, state in retired.items() if state.alerts or state.series}
 
 
-def _retired(state: RuleState, last_ms: int, every_ms: int, write: Write) -> RuleState:
+def _retire_rule(state: RuleState, last_ms: int, every_ms: int, write: Write) -> RuleState:
     """Resolve the alerts of a removed rule, and end its series once its next evaluation is due.
 
     The staleness markers precede that evaluation by a millisecond, because another rule may continue the same series.
@@ -145,7 +145,7 @@ def _metrics_read(rule: Rule) -> frozenset[str]:
     return frozenset([""] if has_template_queries else map(metric_name, selectors(parse(rule.expr))))
 
 
-def _needs(rule: Rule, waiting: Sequence[_Result]) -> bool:
+def _reads_buffered_samples(rule: Rule, waiting: Sequence[_Result]) -> bool:
     """Return whether the buffered samples must be written before this rule is evaluated."""
     if not waiting:
         return False
@@ -154,7 +154,7 @@ def _needs(rule: Rule, waiting: Sequence[_Result]) -> bool:
     return is_full or "" in read or any(result.metric in read for result in waiting)
 
 
-def _written(results: Sequence[_Result], write: Write, after: dict[str, RuleState]) -> bool:
+def _write_results(results: Sequence[_Result], write: Write, after: dict[str, RuleState]) -> bool:
     """Write the rules' samples, and roll back the states of rules whose write failed.
 
     Returns whether evaluation may continue. A failed write of the ``ALERTS`` series never delays an alert.
@@ -165,7 +165,7 @@ def _written(results: Sequence[_Result], write: Write, after: dict[str, RuleStat
     except (RetryLaterError, QueryError) as error:
         is_rejected = isinstance(error, QueryError)
         if is_rejected and len(results) > 1:  # retry one by one to find the rejected rule
-            each = [_written([result], write, after) for result in results]
+            each = [_write_results([result], write, after) for result in results]
             return all(each)
         for key, rule, before, _ in results:
             if rule.is_alert:
@@ -200,7 +200,7 @@ def due(until_ms: int, last_ms: int, every_ms: int) -> Range | None:
     return Range(first_ms, last_ms, every_ms if first_ms < last_ms else 0)
 
 
-def _evaluated(
+def _evaluate_rule(
     group: Group, rule: Rule, state: RuleState, when: Range, run_query: RunQuery, site: str
 ) -> tuple[RuleState, Series]:
     """Evaluate a rule, and return its new state and its samples. Save the state only after the samples have been
@@ -217,7 +217,7 @@ def _evaluated(
         return RuleState(when.end_ms, series=series), samples
     active: dict[Labels, list[int]] = defaultdict(list)
     alerts = _alerts(group, rule, state, value, when, run_query, site, active)
-    samples, series = _shown(state.series, active, when)
+    samples, series = _alerts_series(state.series, active, when)
     return RuleState(when.end_ms, alerts=alerts, series=series), samples
 
 
@@ -254,7 +254,7 @@ def _template_context(time_ms: int, run_query: RunQuery, site: str) -> Subject:
     return Subject({}, 0.0, query, time_ms, site)
 
 
-def _shown(
+def _alerts_series(
     before: tuple[Texts, ...], active: Mapping[Labels, Sequence[int]], when: Range
 ) -> tuple[Series, tuple[Texts, ...]]:
     """Return the ``ALERTS`` series for the active alerts, as Prometheus writes them; see :func:`recorded`."""
@@ -302,7 +302,9 @@ def _alerts(
                 active[tuple(sorted((*labels, ("alertstate", alert.state.value))))].append(number)
     # Expand annotations only for the last step. The annotations of catch-up steps are never shown, and expanding them
     # may run queries.
-    return tuple(_annotated(alert, rule, latest[alert.labels]) if alert.labels in latest else alert for alert in known.values())
+    return tuple(
+        _annotated(alert, rule, latest[alert.labels]) if alert.labels in latest else alert for alert in known.values()
+    )
 
 
 def _annotated(alert: Alert, rule: Rule, subject: Subject) -> Alert:

@@ -76,8 +76,8 @@ class DeliveryOutcome(Enum):
 class PendingNotifications:
     """The rule states from one evaluation of a group. They also record the notifications that receivers accepted."""
 
-    def __init__(self, origin: AlertOrigin, states: States, now_ms: int, keeper: StateStore) -> None:
-        self.keeper = keeper
+    def __init__(self, origin: AlertOrigin, states: States, now_ms: int, store: StateStore) -> None:
+        self.store = store
         self._origin = origin
         self._states = dict(states)
         self._now_ms = now_ms
@@ -87,13 +87,13 @@ class PendingNotifications:
         """Return whether any notification is due for the receiver."""
         return any(any(self._due(state, receiver)) for state in self._states.values())
 
-    def tell(self, receiver: Receiver) -> DeliveryOutcome:
+    def deliver(self, receiver: Receiver) -> DeliveryOutcome:
         """Send the due notifications to a receiver. A rejected notification does not stop the others.
 
         A silenced alert stays due while it fires, and is sent if it outlasts its silence. Raises
         ReceiverUnavailableError.
         """
-        if not self.keeper.try_claim():
+        if not self.store.try_claim():
             return DeliveryOutcome.SKIPPED
         silences = receiver.silences(self._origin)
         delivered: dict[str, Sequence[bool]] = {}
@@ -120,7 +120,7 @@ class PendingNotifications:
         with self._lock:  # other receivers' threads update the same states
             for key, due in delivered.items():
                 self._states[key] = _mark_notified(self._states[key], due, receiver, self._now_ms)
-            self.keeper.record_sent(self._states)
+            self.store.record_sent(self._states)
 
     def _due(self, state: RuleState, receiver: Receiver) -> Sequence[bool]:
         return [is_due(alert, receiver.name, self._now_ms, receiver.again_ms) for alert in state.alerts]
@@ -142,10 +142,10 @@ class Notifier:
         self._waiting: dict[Hashable, PendingNotifications] = {}
         self._is_closed = False
         self._changed = threading.Condition()
-        self.thread = threading.Thread(target=self._run, name=f"tell-{receiver.name}", daemon=True)
+        self.thread = threading.Thread(target=self._run, name=f"notify-{receiver.name}", daemon=True)
         self.thread.start()
 
-    def take(self, group: Hashable, pending: PendingNotifications) -> None:
+    def enqueue(self, group: Hashable, pending: PendingNotifications) -> None:
         """Queue a group's notifications, replacing any that are still queued for that group."""
         if not pending.is_for(self.receiver):
             return
@@ -177,9 +177,9 @@ class Notifier:
                 pending = self._waiting.pop(next(iter(self._waiting)))
             outcome = DeliveryOutcome.FAILED
             try:
-                outcome = pending.tell(self.receiver)
+                outcome = pending.deliver(self.receiver)
             except ReceiverUnavailableError:
-                self._leave(pending)
+                self._drop_queued(pending)
             except Exception:  # this is the receiver's only thread, so it must survive for the next group
                 log.exception("alerts_not_told", receiver=self.receiver.name)
             self._record(outcome)
@@ -195,12 +195,12 @@ class Notifier:
     def _awaits_retry(self) -> bool:
         return self._clock_seconds() - self._failed_seconds <= RETRY_WITHIN_SECONDS
 
-    def _leave(self, pending: PendingNotifications) -> None:
+    def _drop_queued(self, pending: PendingNotifications) -> None:
         with self._changed:
             left = [pending, *self._waiting.values()]
             self._waiting.clear()
         for dropped in left:
-            dropped.keeper.try_again()
+            dropped.store.try_again()
 
 
 class TenantNotifiers:
@@ -215,7 +215,8 @@ class TenantNotifiers:
         with self._lock:
             former = self._running.get(tenant, {})
             self._running[tenant] = {
-                receiver.name: former.pop(receiver.name) if receiver.name in former else Notifier(receiver) for receiver in receivers
+                receiver.name: former.pop(receiver.name) if receiver.name in former else Notifier(receiver)
+                for receiver in receivers
             }
             for notifier in former.values():
                 notifier.close()
@@ -236,7 +237,7 @@ def shut_down(notifiers: Sequence[Notifier], timeout_seconds: float) -> None:
         notifier.thread.join(deadline - time.monotonic())
 
 
-def is_known(states: States, receivers: Iterable[str]) -> bool:
+def is_fully_notified(states: States, receivers: Iterable[str]) -> bool:
     """Return whether every receiver has been notified of the current state of every alert."""
     names = list(receivers)
     alerts = [alert for state in states.values() for alert in state.alerts]

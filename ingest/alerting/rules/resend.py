@@ -56,7 +56,7 @@ def repeat(
             )
             for notifier in wanting:
                 # Use a separate queue key, so that a resend never replaces the newer result of an evaluation.
-                notifier.take(-stored.id, pending)
+                notifier.enqueue(-stored.id, pending)
     except RetryLaterError as error:
         log.warning("alerts_not_repeated", problem=str(error))
 

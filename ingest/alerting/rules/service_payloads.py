@@ -81,7 +81,7 @@ def _ntfy(address: ServerUrl, message: WebhookMessage) -> PostRequests:
 
 
 def _pagerduty(address: ServerUrl, message: WebhookMessage) -> PostRequests:
-    """Leave one alert open while the group fires, and none afterwards.
+    """Return the PagerDuty events that leave one alert open while the group fires, and none afterwards.
 
     A second trigger of an open alert only adds a log entry, so each urgency has its own key. PagerDuty ignores the
     resolution of a key that is not open.
@@ -126,7 +126,7 @@ def _worst_firing(message: WebhookMessage) -> Mapping[str, Any] | None:
 
 
 def _level(alert: Mapping[str, Any]) -> SeverityLevel:
-    """Return one of the four levels that PagerDuty has too. An unknown one is an error, as Alertmanager sends it."""
+    """Return the alert's severity as one of PagerDuty's four levels. As in Alertmanager, the default is error."""
     level = severity_level(alert["labels"].get("severity", ""))
     return SeverityLevel.ERROR if level is SeverityLevel.UNSPECIFIED else level
 

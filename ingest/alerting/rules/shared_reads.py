@@ -179,7 +179,9 @@ class SharedReads:
                 with suppress(QueryError):  # another metric in the combined read has grown too large
                     self._read_with_others(key, read)
             if read.series is None:
-                matchers = sorted(read.matchers, key=lambda matcher: (matcher.name != METRIC_NAME_LABEL, matcher.name, matcher.value))
+                matchers = sorted(
+                    read.matchers, key=lambda matcher: (matcher.name != METRIC_NAME_LABEL, matcher.name, matcher.value)
+                )
                 self._store(
                     key, read, self._source(key.tenant).select([matchers], key.end_ms - key.length_ms, key.end_ms)
                 )

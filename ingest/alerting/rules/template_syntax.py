@@ -169,7 +169,7 @@ class _Parser:
                 nodes.append(self._action())
         return [node for node in nodes if node != ""]
 
-    def _takes(self, kind: str, *texts: str) -> str:
+    def _accept(self, kind: str, *texts: str) -> str:
         """Consume the next token if it matches ``kind`` and ``texts``, and return its text.
 
         Returns an empty string if the token does not match.
@@ -178,11 +178,11 @@ class _Parser:
         return self._tokens.pop().text if is_it else ""
 
     def _close(self) -> None:
-        if not self._takes("end"):
+        if not self._accept("end"):
             raise self.out_of_place()
 
     def _end(self, word: str) -> None:
-        if not self._takes("word", "end"):
+        if not self._accept("word", "end"):
             raise TemplateSyntaxError(f"{word!r} has no matching 'end'")
         self._close()
 
@@ -192,15 +192,15 @@ class _Parser:
             raise TemplateSyntaxError("the template is nested too deeply")
 
     def _action(self) -> Node:
-        if word := self._takes("word", "if", "with", "range"):
+        if word := self._accept("word", "if", "with", "range"):
             return self._control(word)
-        if word := self._takes("word", "define", "block", "template"):
+        if word := self._accept("word", "define", "block", "template"):
             return self._named(word)
         node: Node
-        if self._loops and (word := self._takes("word", "break", "continue")):
+        if self._loops and (word := self._accept("word", "break", "continue")):
             node = Jump(word)
         else:
-            node = "" if self._takes("comment") else self._pipeline()
+            node = "" if self._accept("comment") else self._pipeline()
         self._close()
         return node
 
@@ -213,8 +213,8 @@ class _Parser:
         body = self.nodes()
         self._loops -= word == "range"
         otherwise: Sequence[Node] = ()
-        has_else = self._takes("word", "else")
-        if has_else and (chained := self._takes("word", "if", "with")):  # all branches share one ``end``
+        has_else = self._accept("word", "else")
+        if has_else and (chained := self._accept("word", "if", "with")):  # all branches share one ``end``
             otherwise = [self._control(chained)]
         else:
             if has_else:
@@ -226,7 +226,7 @@ class _Parser:
         return Control(word, pipeline, body, otherwise)
 
     def _named(self, word: str) -> Node:
-        name = self._takes("text")
+        name = self._accept("text")
         if not name:
             raise TemplateSyntaxError(f"{word!r} needs a name in quotes")
         use = Use(_unquoted(name), Pipeline(Constant(None)) if self.next.kind == "end" else self._pipeline())
@@ -244,12 +244,12 @@ class _Parser:
         variables: list[str] = []
         sign = ","
         while sign == "," and self.next.text[:1] == "$" and self._tokens[-2].text in (",", ":=", "="):
-            variables.append(self._takes("path"))
-            sign = self._takes("sign")
+            variables.append(self._accept("path"))
+            sign = self._accept("sign")
         if variables and (sign == "," or len(variables) > most_variables):
             raise TemplateSyntaxError("the template assigns more variables than there are values")
         expression, depth = self._command(()), self._depth
-        while self._takes("sign", "|"):
+        while self._accept("sign", "|"):
             self._descend()
             expression = self._command((expression,))
         self._depth = depth
@@ -276,27 +276,27 @@ class _Parser:
             yield self._operand()
 
     def _operand(self) -> Expression:
-        if text := self._takes("number"):
+        if text := self._accept("number"):
             return Constant(int(text) if text.lstrip("+-").isdigit() else float(text))
-        if text := self._takes("text"):
+        if text := self._accept("text"):
             return Constant(_unquoted(text))
-        if text := self._takes("path"):
+        if text := self._accept("path"):
             variable, *names = text.removesuffix(".").split(".")
             return Fields(self._known(variable) if variable else ".", names)
-        if text := self._takes("word", *_CONSTANTS):
+        if text := self._accept("word", *_CONSTANTS):
             return Constant(_CONSTANTS[text])
-        if text := self._takes("word"):
+        if text := self._accept("word"):
             function, *names = text.split(".")
             self._check_call(function, 0)
             return Fields(Pipeline(Call(function, ())), names)
-        if not self._takes("sign", "("):
+        if not self._accept("sign", "("):
             raise TemplateSyntaxError("a value is missing")
         self._descend()
         inner = self._pipeline()
         self._depth -= 1
-        if not self._takes("sign", ")"):
+        if not self._accept("sign", ")"):
             raise TemplateSyntaxError("a bracket is not closed")
-        return Fields(inner, self._takes("chained").split(".")[1:])
+        return Fields(inner, self._accept("chained").split(".")[1:])
 
     def _known(self, variable: str) -> str:
         if variable not in self._variables:

@@ -112,7 +112,9 @@ def _check_call(name: str, count: int) -> None:
 def _arguments_of(function: Callable[..., object]) -> tuple[int, int]:
     parameters = inspect.signature(function).parameters.values()
     single = [parameter for parameter in parameters if parameter.kind is not parameter.VAR_POSITIONAL]
-    return sum(parameter.default is parameter.empty for parameter in single), len(single) if len(single) == len(parameters) else MAX_CHARS
+    return sum(parameter.default is parameter.empty for parameter in single), len(single) if len(single) == len(
+        parameters
+    ) else MAX_CHARS
 
 
 Scope = ChainMap[str, Any]
@@ -223,7 +225,9 @@ def _entries(value: Any) -> Iterable[tuple[object, object]]:
 def _assign(pipeline: Pipeline, values: tuple[object, object], scope: Scope) -> None:
     """Assign a pair of values to the pipeline's variables. If there is only one variable, it gets the second value."""
     for name, value in zip(reversed(pipeline.variables), reversed(values), strict=False):
-        owner = scope if pipeline.declares else next((variables for variables in scope.maps if name in variables), scope)
+        owner = (
+            scope if pipeline.declares else next((variables for variables in scope.maps if name in variables), scope)
+        )
         owner[name] = value
 
 

@@ -17,7 +17,7 @@ import structlog
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import RetryLaterError, RuleState, States, evaluate, lag_ms, last_evaluation_ms
 from ingest.alerting.rules.groups import METRICS_OFFSET_MS, Group
-from ingest.alerting.rules.notifier import AlertOrigin, Notifier, PendingNotifications, is_known
+from ingest.alerting.rules.notifier import AlertOrigin, Notifier, PendingNotifications, is_fully_notified
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import Series
 
@@ -36,11 +36,11 @@ _POLL_SECONDS: Final = 1.0
 _PAUSE_MS: Final = 10_000
 #: Minimum delay between cycles. Without this delay, a process that is shutting down would busy-loop, because groups are
 #: due but the process no longer claims them.
-_SOONEST_MS: Final = 100
+_MIN_CYCLE_PAUSE_MS: Final = 100
 #: Delay before a group runs again after a failed notification.
-_AGAIN_MS: Final = 60_000
+_NOTIFICATION_RETRY_MS: Final = 60_000
 #: A worker renews its lease on a group once the evaluation has taken this long.
-_LONG_MS: Final = 60_000
+_LEASE_RENEWAL_MS: Final = 60_000
 #: How long after a server start the groups wait for clients to send their buffered samples. A group with a shorter
 #: query offset may wait less.
 _BACKLOG_MS: Final = 30_000
@@ -84,31 +84,31 @@ class RuleGroupStore(Protocol):
         The time is negative if that group is waiting for a lane.
         """
 
-    def hold(self, kept: StoredRuleGroup, after_ms: int) -> bool:
+    def renew_lease(self, stored: StoredRuleGroup, after_ms: int) -> bool:
         """Renew the lease on a group that was claimed ``after_ms`` ago. Return whether this worker still holds the
         lease.
         """
 
-    def keep(self, kept: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+    def save_state(self, stored: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         """Save the group's state and next due time. Return whether this worker still held the lease."""
 
-    def is_latest(self, kept: StoredRuleGroup) -> bool:
+    def is_latest(self, stored: StoredRuleGroup) -> bool:
         """Return whether this worker's claim on the group is still the latest claim."""
 
-    def save_notifications(self, kept: StoredRuleGroup, state: bytes) -> None:
+    def save_notifications(self, stored: StoredRuleGroup, state: bytes) -> None:
         """Save the group's state, including which notifications were delivered.
 
         Does nothing if another worker has claimed the group in the meantime.
         """
 
-    def reschedule(self, kept: StoredRuleGroup, due_ms: int) -> None:
+    def reschedule(self, stored: StoredRuleGroup, due_ms: int) -> None:
         """Make the group's next evaluation due earlier, at ``due_ms``.
 
         Does nothing if the evaluation is already due before that time, or if another worker has claimed the group in
         the meantime.
         """
 
-    def forget(self, kept: StoredRuleGroup) -> None:
+    def forget(self, stored: StoredRuleGroup) -> None:
         """Remove a deleted group, unless it has been recreated."""
 
 
@@ -159,16 +159,16 @@ class Claims:
 class RuleWorker:
     """Evaluates rule groups, each on a thread of its own, which is called a *lane*.
 
-    ``ask`` and ``write`` are like the callbacks of :func:`evaluate`, with the tenant as an extra first argument.
+    ``query`` and ``write`` are like the callbacks of :func:`evaluate`, with the tenant as an extra first argument.
     """
 
     records: RuleGroupStore
-    ask: Callable[[str, str, Range], Value]
+    query: Callable[[str, str, Range], Value]
     write: Callable[[str, Sequence[Series]], None]
-    messengers: Sequence[Notifier]
-    about: Callable[[str, int], AlertOrigin]  #: takes the tenant and the evaluation interval
+    operator_notifiers: Sequence[Notifier]
+    alert_origin: Callable[[str, int], AlertOrigin]  #: takes the tenant and the evaluation interval
     lanes: Executor  #: has ``MAX_LANES`` threads
-    show_delay: Callable[[float], None]  #: takes the seconds for which the oldest unfinished group has been due
+    report_delay: Callable[[float], None]  #: takes the seconds for which the oldest unfinished group has been due
     record_evaluation: Callable[[bool], None]  #: takes whether a group is complete, and not left for a retry
     seconds: Callable[[], float] = time.monotonic
     started_seconds: float = -math.inf  #: process start time on the ``seconds`` clock
@@ -215,11 +215,11 @@ class RuleWorker:
         """Report the delay of the oldest group that is due or running. Return the seconds until the next check."""
         until_ms = self.records.until_due_ms()
         if until_ms is None:
-            self.show_delay(0.0)
+            self.report_delay(0.0)
             return math.inf
         running_delay_seconds = self.claims.delay_seconds(self.seconds())
-        self.show_delay(max(0.0, -until_ms / 1000, running_delay_seconds or 0.0))
-        pause_seconds = max(until_ms, _SOONEST_MS) / 1000
+        self.report_delay(max(0.0, -until_ms / 1000, running_delay_seconds or 0.0))
+        pause_seconds = max(until_ms, _MIN_CYCLE_PAUSE_MS) / 1000
         return pause_seconds if running_delay_seconds is None else min(pause_seconds, _POLL_SECONDS)
 
     def _evaluate_in_lane(self, stored: StoredRuleGroup) -> None:
@@ -238,37 +238,39 @@ class RuleWorker:
         started, before = self.seconds(), stored.states()
         early_ms = _backlog_ms(group, before, now_ms) - 1000 * (started - self.started_seconds)
         if early_ms > 0:
-            self.records.keep(stored, stored.state, now_ms + round(early_ms))
+            self.records.save_state(stored, stored.state, now_ms + round(early_ms))
             return
 
-        def ask(expr: str, when: Range) -> Value:
+        def query(expr: str, when: Range) -> Value:
             after_ms = round(1000 * (self.seconds() - started))
-            if after_ms > _LONG_MS and not self.records.hold(stored, after_ms):
+            if after_ms > _LEASE_RENEWAL_MS and not self.records.renew_lease(stored, after_ms):
                 raise RetryLaterError("Another worker has claimed the group.")
-            return self.ask(stored.tenant, expr, when)
+            return self.query(stored.tenant, expr, when)
 
-        about = self.about(stored.tenant, group.every_ms)
-        states = evaluate(group, before, now_ms, ask, partial(self.write, stored.tenant), self.seconds, about.site)
+        origin = self.alert_origin(stored.tenant, group.every_ms)
+        states = evaluate(group, before, now_ms, query, partial(self.write, stored.tenant), self.seconds, origin.site)
         last_ms = last_evaluation_ms(group, now_ms)
         is_done = all(states[key].until_ms >= last_ms for key in group.rule_keys())
         due_ms = max(last_ms + group.every_ms + group.behind_ms if is_done else 0, now_ms + _PAUSE_MS)
         # Save before notifying, so that a worker that has lost its lease sends nothing.
-        if not self.records.keep(stored, msgspec.msgpack.encode(states), due_ms):
+        if not self.records.save_state(stored, msgspec.msgpack.encode(states), due_ms):
             return
         self.record_evaluation(is_done)
         self.remove_if_notified(stored, states)
-        pending = PendingNotifications(about, states, now_ms, _GroupStateStore(self, stored))
+        pending = PendingNotifications(origin, states, now_ms, _GroupStateStore(self, stored))
         for notifier in self._notifiers(stored, states):
-            notifier.take(stored.id, pending)
+            notifier.enqueue(stored.id, pending)
 
     def _notifiers(self, stored: StoredRuleGroup, states: States) -> Sequence[Notifier]:
         has_alerts = any(state.alerts for state in states.values())
-        return [*self.messengers, *self.tenant_notifiers(stored.tenant)] if has_alerts else ()
+        return [*self.operator_notifiers, *self.tenant_notifiers(stored.tenant)] if has_alerts else ()
 
     def remove_if_notified(self, stored: StoredRuleGroup, states: States) -> None:
         """Remove a deleted group once its series have ended and all receivers know that its alerts are resolved."""
         has_ended = stored.is_deleted and not any(state.series for state in states.values())
-        if has_ended and is_known(states, [notifier.receiver.name for notifier in self._notifiers(stored, states)]):
+        if has_ended and is_fully_notified(
+            states, [notifier.receiver.name for notifier in self._notifiers(stored, states)]
+        ):
             self.records.forget(stored)
 
 
@@ -292,23 +294,23 @@ class _GroupStateStore:
     """Saves a group's notification state. If saving fails, receivers may get the same notification twice."""
 
     worker: RuleWorker
-    kept: StoredRuleGroup
+    stored: StoredRuleGroup
 
     def try_claim(self) -> bool:
         try:
-            return self.worker.records.is_latest(self.kept)
+            return self.worker.records.is_latest(self.stored)
         except RetryLaterError:
             return True
 
     def record_sent(self, states: States) -> None:
         try:
-            self.worker.records.save_notifications(self.kept, msgspec.msgpack.encode(states))
-            self.worker.remove_if_notified(self.kept, states)
+            self.worker.records.save_notifications(self.stored, msgspec.msgpack.encode(states))
+            self.worker.remove_if_notified(self.stored, states)
         except RetryLaterError as error:
             log.warning("told_alerts_not_kept", problem=str(error))
 
     def try_again(self) -> None:
         try:
-            self.worker.records.reschedule(self.kept, self.kept.now_ms + _AGAIN_MS)
+            self.worker.records.reschedule(self.stored, self.stored.now_ms + _NOTIFICATION_RETRY_MS)
         except RetryLaterError as error:
             log.warning("alerts_told_late", problem=str(error))

@@ -62,7 +62,9 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
     assert after.profile_type is not None
     before = typed(_base_of(caller, args, after), after.profile_type.id)
     found = complete(get_comparer().compare(before, after, _SMALLEST_CHANGE))
-    first, *others = (shown(line, _SENTENCE_CHARS) for line in summary_lines(found, after.profile_type, _SMALLEST_CHANGE))
+    first, *others = (
+        shown(line, _SENTENCE_CHARS) for line in summary_lines(found, after.profile_type, _SMALLEST_CHANGE)
+    )
     report = TextBuilder(_link(caller, before, after))
     report.add(
         first,
@@ -111,6 +113,10 @@ def _link(caller: Caller, before: Selection, after: Selection) -> str:
     sides = {
         f"{side}_{name}": value
         for side, selection in (("left", before), ("right", after))
-        for name, value in (("query", selector_text(selection.matchers)), ("from", selection.start_ms), ("until", selection.end_ms))
+        for name, value in (
+            ("query", selector_text(selection.matchers)),
+            ("from", selection.start_ms),
+            ("until", selection.end_ms),
+        )
     }
     return caller.link("diff", type=after.profile_type.id, **sides)

@@ -85,7 +85,10 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
         return report
     report.add(_largest_change(points), *notes, "Start of the step (UTC), self, total:")
     report.add(
-        *(f"{format_time(point.start_ms)} {part(point.own, point.whole)} {part(point.total, point.whole)}" for point in points)
+        *(
+            f"{format_time(point.start_ms)} {part(point.own, point.whole)} {part(point.total, point.whole)}"
+            for point in points
+        )
     )
     return report
 
@@ -152,7 +155,9 @@ def _from_rollups(selection: Selection, function: str) -> tuple[list[Point], lis
         ("Totals may be too high for: {}. Percentages are still valid.", found.repeated),
     )
     return points, [
-        text.format("; ".join(span(interval.from_ms, interval.until_ms) for interval in spans[:5])) for text, spans in notes if spans
+        text.format("; ".join(span(interval.from_ms, interval.until_ms) for interval in spans[:5]))
+        for text, spans in notes
+        if spans
     ]
 
 

@@ -84,7 +84,9 @@ def _last_data(everything: Selection, services: list[str]) -> dict[str, int]:
 
 
 def _types(ids: set[str]) -> str:
-    types = [profile_type for profile_type in map(parse_profile_type, sorted(ids)) if isinstance(profile_type, ProfileType)]
+    types = [
+        profile_type for profile_type in map(parse_profile_type, sorted(ids)) if isinstance(profile_type, ProfileType)
+    ]
     return ", ".join(map(short_type, types))
 
 

@@ -86,7 +86,9 @@ def _partial(count: int, message: str) -> otlp_pb2.ExportProfilesServiceResponse
 def _described(converted: ConvertedRequest, rejected: dict[int, Rejection]) -> str:
     """List the rejected profiles of a request with their reasons."""
     bad = sorted({**rejected, **dict(converted.rejected)}.items())
-    named = [f"profile {number}: {rejection.reason.value}: {rejection.message}" for number, rejection in bad[:_MAX_NAMED]]
+    named = [
+        f"profile {number}: {rejection.reason.value}: {rejection.message}" for number, rejection in bad[:_MAX_NAMED]
+    ]
     if len(bad) > _MAX_NAMED:
         named.append(f"and {len(bad) - _MAX_NAMED} more")
     return f"{len(bad)} of {converted.profile_count} profiles were not stored: " + "; ".join(named)
@@ -115,7 +117,12 @@ def export_metrics(origin: PushOrigin, data: bytes) -> otlp_metrics_pb2.ExportMe
         raise push_error(result)
     if not bad and not warnings:
         return otlp_metrics_pb2.ExportMetricsServiceResponse()
-    message = "; ".join([*(f"{sum(rejection.dropped.values())} {rejection.reason}: {rejection.message}" for rejection in bad), *warnings])
+    message = "; ".join(
+        [
+            *(f"{sum(rejection.dropped.values())} {rejection.reason}: {rejection.message}" for rejection in bad),
+            *warnings,
+        ]
+    )
     partial = otlp_metrics_pb2.ExportMetricsPartialSuccess(
         rejected_data_points=sum(sum(rejection.dropped.values()) for rejection in bad),
         error_message=message[:MAX_MESSAGE_CHARS].encode("utf-8", "replace").decode(),

@@ -121,7 +121,9 @@ def _result_response(result: PushResult) -> HttpResponse:
     first = bad[0]
     if result.failed:
         return _error_response(Rejection(first.reason or Reason.UNKNOWN, first.message))
-    message = "; ".join(f"{sum(rejection.dropped.values())} samples {rejection.reason}: {rejection.message}" for rejection in bad)
+    message = "; ".join(
+        f"{sum(rejection.dropped.values())} samples {rejection.reason}: {rejection.message}" for rejection in bad
+    )
     response = _error_response(Rejection(first.reason or Reason.UNKNOWN, message))
     response.status_code = 400  # even for the series limit, because the rest of the request was stored
     return response

@@ -77,7 +77,7 @@ class AlertGroupsView(ApiView):
         severity.
         """
         found, caller = get_alert_groups(self.tenants()), caller_of(request._request)
-        return self.shown(
+        return self.json_response(
             {
                 "groups": [_group(group) for group in found.groups],
                 "silences": [silence_document(silence) for silence in found.silences],

@@ -66,4 +66,4 @@ class ServiceChecksView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """Show when each check last ran for a service, and why the changes that it saw caused no message."""
         service = self.read_query(ServiceChecksQuery)["service"]
-        return self.shown(get_check_status(self.tenant(), service))
+        return self.json_response(get_check_status(self.tenant(), service))

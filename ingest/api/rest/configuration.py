@@ -43,7 +43,9 @@ class ConfigurationDiffView(ApiView):
     @extend_schema(operation_id="configurationDiff", responses=_RESPONSES)
     def get(self, request: Request) -> HttpResponse:
         """Return the settings that were set explicitly."""
-        return _yaml((setting.name, setting.value) for setting in settings.PHLARE_ENVIRONMENT.in_force() if setting.is_set)
+        return _yaml(
+            (setting.name, setting.value) for setting in settings.PHLARE_ENVIRONMENT.in_force() if setting.is_set
+        )
 
 
 @audience(Audience.STAFF)

@@ -25,7 +25,8 @@ class ExportQuery(FlameGraphQuery):
     """Parameters of an export."""
 
     format = ChoiceField(
-        choices=[file_format.value for file_format in ExportFormat], help_text="Export format; see docs/reference/exports.md."
+        choices=[file_format.value for file_format in ExportFormat],
+        help_text="Export format; see docs/reference/exports.md.",
     )
 
 

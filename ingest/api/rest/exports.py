@@ -43,7 +43,8 @@ _OTLP_SOURCE_BYTES = 1 << 26
 #: Media types of exports. The binary type comes first, because generated clients use the first media type for every
 #: format.
 _CONTENT_TYPES = sorted(
-    {exporter.content_type.partition(";")[0] for exporter in EXPORTERS.values()}, key=lambda kind: (kind != _BYTES, kind)
+    {exporter.content_type.partition(";")[0] for exporter in EXPORTERS.values()},
+    key=lambda kind: (kind != _BYTES, kind),
 )
 _SHAPES = {"application/json": OpenApiTypes.OBJECT}
 
@@ -177,4 +178,6 @@ def _with(result: QueryResult[Any], value: bytes) -> QueryResult[bytes]:
 
 def _service_name(selection: Selection) -> str:
     """Return the value of the selection's ``service_name`` equality matcher, or an empty string."""
-    return next((matcher.value for matcher in selection.matchers if (matcher.name, matcher.op) == ("service_name", "=")), "")
+    return next(
+        (matcher.value for matcher in selection.matchers if (matcher.name, matcher.op) == ("service_name", "=")), ""
+    )

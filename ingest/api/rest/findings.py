@@ -68,7 +68,7 @@ class TenantFindingsView(ApiView):
         Findings cover firing alerts, stuck calls, deaths of processes, slower releases, memory leaks and limits,
         event-loop stalls, unusual load, rejected pushes, silent services and server problems.
         """
-        return self.shown(findings_document(self.tenant(), caller_of(request._request).name))
+        return self.json_response(findings_document(self.tenant(), caller_of(request._request).name))
 
 
 def findings_document(tenant: str, person: str) -> dict[str, Any]:

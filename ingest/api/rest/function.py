@@ -136,7 +136,9 @@ class FunctionView(ApiView):
             whole=found.whole,
             revision=repository.revision if repository is not None else "",
             lines=[_line(line, repository) for line in found.lines],
-            listings=[listing_document(listing, repository if origin.is_one_revision else None) for listing in listings],
+            listings=[
+                listing_document(listing, repository if origin.is_one_revision else None) for listing in listings
+            ],
             has_repository=repository is not None,
             release_label=origin.release_label,
             releases=origin.releases,

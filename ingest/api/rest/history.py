@@ -136,7 +136,7 @@ class HistoryView(ApiView):
             "repeated": found.repeated,
             "series": [_line(line) for line in found.lines],
         }
-        return self.shown(document)
+        return self.json_response(document)
 
 
 def _line(line: HistoryLine) -> dict[str, Any]:

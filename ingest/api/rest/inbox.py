@@ -46,7 +46,7 @@ class InboxView(ApiView):
             "cursor": max((row.sequence for row in rows), default=query["after"]),
             "enabled": settings.INGEST.inbox_rows > 0,
         }
-        return self.shown(document)
+        return self.json_response(document)
 
 
 class InboxHoursView(ApiView):

@@ -89,4 +89,4 @@ class OccurrencesView(ApiView):
                 for occurrence in result.found
             ],
         }
-        return self.shown(document)
+        return self.json_response(document)

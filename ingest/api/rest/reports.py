@@ -107,7 +107,9 @@ class ReportView(ApiView):
         query, tenant = self.read_query(ReportQuery), self.tenant()
         report = get_report(tenant, query["service"], query["period"])
         if query["format"] == "json":
-            return self.shown(dict(message_of(report, get_style(markdown.escape, tenant, _site(request._request)))))
+            return self.json_response(
+                dict(message_of(report, get_style(markdown.escape, tenant, _site(request._request))))
+            )
         return as_file(request._request, query["format"], tenant, lambda style: report_document(report, style))
 
 

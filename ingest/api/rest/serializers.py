@@ -622,7 +622,11 @@ def _check_name(profile_type: ProfileType | None, matchers: tuple[Matcher, ...])
     Usually the user meant to give a service name.
     """
     for matcher in matchers:
-        if profile_type is not None and (matcher.name, matcher.op) == ("__name__", "=") and matcher.value != profile_type.name:
+        if (
+            profile_type is not None
+            and (matcher.name, matcher.op) == ("__name__", "=")
+            and matcher.value != profile_type.name
+        ):
             service = json.dumps(matcher.value, ensure_ascii=False)
             message = f"{matcher.value!r} is not a name of {profile_type.id}. Did you mean {{service_name={service}}}?"
             raise serializers.ValidationError({"query": message}, code=Reason.BAD_SELECTOR.value)

@@ -50,7 +50,9 @@ class FormatQuery(serializers.Serializer):
     """The format of a file."""
 
     format = ChoiceField(
-        [file_format.value for file_format in FileFormat], required=False, help_text="Format of the file; by default it is detected."
+        [file_format.value for file_format in FileFormat],
+        required=False,
+        help_text="Format of the file; by default it is detected.",
     )
 
 
@@ -303,7 +305,8 @@ class UploadView(_FileView):
         if not imported.profiles:
             self.reject(upload.tenant, Rejection(Reason.NO_PROFILES, "The file contains no profile."))
         series = [
-            RawSeries(tuple({**dict(profile.labels), **upload.labels}.items()), profile.stored) for profile in imported.profiles
+            RawSeries(tuple({**dict(profile.labels), **upload.labels}.items()), profile.stored)
+            for profile in imported.profiles
         ]
         result = store(self._origin(upload.tenant), series)
         return push_response(result, imported.dropped, [*upload.notes, *imported.notes], format=imported.format.value)

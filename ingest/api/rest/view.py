@@ -138,9 +138,9 @@ class ApiView(APIView):
     def result_response(self, result: QueryResult[Any], **document: Any) -> HttpResponse:
         """Check ``result`` for completeness, and return ``document`` as JSON with its profile count and sources."""
         self.check(result)
-        return self.shown({**document, "sources": source_document(result.sources), "profiles": result.profiles})
+        return self.json_response({**document, "sources": source_document(result.sources), "profiles": result.profiles})
 
-    def shown(self, document: dict[str, Any]) -> HttpResponse:
+    def json_response(self, document: dict[str, Any]) -> HttpResponse:
         """Return ``document`` as compressed JSON, adding the names of any ignored parameters."""
         unread = self.request.unread
         body = {**document, "unread_parameters": unread} if unread else document

@@ -122,7 +122,7 @@ def test_the_time_until_the_earliest_due_group_is_returned(site: Site) -> None:
     for after_ms in (900_000, 600_000):
         taken = rule_records.claim_due_group((), is_reserved_lane=False)
         assert taken is not None
-        rule_records.keep(taken, b"", taken.now_ms + after_ms)
+        rule_records.save_state(taken, b"", taken.now_ms + after_ms)
 
     assert rule_records.until_due_ms() == pytest.approx(600_000, abs=60_000)
 
@@ -152,11 +152,11 @@ def test_a_group_is_leased_to_one_worker_at_a_time(site: Site) -> None:
     RuleGroup.objects.update(due_ms=0)  # as if the first worker's lease had expired
     second = rule_records.claim_due_group((), is_reserved_lane=False)
     assert second is not None
-    assert not rule_records.hold(first, 0)
-    assert not rule_records.keep(first, b"", 0)
-    assert rule_records.hold(second, 60_000)
+    assert not rule_records.renew_lease(first, 0)
+    assert not rule_records.save_state(first, b"", 0)
+    assert rule_records.renew_lease(second, 60_000)
     assert RuleGroup.objects.get().due_ms > second.now_ms + 300_000
-    assert rule_records.keep(second, b"", first.now_ms + 60_000)
+    assert rule_records.save_state(second, b"", first.now_ms + 60_000)
     assert rule_records.claim_due_group((), is_reserved_lane=False) is None
 
 

@@ -102,7 +102,7 @@ def test_an_upgrade_during_open_incidents_neither_repeats_nor_loses_a_message(cl
         incidents.update(TENANT, findings, now_ms + 1000 * seconds)
         for name, _, pending in incidents.due_notifications(TENANT, lambda: now_ms + 1000 * seconds):
             if pending.is_for(receiver := Receiver(name, None, send)):
-                pending.tell(receiver)
+                pending.deliver(receiver)
 
     with override(querier=MemorySources().querier(), tenant_settings=default_settings()):
         client.post(

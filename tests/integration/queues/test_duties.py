@@ -160,13 +160,13 @@ class Server:
     def _notify(self) -> None:
         has_ended = threading.Event()
 
-        def tell(_receiver) -> DeliveryOutcome:
+        def deliver(_receiver) -> DeliveryOutcome:
             self.work(Duty.NOTIFICATIONS, error=ReceiverUnavailableError)
             has_ended.set()
             return DeliveryOutcome.DELIVERED
 
-        keeper = SimpleNamespace(try_again=has_ended.set)
-        self.notifier.take("group", SimpleNamespace(is_for=lambda _: True, tell=tell, keeper=keeper))
+        store = SimpleNamespace(try_again=has_ended.set)
+        self.notifier.enqueue("group", SimpleNamespace(is_for=lambda _: True, deliver=deliver, store=store))
         assert has_ended.wait(60)
         wait_for(lambda: not self.notifier._is_busy, 30, "the outcome is recorded")
 

@@ -58,17 +58,17 @@ def test_a_prepared_shutdown_survives_a_restart_and_the_next_stop_hands_over(
     machine.settings["PHLARE_RING_UNREGISTER_ON_SHUTDOWN"] = "0"
     first = machine.start_and_join()
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "unset"}
-    outcomes = [ingesters.tell(ID, IngesterCommand.PREPARE_SHUTDOWN, SECONDS).outcome for _ in range(2)]
+    assert ingesters.send_command(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "unset"}
+    outcomes = [ingesters.send_command(ID, IngesterCommand.PREPARE_SHUTDOWN, SECONDS).outcome for _ in range(2)]
     assert outcomes == [ActionOutcome.DONE, ActionOutcome.UNCHANGED]
     first.process.kill()
     first.process.wait()
     second = machine.start_and_join()
-    assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "set"}
-    outcomes = [ingesters.tell(ID, IngesterCommand.CANCEL_SHUTDOWN, SECONDS).outcome for _ in range(2)]
+    assert ingesters.send_command(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "set"}
+    outcomes = [ingesters.send_command(ID, IngesterCommand.CANCEL_SHUTDOWN, SECONDS).outcome for _ in range(2)]
     assert outcomes == [ActionOutcome.DONE, ActionOutcome.UNCHANGED]
-    assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "unset"}
-    ingesters.tell(ID, IngesterCommand.PREPARE_SHUTDOWN, SECONDS)
+    assert ingesters.send_command(ID, IngesterCommand.GET_PREPARED, SECONDS).details == {"state": "unset"}
+    ingesters.send_command(ID, IngesterCommand.PREPARE_SHUTDOWN, SECONDS)
     stopped(second)
     assert entry(client) is None, "it unregistered although its settings keep it"
     assert token_files(machine) == []
@@ -78,9 +78,9 @@ def test_a_prepared_shutdown_survives_a_restart_and_the_next_stop_hands_over(
 def test_unregister_on_stop_can_be_toggled_at_run_time(machine: Machine, client: redis.Redis) -> None:
     worker = machine.start_and_join()
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, IngesterCommand.GET_UNREGISTER, SECONDS).details == {"unregister": True}
-    assert ingesters.tell(ID, IngesterCommand.KEEP_REGISTERED, SECONDS).outcome is ActionOutcome.DONE
-    assert ingesters.tell(ID, IngesterCommand.KEEP_REGISTERED, SECONDS).outcome is ActionOutcome.UNCHANGED
+    assert ingesters.send_command(ID, IngesterCommand.GET_UNREGISTER, SECONDS).details == {"unregister": True}
+    assert ingesters.send_command(ID, IngesterCommand.KEEP_REGISTERED, SECONDS).outcome is ActionOutcome.DONE
+    assert ingesters.send_command(ID, IngesterCommand.KEEP_REGISTERED, SECONDS).outcome is ActionOutcome.UNCHANGED
     stopped(worker)
     assert entry(client) is not None
     assert entry(client).state == "LEAVING"
@@ -92,11 +92,11 @@ def test_after_a_shutdown_the_process_stays_up_outside_the_ring_and_is_not_ready
     worker = machine.start_and_join()
     wait_for(lambda: ready_reason(client) == "", 60, "the ingester reports ready")
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
+    assert ingesters.send_command(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
     assert entry(client) is None
     assert worker.process.poll() is None
     wait_for(lambda: "Left the ring" in (ready_reason(client) or ""), 60, "the ingester reports that it has left")
-    assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.UNCHANGED
+    assert ingesters.send_command(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.UNCHANGED
     client.set(payload_key("late.0"), b"anything")
     queue = write_queue(ID)
     client.lpush(queue, task_message("ingest.write", ["late", "phlare:acks:test", ["late.0"]], queue))
@@ -110,21 +110,21 @@ def test_after_a_shutdown_the_process_stays_up_outside_the_ring_and_is_not_ready
 def test_a_restart_ends_only_a_process_that_was_shut_down(machine: Machine, client: redis.Redis) -> None:
     worker = machine.start_and_join()
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, IngesterCommand.RESTART, SECONDS).outcome is ActionOutcome.UNCHANGED
-    assert ingesters.tell(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
-    assert ingesters.tell(ID, IngesterCommand.RESTART, SECONDS).outcome is ActionOutcome.ACCEPTED
+    assert ingesters.send_command(ID, IngesterCommand.RESTART, SECONDS).outcome is ActionOutcome.UNCHANGED
+    assert ingesters.send_command(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
+    assert ingesters.send_command(ID, IngesterCommand.RESTART, SECONDS).outcome is ActionOutcome.ACCEPTED
     assert worker.end() == 0
 
 
 def test_a_command_whose_caller_gave_up_is_never_executed(machine: Machine, client: redis.Redis) -> None:
     ingesters = RedisIngesters(client)
-    given_up = ingesters.tell(ID, IngesterCommand.SHUTDOWN, 0.3)
+    given_up = ingesters.send_command(ID, IngesterCommand.SHUTDOWN, 0.3)
     assert given_up.outcome is ActionOutcome.NO_ANSWER
     assert "was withdrawn" in given_up.message
     assert client.llen(read_queue(ID)) == 1, "the message waits for an ingester"
     worker = machine.start_and_join()
     wait_for(lambda: client.llen(read_queue(ID)) == 0, 60, "the message is taken")
-    assert ingesters.tell(ID, IngesterCommand.GET_PREPARED, SECONDS).outcome is ActionOutcome.DONE
+    assert ingesters.send_command(ID, IngesterCommand.GET_PREPARED, SECONDS).outcome is ActionOutcome.DONE
     wait_for(lambda: entry(client) is not None, 60, "the ingester joins the ring")
     assert "ingester_ordered" not in [event["event"] for event in worker.events() if event.get("order") == "shutdown"]
 
@@ -133,5 +133,5 @@ def test_a_command_whose_caller_gave_up_is_never_executed(machine: Machine, clie
 def test_a_flush_can_be_waited_for(machine: Machine, client: redis.Redis) -> None:
     machine.start_and_join()
     ingesters = RedisIngesters(client)
-    assert ingesters.tell(ID, IngesterCommand.FLUSH, SECONDS).outcome is ActionOutcome.ACCEPTED
-    assert ingesters.tell(ID, IngesterCommand.FLUSH_AND_WAIT, SECONDS).outcome is ActionOutcome.DONE
+    assert ingesters.send_command(ID, IngesterCommand.FLUSH, SECONDS).outcome is ActionOutcome.ACCEPTED
+    assert ingesters.send_command(ID, IngesterCommand.FLUSH_AND_WAIT, SECONDS).outcome is ActionOutcome.DONE

@@ -82,7 +82,7 @@ def test_an_ingester_unregisters_on_shutdown_only_if_flush_and_unregister_are_bo
 def test_a_prepared_shutdown_that_cannot_upload_stays_prepared(machine: Machine, client: redis.Redis) -> None:
     break_the_bucket(machine)
     worker = started_with_a_profile(machine, client)
-    RedisIngesters(client).tell(ID, IngesterCommand.PREPARE_SHUTDOWN, 60)
+    RedisIngesters(client).send_command(ID, IngesterCommand.PREPARE_SHUTDOWN, 60)
     assert state_after_stop(worker, client) is InstanceState.LEAVING
     assert (machine.folder / "data" / "ingesters" / ID / "prepare-shutdown").exists(), "the next stop tries again"
     assert list((machine.folder / "data" / "ring").iterdir()), "and it comes back as itself"
@@ -92,9 +92,9 @@ def test_a_shutdown_that_cannot_upload_reports_it_and_can_be_repeated(machine: M
     break_the_bucket(machine)
     worker = started_with_a_profile(machine, client)
     for _ in range(2):
-        result = RedisIngesters(client).tell(ID, IngesterCommand.SHUTDOWN, 60)
+        result = RedisIngesters(client).send_command(ID, IngesterCommand.SHUTDOWN, 60)
         assert result.outcome is ActionOutcome.FAILED
         assert "stays in the ring" in result.message
     (machine.folder / "file").unlink()
-    assert RedisIngesters(client).tell(ID, IngesterCommand.SHUTDOWN, 60).outcome is ActionOutcome.DONE
+    assert RedisIngesters(client).send_command(ID, IngesterCommand.SHUTDOWN, 60).outcome is ActionOutcome.DONE
     assert state_after_stop(worker, client) is None

@@ -43,7 +43,7 @@ class Outage:
         of_two_workers = [due for _ in range(2) for due in incidents.due_notifications(TENANT, lambda: now_ms)]
         for name, _, pending in of_two_workers:
             if pending.is_for(receiver := Receiver(name, self.again_ms, self._send, lambda _: silences.stored(TENANT))):
-                pending.tell(receiver)
+                pending.deliver(receiver)
 
     def run(self, first: int, last: int) -> list[str]:
         """The cascade lasts ten minutes. Return the status of all messages so far."""

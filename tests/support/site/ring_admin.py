@@ -74,9 +74,9 @@ class ScriptedIngesters:
     def has_recent_status(self, instance: str) -> bool:
         return instance in self.heard
 
-    def tell(self, instance: str, order: IngesterCommand, timeout_seconds: float) -> ActionResult:
-        self.commands.append((instance, order, timeout_seconds))
-        details = {name: value for name, value in self.answer.details.items() if order in _COMMANDS[name]}
+    def send_command(self, instance: str, command: IngesterCommand, timeout_seconds: float) -> ActionResult:
+        self.commands.append((instance, command, timeout_seconds))
+        details = {name: value for name, value in self.answer.details.items() if command in _COMMANDS[name]}
         return replace(self.answer, details=details)
 
 

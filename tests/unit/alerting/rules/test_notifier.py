@@ -19,7 +19,7 @@ from ingest.alerting.rules.notifier import (
     Receiver,
     ReceiverUnavailableError,
     TenantNotifiers,
-    is_known,
+    is_fully_notified,
     shut_down,
 )
 from ingest.alerting.rules.silences import Silence, matchers_of
@@ -82,15 +82,15 @@ def test_receivers_are_notified_once_or_repeatedly_and_get_missed_notifications(
         states = {"rule": RuleState(alerts=(msgspec.structs.replace(alert, told=before),))}
         store.states = states
         with nullcontext() if minute else pytest.raises(ReceiverUnavailableError):
-            PendingNotifications(ABOUT, states, minute * MINUTE_MS, store).tell(receiver)
-        assert is_known(store.states, ["chat"]) is (minute != 0)
+            PendingNotifications(ABOUT, states, minute * MINUTE_MS, store).deliver(receiver)
+        assert is_fully_notified(store.states, ["chat"]) is (minute != 0)
     assert "".join(chat.received) == expected
 
 
 def test_newer_notifications_take_precedence() -> None:
     chat = Chat()
     news = PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, StateRecorder(is_newest=False))
-    news.tell(Receiver("chat", None, chat.send))
+    news.deliver(Receiver("chat", None, chat.send))
     assert chat.received == []
 
 
@@ -98,7 +98,7 @@ def test_rejected_alert_does_not_block_other_alerts() -> None:
     chat, store = Chat(error="Busy"), StateRecorder()
     other = msgspec.structs.replace(FIRING, labels=(("alertname", "Slow"),))
     states = {name: RuleState(alerts=(alert,)) for name, alert in (("a", FIRING), ("b", other))}
-    PendingNotifications(ABOUT, states, 0, store).tell(Receiver("chat", None, chat.send))
+    PendingNotifications(ABOUT, states, 0, store).deliver(Receiver("chat", None, chat.send))
     assert chat.received == ["f"]
     assert [bool(state.alerts[0].told) for state in store.states.values()] == [False, True]
 
@@ -112,13 +112,13 @@ def test_hanging_receiver_blocks_no_other_and_its_notifications_are_retried() ->
         return False
 
     hanging, well = Chat(is_there=hang), Chat()
-    messengers = [Notifier(Receiver(name, None, chat.send)) for name, chat in (("a", hanging), ("b", well))]
+    notifiers = [Notifier(Receiver(name, None, chat.send)) for name, chat in (("a", hanging), ("b", well))]
     groups = [StateRecorder({"rule": RuleState(alerts=(FIRING,))}) for _ in range(3)]
 
     def notify(number: int) -> None:
         news = PendingNotifications(ABOUT, groups[number].states, 0, groups[number])
-        for messenger in messengers:
-            messenger.take(number, news)
+        for notifier in notifiers:
+            notifier.enqueue(number, news)
 
     notify(0)
     assert began.wait(TIMEOUT_SECONDS)
@@ -153,16 +153,16 @@ def test_a_silence_withholds_messages(name: str, minutes: tuple[int, ...], expec
         before = store.states["rule"].alerts[0].told if store.states else {}
         store.states = {"rule": RuleState(alerts=(msgspec.structs.replace(alert, told=before),))}
         receiver = Receiver("chat", None, chat.send, lambda _, minute=minute: [silence] * (minute in minutes))
-        PendingNotifications(ABOUT, store.states, minute * MINUTE_MS, store).tell(receiver)
+        PendingNotifications(ABOUT, store.states, minute * MINUTE_MS, store).deliver(receiver)
     assert "".join(chat.received) == expected
-    assert is_known(store.states, ["chat"])
+    assert is_fully_notified(store.states, ["chat"])
 
 
 def test_the_thread_of_a_deleted_receiver_ends() -> None:
     notifiers = TenantNotifiers()
     staying, deleted = (Receiver(name, None, Chat().send) for name in ("staying", "deleted"))
     first, _ = notifiers.of("ours", [staying, deleted])
-    [thread] = [one for one in threading.enumerate() if one.name == "tell-deleted"]
+    [thread] = [one for one in threading.enumerate() if one.name == "notify-deleted"]
     assert notifiers.of("theirs", []) == []
     assert notifiers.of("ours", [staying]) == [first]
     thread.join(TIMEOUT_SECONDS)
@@ -180,7 +180,7 @@ def test_a_shutdown_records_the_delivery_in_flight_and_starts_no_other() -> None
     chat, stores = Chat(is_there=respond_during_shutdown), [StateRecorder(), StateRecorder()]
     busy, idle = notifiers.of("ours", [Receiver(name, None, chat.send) for name in ("busy", "idle")])
     for group, store in enumerate(stores):
-        busy.take(group, PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, store))
+        busy.enqueue(group, PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, store))
     assert began.wait(TIMEOUT_SECONDS)
     shut_down(notifiers.all(), TIMEOUT_SECONDS)
     assert (chat.received, [store.saved.is_set() for store in stores]) == (["f"], [True, False])
@@ -204,7 +204,7 @@ def test_an_attempt_that_sends_nothing_does_not_end_a_stall(attempts: str, stall
         chat.is_there = lambda attempt=attempt: attempt != "down"
         chat.error = "Busy" if attempt == "rejected" else ""
         store = StateRecorder(is_newest=attempt != "claimed")
-        notifier.take("group", PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, store))
+        notifier.enqueue("group", PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, store))
         wait_for(lambda: not notifier._is_busy, TIMEOUT_SECONDS, "the attempt has ended")
         seconds += 60
     shut_down([notifier], TIMEOUT_SECONDS)

@@ -43,10 +43,10 @@ class Receivers:
         self.received += [now_ms] * len(alerts)
         return True
 
-    def take(self, group: int, news: PendingNotifications) -> None:
+    def enqueue(self, group: int, news: PendingNotifications) -> None:
         assert group not in {one.id for one in self.groups}, "it would replace what an evaluation says"
         if news.is_for(self.receiver):
-            news.tell(self.receiver)
+            news.deliver(self.receiver)
 
     def firing(self) -> Sequence[StoredRuleGroup]:
         return self.groups

@@ -52,10 +52,10 @@ class Records:
         waiting_ms = [-stored.waited_ms for stored in self.due]
         return min([*waiting_ms, *(due_ms - NOW_MS for due_ms in list(self.due_ms.values()))], default=None)
 
-    def hold(self, group: StoredRuleGroup, after_ms: int) -> bool:
+    def renew_lease(self, group: StoredRuleGroup, after_ms: int) -> bool:
         return self.is_latest(group)
 
-    def keep(self, group: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+    def save_state(self, group: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         if self.is_latest(group):
             self.save_notifications(group, state)
             self.due_ms[group.group.name] = due_ms
@@ -77,7 +77,7 @@ class Records:
 class Unavailable(Records):
     """A database that becomes unavailable after a group is claimed."""
 
-    def keep(self, group: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
+    def save_state(self, group: StoredRuleGroup, state: bytes, due_ms: int) -> bool:
         raise RetryLaterError("The database is unavailable.")
 
 
@@ -97,8 +97,8 @@ class Scene:
     def __post_init__(self) -> None:
         self.receiver = Receiver("chat", None, self.send)
 
-    def take(self, _group: int, news: PendingNotifications) -> None:
-        news.tell(self.receiver)
+    def enqueue(self, _group: int, news: PendingNotifications) -> None:
+        news.deliver(self.receiver)
 
     def send(self, about: AlertOrigin, alerts: Sequence[Alert], _now_ms: int) -> bool:
         self.received += [f"{about.tenant}: {alert.state}" for alert in alerts]
