@@ -31,7 +31,7 @@ spec:
           ports: [{containerPort: 4040, name: http}, {containerPort: 4317, name: grpc}]
           # Not ready until it has read the ring and loaded the kernels, which are compiled on a new kind of processor.
           # It stays ready while the ingesters reject pushes, so that queries and the pages that explain it are served.
-          readinessProbe: {httpGet: {path: "/ready?for=pages", port: http}, periodSeconds: 5, timeoutSeconds: 5}
+          readinessProbe: {httpGet: {path: /ready/pages, port: http}, periodSeconds: 5, timeoutSeconds: 5}
           # The other probes do not use /ready: killing web processes does not fix a Redis outage.
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 5, timeoutSeconds: 30, failureThreshold: 60}
           livenessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 6}

@@ -13,7 +13,7 @@ from ingest.api.http.json_responses import json_response
 from ingest.api.metrics import exposition
 from ingest.application.health_status import get_health_watch
 from ingest.operations.facts import Service
-from ingest.operations.health_status import HealthState
+from ingest.operations.health_status import HealthState, HealthStatus
 
 _TEXT = "text/plain; charset=utf-8"
 
@@ -21,17 +21,27 @@ _TEXT = "text/plain; charset=utf-8"
 @audience(Audience.EVERYBODY)
 @require_safe
 def ready(request: HttpRequest) -> HttpResponse:
-    """Return 200 ``ready`` while pushes are accepted, otherwise 503. The body lists any problems, with advice.
+    """Return 200 ``ready`` while pushes are accepted, otherwise 503. The body lists any problems, with advice."""
+    verdict = get_health_watch().verdict
+    return _readiness(verdict.is_ready, verdict)
 
-    With ``?for=pages``, a process that has started and reaches Redis is also ready. Whatever else fails then fails in
-    every web process, and the pages that explain it must stay reachable.
+
+@audience(Audience.EVERYBODY)
+@require_safe
+def ready_for_pages(request: HttpRequest) -> HttpResponse:
+    """Like :func:`ready`, but a process that has started and reaches Redis is always ready.
+
+    Whatever else fails then fails in every web process, and the pages that explain it must stay reachable.
     """
     watch = get_health_watch()
     verdict, facts = watch.verdict, watch.facts
-    problems = "".join(f"{line}\n" for line in verdict.problems)
     is_starting = verdict.state is HealthState.STARTING or facts.unprepared
-    serves_pages = not is_starting and Service.REDIS not in facts.away
-    if not (verdict.is_ready or (request.GET.get("for") == "pages" and serves_pages)):
+    return _readiness(verdict.is_ready or not (is_starting or Service.REDIS in facts.away), verdict)
+
+
+def _readiness(is_ready: bool, verdict: HealthStatus) -> HttpResponse:
+    problems = "".join(f"{line}\n" for line in verdict.problems)
+    if not is_ready:
         return HttpResponse(problems, status=503, content_type=_TEXT)
     return HttpResponse(f"ready\n{problems}".strip(), content_type=_TEXT)
 

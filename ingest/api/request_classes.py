@@ -23,7 +23,7 @@ from ingest.api.services import RPCS
 OTHER_ROUTE: Final = "(other)"
 
 #: These need no I/O.
-_PROBES: Final = frozenset({"/ready", "/healthz", "/api/v1/health"})
+_PROBES: Final = frozenset({"/ready", "/ready/pages", "/healthz", "/api/v1/health"})
 #: Besides the continuous pushes, senders upload files and symbols, and Datadog's libraries call two more routes.
 _UPLOADS: Final = frozenset(
     f"/{route}"

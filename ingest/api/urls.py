@@ -204,6 +204,7 @@ urlpatterns = [
     path(f"{_RULES}/<str:namespace>/<path:name>", rules.GroupView.as_view(), name="rule-group"),
     re_path(r"^(?:api|prometheus)/[\s\S]*$", UnknownView.as_view()),
     path("ready", operations.ready, name="ready"),
+    path("ready/pages", operations.ready_for_pages, name="ready-for-pages"),
     path("healthz", operations.healthz, name="healthz"),
     path("metrics", operations.metrics, name="metrics"),
 ]

@@ -24,7 +24,7 @@ from ingest.ui.page_headers import PageHeadersMiddleware
 from phlareweb.web.base_path import Application
 
 _NEEDS_NO_KERNEL = re.compile(
-    r"/(?:(?:static|accounts|admin)/.*|healthz|ready|metrics|start|api/docs"
+    r"/(?:(?:static|accounts|admin)/.*|healthz|ready|ready/pages|metrics|start|api/docs"
     r"|api/v1/(?:health|whoami|whoami/tenant|tokens|inbox|openapi\.json))"
 )
 _RELOAD_SECONDS = 2

@@ -26,7 +26,7 @@ def test_healthz_succeeds_in_every_state(site: Site) -> None:
 
 def test_a_process_without_redis_is_not_ready_for_pages(site: Site) -> None:
     with override(health_watch=FixedHealth(away={Service.REDIS: 1})):
-        assert site.client.get("/ready?for=pages").status_code == 503
+        assert site.client.get("/ready/pages").status_code == 503
 
 
 def test_buildinfo_has_the_keys_clients_read(site: Site) -> None:

@@ -24,7 +24,7 @@ from phlareweb.gateway.event_loop import _InlineTask
 from tests.support.cluster.cluster import free_port
 from tests.support.site.routes import ROWS, Kind, admin_paths, routes
 
-PROBES = {"ready", "healthz", "api/v1/health"}
+PROBES = {"ready", "ready/pages", "healthz", "api/v1/health"}
 #: Datadog's libraries call the last two beside their pushes.
 PUSHES = {row.route for row in ROWS if row.kind is Kind.PUSH} | {"info", UNWANTED}
 

@@ -65,7 +65,7 @@ def marks(cluster: Cluster) -> dict[str, int]:
 
 def assert_serves_reads(cluster: Cluster) -> None:
     wait_for(lambda: marks(cluster) == STORED, 120, "a query has all profiles")
-    for path in ("/api/v1/health", "/status", "/ring", "/metrics", "/api/v1/labels", "/ready?for=pages", "/"):
+    for path in ("/api/v1/health", "/status", "/ring", "/metrics", "/api/v1/labels", "/ready/pages", "/"):
         assert cluster.request("GET", path)[0] == 200, path
     assert "killed by signal 7" not in cluster.log()
 
@@ -86,7 +86,7 @@ def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_
     cluster.manage("tenant", "set", "anonymous", "retention-period", "30d")
     cluster.stop()
     cluster.environment = {**cluster.environment, "PHLARE_RETENTION_DELAY_SECONDS": "12"}
-    cluster.ready_path = "/ready?for=pages"
+    cluster.ready_path = "/ready/pages"
     cluster.start()
     wait_for(lambda: len(levels(cluster)) == 1, 120, "the old block has expired")
     wait_for(lambda: shutil.disk_usage(tmp_path / "bucket").free > 0, 120, "the bucket's volume has space")

@@ -306,6 +306,7 @@ ROWS = [
     Row("api/docs", "GET", Kind.KNOWN_PAGE),
     Row(r"^(?:api|prometheus)/[\s\S]*$", "GET", Kind.KNOWN),
     Row("ready", "GET", Kind.OPEN),
+    Row("ready/pages", "GET", Kind.OPEN),
     Row("healthz", "GET", Kind.OPEN),
     Row("metrics", "GET", Kind.STAFF),
     Row("", "GET", Kind.KNOWN_PAGE),

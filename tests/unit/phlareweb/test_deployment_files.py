@@ -316,7 +316,7 @@ def test_every_container_is_probed_on_the_port_on_which_it_listens() -> None:
         probes = {kind: probe["httpGet"] for kind, probe in container.items() if kind.endswith("Probe")}
         assert {ports[probe["port"]] for probe in probes.values()} == {listens}, role
         restarting = {} if role == "ingester" else {"startupProbe": "/healthz", "livenessProbe": "/healthz"}
-        readiness = "/ready?for=pages" if role == "web" else "/ready"
+        readiness = "/ready/pages" if role == "web" else "/ready"
         assert {kind: probe["path"] for kind, probe in probes.items()} == {"readinessProbe": readiness, **restarting}
 
 
