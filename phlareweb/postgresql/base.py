@@ -19,6 +19,7 @@ from django.db import DatabaseError
 from django.db.backends.base.base import NO_DB_ALIAS
 from django.db.backends.postgresql import base
 from psycopg import Error, OperationalError
+from psycopg.conninfo import conninfo_attempts
 from psycopg.pq import TransactionStatus
 
 from phlareweb.postgresql.pool import ConnectionPool, PoolTimeoutError
@@ -46,16 +47,37 @@ class DatabaseWrapper(base.DatabaseWrapper):
         """Return an idle connection from the pool, or open a new connection."""
         pool = self._shared()
         if pool is None:
-            return super().get_new_connection(conn_params)
-        make = super().get_new_connection
+            return self._connect(conn_params)
         try:
-            return pool.take(lambda: make(conn_params), _accepts_writes)
+            return pool.take(lambda: self._connect(conn_params), _accepts_writes)
         except PoolTimeoutError:
             most = self.settings_dict["MAX_CONNECTIONS"]
             raise OperationalError(
                 f"all {most} connections of this process were in use for {WAIT_SECONDS:.0f} s: raise "
                 "PHLARE_DATABASE_CONNECTIONS"
             ) from None
+
+    def _connect(self, params: dict[str, Any]) -> Any:
+        """Open a connection. If it must accept writes, ask each host in turn whether it does.
+
+        libpq would trust what a server announces at the login. PgBouncer repeats the announcement of its first
+        connection, even after that standby has been promoted.
+        """
+        if params.get("target_session_attrs") != "read-write":
+            return super().get_new_connection(params)
+        problems = []
+        for attempt in conninfo_attempts(params | {"target_session_attrs": "any"}):
+            try:
+                connection = super().get_new_connection(attempt)
+            except OperationalError as error:
+                problems.append(str(error))
+                continue
+            connection.autocommit = True
+            if _accepts_writes(connection):
+                return connection
+            problems.append(f"the server at {attempt.get('host')}, port {attempt.get('port')}, accepts no writes")
+            connection.close()
+        raise OperationalError("\n".join(problems))
 
     def _set_autocommit(self, autocommit: bool) -> None:
         """Set the mode. Django turns autocommit off at the start of each transaction, which then gets its timeouts."""

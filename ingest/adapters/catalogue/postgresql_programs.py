@@ -115,6 +115,12 @@ def _dbname() -> str:
     """Return the ``--dbname`` option. It omits the password, which would be visible in the process list."""
     config = connection.settings_dict
     address = {"host": config["HOST"], "port": config["PORT"], "user": config["USER"], **config["OPTIONS"]}
+    if address.get("target_session_attrs") == "read-write":
+        # The programs cannot find the primary behind PgBouncer; see phlareweb.postgresql.base.
+        with database(BackupError):
+            connection.ensure_connection()
+            info = connection.connection.info
+            address |= {"host": info.host, "hostaddr": info.hostaddr, "port": info.port, "target_session_attrs": "any"}
     return f"--dbname={make_conninfo(dbname=config['NAME'], **{key: value for key, value in address.items() if value})}"
 
 

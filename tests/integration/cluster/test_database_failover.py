@@ -11,9 +11,9 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, free_port, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
-from tests.support.cluster.postgresql import ReplicatedDatabase, skip_reason
+from tests.support.cluster.postgresql import USER, ReplicatedDatabase, pooler, skip_reason
 from tests.support.cluster.series_pusher import SERVICE, Pusher
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
@@ -91,3 +91,17 @@ def test_every_result_is_complete_and_no_operator_is_needed(database: Replicated
         wait_for(lambda: query_succeeds() and not causes(cluster), 180, "health is ok again")
     finally:
         pusher.stop()
+
+
+def test_a_standby_that_is_promoted_behind_pgbouncer_is_found(database: ReplicatedDatabase, tmp_path: Path) -> None:
+    Cluster(tmp_path, environment={"PHLARE_DATABASE_URL": database.url}).manage("migrate")
+    database.replicate()
+    database.switch_to_standby()
+    with pooler(database.url) as second_host:
+        url = f"postgresql://{USER}@127.0.0.1:{free_port()},{second_host}/postgres"
+        commands = Cluster(tmp_path, environment={"PHLARE_DATABASE_URL": url})
+        with pytest.raises(AssertionError, match="accepts no writes"):
+            commands.manage("tenant", "list")
+        database.promote()
+        commands.manage("tenant", "set", "anonymous", "retention-period", "30d")
+        assert "The backup is complete" in commands.manage("backup", str(tmp_path / "backup"))

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import psycopg
 
@@ -97,8 +98,15 @@ class ReplicatedDatabase:
 
     def fail_over(self) -> None:
         """Crash the primary, and promote the standby."""
+        self.switch_to_standby()
+        self.promote()
+
+    def switch_to_standby(self) -> None:
+        """Crash the primary, and start the standby on its port."""
         self._stop()
         self._start("standby")
+
+    def promote(self) -> None:
         self._run("pg_ctl", "-D", "standby", "promote")
 
     def close(self) -> None:
@@ -115,6 +123,27 @@ class ReplicatedDatabase:
 
     def _run(self, program: str, *arguments: str) -> None:
         subprocess.run([*_as_postgres(), str(self._programs / program), *arguments], check=True, cwd=self._folder)
+
+
+@contextmanager
+def pooler(url: str) -> Iterator[str]:
+    """Run a PgBouncer in front of the database at ``url``, and yield its ``host:port``."""
+    port = free_port()
+    with tempfile.NamedTemporaryFile("w", suffix=".ini") as settings:
+        settings.write(
+            f"[databases]\npostgres = host=127.0.0.1 port={urlsplit(url).port} user={USER}\n[pgbouncer]\n"
+            f"listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n"
+            "pool_mode = transaction\n"
+        )
+        settings.flush()
+        os.chmod(settings.name, 0o644)
+        command = [*_as_postgres(), str(shutil.which("pgbouncer", path=_PATH)), settings.name]
+        with subprocess.Popen(command, cwd="/", stderr=subprocess.DEVNULL) as process:
+            try:
+                wait_for(partial(_responds, f"postgresql://{USER}@127.0.0.1:{port}/postgres"), 60, "PgBouncer responds")
+                yield f"127.0.0.1:{port}"
+            finally:
+                process.kill()
 
 
 @contextmanager
