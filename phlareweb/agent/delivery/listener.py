@@ -88,7 +88,8 @@ class MessageListener:
         """Reject new connections, yield the messages that have arrived, and free the address for another uploader."""
         if self._listener.fileno() < 0:
             return
-        self._listener.shutdown(socket.SHUT_RD)
+        with suppress(OSError):  # gVisor cannot shut a listening socket down
+            self._listener.shutdown(socket.SHUT_RD)
         yield from self.receive(0)
         self._selector.unregister(self._listener)
         self._listener.close()

@@ -47,6 +47,12 @@ _SERVER_START_SECONDS = 30 * 60.0
 _MAX_ESCAPE_SEARCH_SECONDS = 30.0
 #: For the youngest generation. Decoded events live for a second or two, so most are freed before a collection.
 _GC_THRESHOLD = 20_000
+#: gVisor reports this as the version of its kernel.
+_GVISOR_VERSION = "#1 SMP Sun Jan 10 15:06:54 PST 2016"
+_GVISOR_NOTICE = (
+    "this program runs under gVisor, whose CPU clocks advance in steps of 10 ms and pause while the sandbox is idle: "
+    "the CPU time of shorter bursts of work may be shown on the wrong function"
+)
 
 
 class Uploader:
@@ -67,6 +73,8 @@ class Uploader:
 
     def run(self) -> None:
         """Serve until the last owner process has exited. Then upload the remaining profiles and report the result."""
+        if os.uname().version == _GVISOR_VERSION:
+            self._reporter.notice(_GVISOR_NOTICE)
         if self._run is not None:
             self._add_owner(self._run.pid)
         else:

@@ -1,5 +1,6 @@
 """The uploader gets the messages of a process in the order in which they were sent."""
 
+import errno
 import itertools
 import socket
 import uuid
@@ -46,3 +47,21 @@ def test_messages_stay_in_order_wherever_the_sender_and_the_uploader_are_preempt
                     connection.close()
 
         assert received == MESSAGES, steps
+
+
+class GvisorSocket(socket.socket):
+    def shutdown(self, how):
+        raise OSError(errno.ENOTCONN, "Transport endpoint is not connected")
+
+
+def test_the_last_messages_are_read_even_if_the_socket_cannot_be_shut_down():
+    with GvisorSocket(socket.AF_UNIX) as server:
+        server.bind(address := f"\0{uuid.uuid4()}")
+        server.listen()
+        listener, received = MessageListener(server, SECRET), []
+        list(send_in_steps(address))
+        for message, connection, _ in listener.drain_and_close():
+            received.append(message)
+            connection.close()
+        assert received == MESSAGES
+        assert server.fileno() < 0
