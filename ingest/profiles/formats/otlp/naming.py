@@ -23,6 +23,8 @@ _KNOWN = {
 #: The sample type and period type of on-CPU samples from OpenTelemetry's eBPF profiler.
 _CPU_SAMPLES = (SampleType("samples", "count"), SampleType("cpu", "nanoseconds"))
 _CPU = SampleType("cpu", "nanoseconds")
+#: async-profiler names CPU time after the engine that has sampled it. Other events of perf_events have other units.
+_ASYNC_PROFILER_CPU = frozenset(SampleType(name, "ns") for name in ("cpu", "ctimer", "itimer", "perf_events"))
 _NONE = SampleType("", "")
 
 
@@ -47,7 +49,10 @@ def name_profile(sample_type: SampleType, period_type: SampleType, period: int) 
     """
     if period == 0:
         period_type = _NONE
-    if (sample_type, period_type) == _CPU_SAMPLES and period > 0:
+    if sample_type in _ASYNC_PROFILER_CPU:
+        return OtlpProfileType("process_cpu", _CPU, _CPU, period)
+    counts_its_periods = period_type in _ASYNC_PROFILER_CPU and sample_type == SampleType(period_type.name, "count")
+    if ((sample_type, period_type) == _CPU_SAMPLES or counts_its_periods) and period > 0:
         return OtlpProfileType("process_cpu", _CPU, _CPU, period, is_counted_in_periods=True)
     sample_type, period_type = _without_separators(sample_type), _without_separators(period_type)
     name = _KNOWN.get(sample_type.name) or period_type.name or sample_type.name
