@@ -30,3 +30,9 @@ class PhlarewebConfig(AppConfig):
                 names=",".join(server_process.IGNORED_VARIABLES),
                 hint="They are taken to be another application's. Use PHLARE_* variables to configure this server.",
             )
+        if server_process and server_process.MISSING_SETTINGS:
+            log.error(
+                "settings_module_not_found",
+                module=server_process.MISSING_SETTINGS,
+                hint="The server runs WITHOUT it. If it extends phlareweb.settings, add its folder to PYTHONPATH.",
+            )

@@ -5,11 +5,13 @@ docs/reference/configuration.md lists them. When a pin in requirements.txt chang
 
 from __future__ import annotations
 
+import pkgutil
 import re
+import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import resolve_name
-from pathlib import Path
 from typing import Final
 
 _SETTINGS_MODULE: Final = "phlareweb.settings"
@@ -69,11 +71,32 @@ def _extends_our_settings(module: str, import_path: Sequence[str]) -> bool:
     return False
 
 
+def is_settings_module_missing(environment: Mapping[str, str], import_path: Sequence[str]) -> bool:
+    """Return whether ``DJANGO_SETTINGS_MODULE`` names a module that does not exist, which may be a mistake."""
+    module = environment.get("DJANGO_SETTINGS_MODULE") or _SETTINGS_MODULE
+    return module != _SETTINGS_MODULE and _find_spec(module, import_path) is None
+
+
 def _source_and_package(module: str, import_path: Sequence[str]) -> tuple[str, str]:
-    """Both are empty if the module is not found."""
-    stem = module.replace(".", "/")
-    for folder in import_path:
-        for file, package in ((f"{stem}/__init__.py", module), (f"{stem}.py", module.rpartition(".")[0])):
-            with suppress(OSError):
-                return Path(folder, file).read_text("utf-8", errors="replace"), package
+    """Both are empty if the module or its source is not found."""
+    spec = _find_spec(module, import_path)
+    with suppress(ImportError, OSError, SyntaxError, UnicodeDecodeError):
+        if spec is not None and (get_source := getattr(spec.loader, "get_source", None)):
+            return get_source(module) or "", spec.parent or ""
     return "", ""
+
+
+def _find_spec(module: str, import_path: Sequence[str]) -> ModuleSpec | None:
+    """Find a module as ``import`` would, also in an archive or an editable installation, but run none of its code."""
+    top, *parts = module.split(".")
+    hooks = (finder.find_spec(top, None) for finder in sys.meta_path if finder is not PathFinder)
+    spec = PathFinder.find_spec(top, list(import_path)) or next(filter(None, hooks), None)
+    locations = list(spec.submodule_search_locations or ()) if spec else []
+    for depth in range(1, len(parts) + 1):
+        name = ".".join([top, *parts[:depth]])
+        finders = filter(None, map(pkgutil.get_importer, locations))
+        found = list(filter(None, (finder.find_spec(name) for finder in finders)))
+        # A folder without __init__.py has no loader, and is a part of a namespace package.
+        spec = next((spec for spec in found if spec.loader), next(iter(found), None))
+        locations = [folder for spec in found for folder in spec.submodule_search_locations or ()]
+    return spec

@@ -10,7 +10,7 @@ import os
 import sys
 from importlib import import_module
 
-from phlareweb.host.foreign_variables import foreign_variables
+from phlareweb.host.foreign_variables import foreign_variables, is_settings_module_missing
 from phlareweb.host.home import HOME, IS_INSTALLED
 from phlareweb.host.user_folders import user_cache_folder
 
@@ -66,7 +66,8 @@ def _is_broker_on_command_line() -> bool:
 
 
 sys.path.insert(0, str(HOME))
-#: Logged once logging is configured; see :mod:`phlareweb.apps`.
+#: These two are logged once logging is configured; see :mod:`phlareweb.apps`.
+MISSING_SETTINGS = os.environ["DJANGO_SETTINGS_MODULE"] if is_settings_module_missing(os.environ, sys.path) else ""
 IGNORED_VARIABLES = _remove_foreign_variables()
 if IS_INSTALLED:
     # The package directory may be read-only, and kernels cached there would remain after uninstalling.

@@ -6,14 +6,17 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
+from importlib.machinery import ModuleSpec
+from importlib.util import spec_from_file_location
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from phlareweb.host.foreign_variables import foreign_variables
+from phlareweb.host.foreign_variables import foreign_variables, is_settings_module_missing
 from tests.support.cluster.cluster import ROOT, clean_environment, free_port
 
 #: Frees a large array, which raises the default mmap threshold, and prints whether the next one is still mmapped.
@@ -142,3 +145,29 @@ def test_a_settings_module_is_used_only_if_it_extends_ours(
     (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / file).write_text(source)
     assert foreign_variables({"DJANGO_SETTINGS_MODULE": "site.settings"}, [str(tmp_path)]) == expected
+
+
+@pytest.mark.parametrize("way", ["archive", "editable", "namespace"])
+def test_a_settings_module_is_found_wherever_import_finds_it(
+    way: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    package = tmp_path / "source/ops"
+    (package / "hosts").mkdir(parents=True)
+    (package / "hosts/live.py").write_text("from phlareweb.settings import *")
+    if way != "namespace":
+        for folder in (package, package / "hosts"):
+            (folder / "__init__.py").write_text("raise SystemExit")
+
+    class EditableFinder:
+        def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
+            return spec_from_file_location(name, package / "__init__.py") if name == "ops" else None
+
+    environment = {"DJANGO_SETTINGS_MODULE": "ops.hosts.live"}
+    assert is_settings_module_missing(environment, [])
+    import_path = [str(package.parent)] if way == "namespace" else []
+    if way == "archive":
+        import_path = [shutil.make_archive(str(tmp_path / "ops"), "zip", package.parent)]
+    elif way == "editable":
+        monkeypatch.setattr(sys, "meta_path", [*sys.meta_path, EditableFinder()])
+    assert foreign_variables(environment, import_path) == []
+    assert not is_settings_module_missing(environment, import_path)
