@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import io
 import os
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
+from glob import iglob
 from pathlib import Path
 
-from phlareweb.host import disk_reserve, local_servers, server_process, server_settings  # noqa: F401
+from phlareweb.host import disk_reserve, local_servers, server_process, server_settings, service_settings  # noqa: F401
 from phlareweb.host.data_dir import default_data_dir
 from phlareweb.host.home import HOME, IS_INSTALLED
 from phlareweb.host.local_servers import LocalServer
@@ -37,6 +39,8 @@ def run(argv: Sequence[str]) -> None:
     if list(argv[1:]) in ([], ["help"], ["--help"], ["-h"]):
         print(help_text())
         return
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
+        sys.stdout.reconfigure(errors="backslashreplace")  # names of users, tokens and rules may have any character
     if not IS_INSTALLED and not os.environ.get("NUMBA_CACHE_DIR"):
         share_kernels(HOME, user_cache_folder() / "kernels")
     if argv[1:2] == ["up"]:
@@ -49,7 +53,9 @@ def run(argv: Sequence[str]) -> None:
         if chosen is not None:
             _share_settings(chosen)
     if argv[1:2] and argv[1] in ON_DATA | _ON_NAMED_DATA and _INFO_OPTIONS.isdisjoint(argv):
+        _load_service_settings()
         _load_recorded_settings()
+        _warn_of_unused_installation(argv)
         disk_reserve.release_if_full(_data_dir())
         if argv[1] not in _ON_ANY_VERSION:
             from ingest.adapters.db.database_version import reject_newer_database
@@ -91,6 +97,43 @@ def _share_settings(server: LocalServer) -> None:
 
 def _data_dir() -> Path:
     return Path(os.environ.get("PHLARE_DATA_DIR", "").strip() or default_data_dir()).expanduser()
+
+
+def _has_had_server(data_dir: Path) -> bool:
+    """Return whether a server has run on a data directory, or its blocks have been restored there."""
+    has_blocks = next(iglob("bucket/*/0*", root_dir=data_dir), None) is not None
+    return has_blocks or any(os.path.exists(data_dir / name) for name in ("run/up.lock", "ingesters"))
+
+
+def _load_service_settings() -> None:
+    """On a host with the systemd units, work on their installation unless another one is named or in use."""
+    folder, is_named = service_settings.FOLDER, any(map(os.environ.get, ("PHLARE_DATA_DIR", "PHLARE_DATABASE_URL")))
+    if is_named or not service_settings.are_installed(folder):
+        return
+    if _has_had_server(default_data_dir()):
+        print(f"Using the data of `up` in {default_data_dir()}, not the settings in {folder}", file=sys.stderr)
+        return
+    try:
+        variables = service_settings.read_variables(folder)
+    except OSError as error:
+        sys.exit(
+            f"The server's settings in {error.filename} cannot be read: {error.strerror}. Run the command with sudo, "
+            "or set PHLARE_DATA_DIR to work on another installation."
+        )
+    for name, value in variables.items():
+        os.environ.setdefault(name, value)
+    service_settings.become_service_user()
+    print(f"Using the settings in {folder}", file=sys.stderr)
+
+
+def _warn_of_unused_installation(argv: Sequence[str]) -> None:
+    """Say so if a command falls back on a SQLite file that no server has used. Its variables are probably missing."""
+    if argv[1] != "restore" and not os.environ.get("PHLARE_DATABASE_URL") and not _has_had_server(_data_dir()):
+        print(
+            f"Note: using SQLite in {_data_dir()}, where no server has run yet. If you mean an existing installation, "
+            "set its PHLARE_DATA_DIR, or its PHLARE_DATABASE_URL and other variables.",
+            file=sys.stderr,
+        )
 
 
 def _load_recorded_settings() -> None:

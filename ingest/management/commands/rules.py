@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import sys
 from argparse import ArgumentParser
 from contextlib import suppress
@@ -79,6 +80,8 @@ class Command(CommandWithExamples):
             elif options["action"] == "receivers":
                 self._receivers(options["test"], tenant)
             else:
+                if isinstance(sys.stdout, io.TextIOWrapper):  # `rules load` reads UTF-8, whatever the locale
+                    sys.stdout.reconfigure(encoding="utf-8")
                 for entry in groups_of((tenant,)):
                     self.stdout.write(f"# {entry.namespace}\n{yaml_text([group_document(entry.group)])}")
         except (InvalidRulesError, UnavailableError) as error:
