@@ -229,7 +229,7 @@ def test_pages_agree_on_total_memory_while_all_services_run(page: Page, shop: Sh
     page.goto(f"/report?{urlencode({**times, 'service': 'checkout'})}")
     expect(page.locator(".figures")).to_contain_text(services["checkout"])
     cores = shop.cpu_seconds(minutes, service_name="checkout") / 3600
-    expect(page.locator(".figures")).to_contain_text(f"Cores{cores:#.3g}")
+    expect(page.locator(".figures")).to_contain_text(f"Cores {cores:#.3g}")
 
 
 def test_pages_agree_on_cpu_in_a_range_that_starts_before_the_first_profile(page: Page, shop: Shop) -> None:
@@ -268,7 +268,7 @@ def test_pages_agree_on_the_time_of_a_rollback_in_utc_and_local_time(page: Page,
         # The release was withdrawn before the first analysis, so the home page has nothing to report or to retract.
         expect(page.locator(".finding", has_text="checkout")).to_have_count(0)
         expect(page.get_by_role("row", name="checkout")).to_contain_text(
-            re.compile(f"1.4.0 rolled back from 1.5.0 at ({at:%b} {at.day}, )?{at:%H:%M}")
+            re.compile(rf"1.4.0\s+rolled back from 1.5.0 at\s+({at:%b} {at.day},\s+)?{at:%H:%M}")
         )
         picture(page, "figures-services")
         explore(page, query=selector(service_name="checkout"), type=CPU, **times)

@@ -88,7 +88,7 @@ def test_the_finding_leads_to_the_line_and_then_to_the_host(open_page, incident)
     expect(page.locator("#outlier")).to_contain_text("The host web-2 is slower")
     check_layout(page, "incident-endpoint")
     page.get_by_role("link", name="Compare it with the others").click()
-    expect(page.locator(".line-head")).to_contain_text("web-2others")
+    expect(page.locator(".line-head")).to_contain_text("web-2 others")
 
 
 def test_narrow_charts_label_both_ends_of_their_time_axis(open_page, incident):

@@ -33,7 +33,7 @@ def test_the_start_page_waits_reports_a_rejection_and_turns_green_on_a_profile(
 ) -> None:
     page = open_page(port=empty.port)
     page.goto("/start")
-    expect(page.locator("#waiting")).to_have_text(re.compile(r" \d\d:\d\d:\d\d$"))
+    expect(page.locator("#waiting")).to_have_text(re.compile(r"\s\d\d:\d\d:\d\d\s*$"))
     expect(page.get_by_role("link", name=controls.OPEN_FLAME_GRAPH)).to_be_hidden()
     picture(page, "start-waiting")
     assert empty.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")[0] == 400

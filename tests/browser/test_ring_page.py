@@ -120,10 +120,10 @@ def test_upload_status_is_shown_and_failures_are_marked(open_page: OpenPage) -> 
     }
     page = open_ring(open_page(), ring_document(snapshot(random_ring(4)), said=said))
     words = {
-        "i000": r"161 profiles/s.*Last upload2 min \d+ s ago ✓",
-        "i001": r"Last upload2 min \d+ s ago ✗.*the bucket is away",
-        "i002": r"Last uploadnone.*fail",
-        "i003": r"under 0\.1 profiles/s.*Last uploadnone",
+        "i000": r"161 profiles/s.*Last upload\s*2 min \d+ s ago ✓",
+        "i001": r"Last upload\s*2 min \d+ s ago ✗.*the bucket is away",
+        "i002": r"Last upload\s*none.*fail",
+        "i003": r"under 0\.1 profiles/s.*Last upload\s*none",
     }
     for name, pattern in words.items():
         expect(page.locator(f"article[data-id={name}]")).to_contain_text(re.compile(pattern, re.DOTALL))

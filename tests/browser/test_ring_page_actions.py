@@ -115,7 +115,7 @@ def test_everything_works_by_keyboard(open_page: OpenPage, cluster: Cluster) -> 
     page.keyboard.press("Tab")
     page.keyboard.press("Enter")
     expect(page.locator("#outcome .ok")).to_contain_text("ingester-2", timeout=LONG_MS)
-    expect(card(page, "ingester-2")).to_contain_text(re.compile(r"Last upload\d.* ago ✓"))
+    expect(card(page, "ingester-2")).to_contain_text(re.compile(r"Last upload\s*\d.* ago ✓"))
 
 
 def test_the_owners_of_a_series_match_the_api_and_are_restored_from_a_link(
@@ -157,7 +157,7 @@ def test_a_suspended_ingester_goes_stale_builds_a_queue_and_is_forgotten_by_name
     with cluster.halted("ingester-2"):
         for _ in range(3):  # the suspended process may already hold one message
             assert cluster.request("POST", "/ingest?name=web&format=folded", b"main;work 7\n")[0] == 200
-        expect(two).to_contain_text(re.compile(r"Queue\d · oldest \d"), timeout=LONG_MS)
+        expect(two).to_contain_text(re.compile(r"Queue\s*\d · oldest \d"), timeout=LONG_MS)
         expect(two.get_by_role("heading")).to_have_text("ingester-2UNHEALTHY", timeout=LONG_MS)
         expect(page.get_by_role("alert")).to_contain_text(re.compile("ingester-2.*heartbeat"))
         expect(two.locator("dd").first).to_have_class("lost")
