@@ -15,31 +15,16 @@ from ingest.adapters.alerting import rule_records
 from ingest.jobs.rules import evaluate_due
 from ingest.models import AuditEntry, RuleGroup
 from ingest.profiles.record.acks import AckCode
-from tests.django.access.conftest import Site
-from tests.django.access.test_deletion_permissions import ReadyRing
+from tests.support.site.access_site import Site
+from tests.support.site.ready_ring import ReadyRing
 from tests.support.inline_executor import InlineExecutor
 from tests.support.singletons import override
 from tests.support.site.routes import RULES, Persona
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
-
-GROUP = """
-name: always
-rules:
-  - alert: Three
-    expr: vector(3) > 2
-    labels: {service_name: "a\\"b"}
-  - alert: None
-    expr: vector(3) > 4
-"""
+from tests.support.site.rule_groups import GROUP, evaluate
 
 
-def evaluate() -> None:
-    """Do what a worker does at a tick."""
-    ingesters = ScriptedIngesters(always(*[AckCode.STORED] * 3))
-    distributor = ingesters.distributor(now_ns=time.time_ns)
-    with override(ring=ReadyRing(), history=None, distributor=distributor, rule_lanes=InlineExecutor()):
-        evaluate_due()
-    ingesters.batcher.close()
+
 
 
 def test_a_namespace_may_contain_slashes_like_those_from_alloy(site: Site) -> None:
