@@ -64,3 +64,15 @@ def test_unit_tests_are_in_the_folder_of_their_modules():
     tests = ROOT / "tests" / "unit"
     folders = {path.parent.relative_to(tests) for path in tests.rglob("test_*.py")}
     assert [folder for folder in folders if not any((ROOT / top / folder).is_dir() for top in ("ingest", ""))] == []
+
+
+def test_no_test_code_imports_a_test_file_or_a_conftest():
+    """What several files need belongs in ``tests/support``. A test may still import its own file in a child process."""
+    statement = re.compile(r"^(?:from (?:tests|\.)[\w.]* import (?:\([^)]*\)|.*)|import tests\..*)", re.MULTILINE)
+    offending = [
+        f"{path.relative_to(ROOT)}: {found}"
+        for path in sorted((ROOT / "tests").rglob("*.py"))
+        for found in statement.findall(path.read_text("utf-8", errors="replace"))
+        if re.search(rf"\b(conftest|(?!{path.stem}\b)test_\w+)\b", found)
+    ]
+    assert offending == []

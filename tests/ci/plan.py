@@ -15,8 +15,6 @@ from pathlib import Path
 
 from tests.ci.stages import STAGES, Stage, is_within
 
-_IMPORT = re.compile(rb"^ *(?:from|import) tests\b[^(\n]*(?:\([^)]*)?", re.MULTILINE)
-
 
 class Checkout:
     """The files of the working directory at one time, including uncommitted and new ones."""
@@ -25,12 +23,9 @@ class Checkout:
         command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
         paths = sorted(filter(os.path.isfile, subprocess.check_output(command, text=True).split("\0")))
         self._digests: dict[str, str] = {}
-        self._imported_names: set[str] = set()
         for path in paths:
             content = Path(path).read_bytes()
             self._digests[path] = f"{hashlib.sha256(content).hexdigest()} {os.access(path, os.X_OK)}"
-            if is_within(path, "tests") and path.endswith(".py"):
-                self._imported_names.update(re.findall(r"\w+", b" ".join(_IMPORT.findall(content)).decode()))
 
     def record_of(self, stage: Stage) -> Path:
         """Return the file that exists if ``stage`` has passed with these inputs."""
@@ -38,8 +33,7 @@ class Checkout:
         return _records(stage) / hashlib.sha256(repr(inputs).encode()).hexdigest()
 
     def _is_input(self, path: str, stage: Stage) -> bool:
-        test_module = re.fullmatch(r"tests/(?:.*/)?(test_\w+)\.py", path)
-        if test_module and test_module[1] not in self._imported_names:
+        if re.fullmatch(r"tests/(?:.*/)?test_\w+\.py", path):  # no other file imports these
             return any(is_within(path, own) for own in stage.paths)
         return not any(is_within(path, ignored) for ignored in stage.ignores)
 

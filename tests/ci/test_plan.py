@@ -28,7 +28,6 @@ def checkout(tmp_path, monkeypatch):
     subprocess.run(["git", "init", "--quiet", tmp_path / "checkout"], check=True)
     monkeypatch.chdir(tmp_path / "checkout")
     write(SOURCE, "first")
-    write("tests/support/forms.py", "from tests.django.test_forms import FORM")
     subprocess.run(["git", "add", "."], check=True)
 
 
@@ -68,8 +67,8 @@ def test_everything_runs_once_and_then_only_the_fixed_stages():
         (SOURCE, OTHERS),
         ("a/folder/that/no/stage/names.py", OTHERS),
         ("tests/conftest.py", OTHERS),
-        ("tests/django/test_forms.py", OTHERS),
-        ("tests/django/test_not_imported.py", []),
+        ("tests/support/forms.py", OTHERS),
+        ("tests/django/test_of_another_stage.py", []),
         ("tests/browser/test_new.py", ["pages"]),
         ("docs/tutorial.md", ["clients"]),
         ("docs/explanation/scale.md", []),

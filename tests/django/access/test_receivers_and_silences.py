@@ -14,9 +14,9 @@ from ingest.adapters.alerting.tenant_receivers import MAX_RECEIVERS, endpoints
 from ingest.models import AuditEntry, SilenceRecord, TenantReceiver
 from ingest.text.receiver_urls import parse_receiver_url
 from ingest.text.urls import parse_address
-from tests.support.site.rule_groups import GROUP, evaluate
 from tests.support.site.access_site import ADMIN_TOKEN, Site
 from tests.support.site.routes import RULES, Persona
+from tests.support.site.rule_groups import GROUP, evaluate
 
 URL = "https://user:s3cret@chat.example/hooks/s3cret"
 

@@ -12,19 +12,10 @@ from django.core.management import CommandError, call_command
 from django.test import Client
 
 from ingest.adapters.alerting import rule_records
-from ingest.jobs.rules import evaluate_due
 from ingest.models import AuditEntry, RuleGroup
-from ingest.profiles.record.acks import AckCode
 from tests.support.site.access_site import Site
-from tests.support.site.ready_ring import ReadyRing
-from tests.support.inline_executor import InlineExecutor
-from tests.support.singletons import override
 from tests.support.site.routes import RULES, Persona
-from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 from tests.support.site.rule_groups import GROUP, evaluate
-
-
-
 
 
 def test_a_namespace_may_contain_slashes_like_those_from_alloy(site: Site) -> None:

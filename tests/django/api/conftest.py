@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from tests.support.site.api_site import (
-    Site,  # noqa: F401
-    site,  # noqa: F401
-)
+from tests.support.site.api_site import site
+
+__all__ = ["site"]

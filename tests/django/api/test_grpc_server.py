@@ -26,13 +26,13 @@ from ingest.querier.admission import QueryAdmission
 from ingest.querier.types import MissingSource, SourceReport
 from ingest.scheduling.fair_scheduler import Capacity
 from ingest.scheduling.memory_pool import MemoryPool
-from tests.support.site.api_site import Site
-from tests.support.site.push_requests import PUSH, push_request
 from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.profiles.pprof import pprof
 from tests.support.ring.rings import snapshot
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 from tests.support.site.health import FixedHealth
+from tests.support.site.push_requests import PUSH, push_request
 
 TYPES = "querier.v1.QuerierService/ProfileTypes"
 HEALTH = "grpc.health.v1.Health/Check"

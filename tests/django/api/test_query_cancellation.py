@@ -9,8 +9,8 @@ from ingest.querier.types import UnavailableError
 from ingest.query_executor.progress import current
 from ingest.scheduling.cancellation import check_wanted
 from ingest.scheduling.errors import QueryCancelledError
-from tests.support.site.api_site import Site
 from tests.support.singletons import override
+from tests.support.site.api_site import Site
 
 QUERY = "0b5c1f0e-5f0c-4c39-8a43-6a5f0f3a4d11"
 

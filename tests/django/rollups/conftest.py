@@ -7,11 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.catalogue.rollups import (
-    START_MS,  # noqa: F401
-    START_NS,  # noqa: F401
-    TENANT,  # noqa: F401
     Scene,
-    profile,  # noqa: F401
 )
 
 

@@ -36,7 +36,7 @@ from ingest.storage.files.errors import StorageError
 from tests.support.cluster.cluster import wait_for
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
 from tests.support.singletons import override
-from tests.unit.ingester.test_service import Scene
+from tests.support.storage.ingester import Scene
 
 pytestmark = pytest.mark.integration
 

@@ -1,12 +1,14 @@
 """A rule group, and its evaluation without a worker."""
 
 from __future__ import annotations
+
 import time
+
 from ingest.jobs.rules import evaluate_due
 from ingest.profiles.record.acks import AckCode
-from tests.support.site.ready_ring import ReadyRing
 from tests.support.inline_executor import InlineExecutor
 from tests.support.singletons import override
+from tests.support.site.ready_ring import ReadyRing
 from tests.support.writing.scripted_ingesters import ScriptedIngesters, always
 
 GROUP = """

@@ -1,8 +1,10 @@
 """An ingester with a fake catalogue."""
 
 from __future__ import annotations
+
 from collections.abc import Sequence
 from pathlib import Path
+
 from ingest.ingester.committer import WriteMessage
 from ingest.ingester.ingester_lock import OLDEST_VERSION, IngesterLock
 from ingest.ingester.maintenance import MaintenanceConfig

@@ -2,29 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from queue import SimpleQueue
 
 import pytest
 
 from ingest.ingester.block_work import THREADS
-from ingest.ingester.committer import WriteMessage
-from ingest.ingester.ingester_lock import OLDEST_VERSION, IngesterLock
-from ingest.ingester.maintenance import MAX_TRANSIENT_FAILURES, MaintenanceConfig
-from ingest.ingester.service import Ingester
+from ingest.ingester.maintenance import MAX_TRANSIENT_FAILURES
 from ingest.query_executor.messages import PartSelection, ReadOp, ReadRequest
-from ingest.storage.block.shipper import Meta
-from ingest.storage.files.errors import BucketError, StorageError
 from tests.support.cluster.cluster import wait_for
-from tests.support.storage.memory_bucket import MemoryBucket
-from tests.support.storage.stores import TENANT, Ingesters, payload
-from tests.support.storage.ingester import Catalogue
-from tests.support.storage.ingester import Scene  # noqa: F401
-
-
-
-
+from tests.support.storage.ingester import Scene
+from tests.support.storage.stores import TENANT
 
 
 @pytest.fixture
