@@ -31,6 +31,7 @@ ON_DEMAND: Final[dict[str, Form]] = {
     "phlare/pages/alerts/alerts.js": "esm",
     "phlare/pages/explore/side_by_side.js": "esm",
     "phlare/pages/graph/graph.js": "esm",
+    "phlare/pages/limits.js": "esm",
     "phlare/pages/tokens.js": "esm",
     "phlare/pages/upload/time_order.js": "esm",
     "phlare/query/origins_menu.js": "esm",

@@ -15,7 +15,7 @@ const PAGES = {
   inbox: () => import('./pages/inbox.js'),
   start: () => import('./pages/start.js'),
   ring: () => import('./pages/ring/ring.js'),
-  limits: () => import('./pages/limits.js'),
+  limits: onDemand('limits'),
   alerts: onDemand('alerts'),
   tokens: onDemand('tokens'),
   graph: onDemand('graph'),

@@ -16,7 +16,7 @@ def test_a_library_leads_to_its_caller_in_the_source(page: Page) -> None:
     page.get_by_label("Filter").press_sequentially("python json")
     expect(page.get_by_role("rowheader")).to_have_text(["json Python"])
     page.get_by_role("link", name="json").click()
-    expect(page.locator("#headline")).to_contain_text(re.compile(r"json takes 0\.\d+ cores in \d+ service"))
+    expect(page.locator("#headline")).to_contain_text(re.compile(r"json takes 0\.\d+ cores in\s+\d+ service"))
     for name in screens(page):
         assert fits_its_width(page)
         assert violations(page) == []

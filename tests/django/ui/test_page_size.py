@@ -16,6 +16,7 @@ MAX_BYTES = 78_000
 #: The gzipped size budget of each view that is loaded when it is first opened.
 MAX_BYTES_ON_DEMAND = {
     "phlare/pages/alerts/alerts.js": 13_000,
+    "phlare/pages/limits.js": 8_000,
     "phlare/pages/tokens.js": 5_500,
     "phlare/pages/graph/graph.js": 17_500,
     "phlare/charts/heatmap.js": 5_200,
