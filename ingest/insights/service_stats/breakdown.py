@@ -2,10 +2,15 @@
 
 The totals of the duration, the SQL time and the CPU time are measured. What they leave is the waiting time. The
 wall samples only decide how that is divided among the lines, so the parts always add up to the duration.
+
+Work that runs in parallel breaks that subtraction, because its CPU time and SQL time do not all prolong the call. The
+wall samples, which follow the call's critical path, then give each line its duration. What a line has used beyond that
+is offset by a negative *overlap* on the same line.
 """
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -17,12 +22,14 @@ from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 
 #: Time for which there is no stack. The profiler uses the same frame.
 NOT_SAMPLED: Final = CallSite("[not sampled]", "", 0)
-#: A negative remainder: CPU time and SQL time together exceed the duration.
+#: A negative remainder: CPU time and SQL time together exceed the duration of the call, or that of a line.
 OVERLAP: Final = CallSite("[overlap]", "", 0)
 #: If the wall samples exceed the duration by this factor, they count some time twice.
 _COUNTED_TWICE: Final = 1.2
 #: The standard errors by which wall samples may differ from the duration by chance.
 _SAMPLING_ERRORS: Final = 2.5
+#: A smaller overlap is taken for a disagreement of the samplers, as a share of the duration.
+_MIN_OVERLAP: Final = 0.1
 #: About ten wall samples at the default rate.
 _ENOUGH_SAMPLED_NS: Final = 500_000_000
 #: The mean time per call that can fall between samples. More is a wait without a stack, unlike the sampled time.
@@ -37,9 +44,11 @@ def split_duration(
         cpu = [one for one in cpu if not one.is_in_query]
     busy = [*cpu, *sql]
     budget = duration - _total(busy)
+    wall = [one for one in wall if (one.line, one.leaf) != (NO_SITE, NOT_SAMPLED)]
+    if _is_parallel(duration, wall, busy):
+        return _split_parallel(duration, _at_most(wall, duration), busy, bool(sql))
     if budget < 0:
         return [*busy, StackCost(NO_SITE, OVERLAP, CostKind.OTHER, budget)]
-    wall = [one for one in wall if (one.line, one.leaf) != (NO_SITE, NOT_SAMPLED)]
     busy_at = _by_line(busy)
     waits = {line: _waiting(costs, busy_at[line], bool(sql)) for line, costs in _by_line(wall).items()}
     outside = waits.pop(NO_SITE, [])
@@ -49,6 +58,39 @@ def split_duration(
         outside = _at_most(outside, budget - _total(own))
     waiting = _at_most([*own, *outside], budget)
     return [*busy, *waiting, StackCost(NO_SITE, NOT_SAMPLED, CostKind.OTHER, max(0.0, budget - _total(waiting)))]
+
+
+def _is_parallel(duration: float, wall: Sequence[StackCost], busy: Sequence[StackCost]) -> bool:
+    """Return whether the busy time and the observed waits exceed the duration by more than sampling explains."""
+    if not 0 < _total(wall) <= _COUNTED_TWICE * duration:
+        return False
+    sample, busy_at = max(cost.sample_value for cost in wall), _by_line(busy)
+
+    def error(busy_time: float) -> float:
+        return _SAMPLING_ERRORS * math.sqrt((busy_time + sample) * sample)
+
+    observed = 0.0
+    for line, costs in _by_line(_at_most(list(wall), duration)).items():
+        busy_time = _total(busy_at[line])
+        if (wait := _total(costs) - busy_time) > error(busy_time):
+            observed += wait
+    return _total(busy) + observed - duration > max(_MIN_OVERLAP * duration, error(min(_total(busy), duration)))
+
+
+def _split_parallel(
+    duration: float, wall: Sequence[StackCost], busy: Sequence[StackCost], has_sql: bool
+) -> list[StackCost]:
+    """Return costs in which no line loses waiting time to the work of another. ``wall`` is at most ``duration``."""
+    wall_at, busy_at = _by_line(wall), _by_line(busy)
+    waiting = [cost for line, costs in wall_at.items() for cost in _waiting(costs, busy_at[line], has_sql)]
+    surplus = _total(busy) + _total(waiting) - duration
+    excess = [
+        StackCost(line, OVERLAP, CostKind.OTHER, value)
+        for line, costs in busy_at.items()
+        if (value := _total(costs) - _total(wall_at[line])) > 0
+    ]
+    overlap = [cost.times(-1) for cost in _at_most(excess, surplus)]
+    return [*busy, *waiting, *overlap, StackCost(NO_SITE, NOT_SAMPLED, CostKind.OTHER, max(0.0, -surplus))]
 
 
 def scaled_to(duration: float, wall: Sequence[StackCost], max_sample: float) -> list[StackCost]:

@@ -109,6 +109,11 @@ class LineCosts:
         return self.part(CostKind.CPU)
 
     @cached_property
+    def size(self) -> float:
+        """What makes the line worth listing. Work in parallel may add nothing to the duration."""
+        return max(abs(self.total), self.cpu)
+
+    @cached_property
     def has_few_samples(self) -> bool:
         """Whether :attr:`total` is as uncertain as a time with fewer than ``MIN_SAMPLES`` samples.
 
@@ -258,12 +263,14 @@ def landmarks(path: GrowthPath, growth: Growth, rows: Sequence[LineRow]) -> list
 
 
 def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:
-    """Return the kind, name and value of each part of a call's time, largest first."""
+    """Return the kind, name and value of each part of a call's time, largest first. Only the overlap is negative."""
     parts = dict.fromkeys(KIND_NAMES.items(), 0.0)
-    reasons = dict.fromkeys(WaitReason, 0.0)
+    reasons, overlap = dict.fromkeys(WaitReason, 0.0), 0.0
     for cost in costs:
         if cost.kind is CostKind.WAIT:
             reasons[cost.reason] += cost.value
+        elif cost.leaf == OVERLAP:
+            overlap += cost.value
         elif cost.kind in KIND_NAMES:
             parts[cost.kind, KIND_NAMES[cost.kind]] += cost.value
     for reason, value in reasons.items():
@@ -272,7 +279,8 @@ def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:
         parts[key] = parts.get(key, 0.0) + value
     ranked = sorted(parts.items(), key=lambda item: -item[1])
     min_value = _MIN_PART_SHARE * sum(value for value in parts.values() if value > 0)
-    return [(kind, name, value) for (kind, name), value in ranked if value > min_value]
+    named = [(kind, name, value) for (kind, name), value in ranked if value > min_value]
+    return [*named, (CostKind.OTHER, "overlap", overlap)] if named and -overlap > min_value else named
 
 
 def has_own_code(costs: Iterable[StackCost]) -> bool:
@@ -323,7 +331,7 @@ def _grouped(costs: Iterable[tuple[CallSite, StackCost]], sources: SourceIndex) 
     found: dict[CallSite, list[StackCost]] = defaultdict(list)
     for site, one in costs:
         found[site].append(one)
-    return sorted((LineCosts(*item, sources) for item in found.items()), key=lambda one: (-abs(one.total), one.site))
+    return sorted((LineCosts(*item, sources) for item in found.items()), key=lambda one: (-one.size, one.site))
 
 
 def _largest(lines: Sequence[LineCosts]) -> list[LineCosts]:
@@ -331,7 +339,7 @@ def _largest(lines: Sequence[LineCosts]) -> list[LineCosts]:
     return [
         line
         for line in lines[:_MAX_ROWS]
-        if abs(line.total) >= least or max(map(line.part, (CostKind.QUERIES, CostKind.OUTGOING_CALLS))) >= 1
+        if line.size >= least or max(map(line.part, (CostKind.QUERIES, CostKind.OUTGOING_CALLS))) >= 1
     ]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from random import Random
 
 import pytest
@@ -65,3 +66,34 @@ def test_a_line_that_also_fetches_rows_keeps_the_cpu_time_outside_its_query() ->
     )
     parts = time_parts(split_duration(8, wall, with_compiled_queries(cpu, sql, wall), sql))
     assert {name: value for _, name, value in parts} == {"SQL": 4, "CPU": 2, "waiting": 2}
+
+
+def sampled(kind: CostKind, seconds: dict[CallSite, float]) -> list[StackCost]:
+    return [StackCost(line, line, kind, value, sample_value=0.05) for line, value in seconds.items()]
+
+
+def test_computing_in_parallel_changes_the_time_of_no_other_line() -> None:
+    rng = Random(1)
+    for _ in range(100):
+        sleep, serial, parallel, background = (rng.uniform(2, 5) for _ in range(4))
+        durations = {LINES[1]: sleep, LINES[2]: serial, LINES[3]: parallel}
+        cpu = {LINES[2]: serial, LINES[3]: rng.randint(2, 16) * parallel, LINES[4]: background}
+
+        costs = split_duration(
+            sum(durations.values()), sampled(CostKind.WAIT, durations), sampled(CostKind.CPU, cpu), []
+        )
+
+        rows = [row.now for row in line_rows(costs, [], True) if row.now.site in LINES[1:]]
+        assert {row.site: row.total for row in rows} == pytest.approx({**durations, LINES[4]: 0})
+        assert {row.site: row.cpu for row in rows} == pytest.approx({**cpu, LINES[1]: 0})
+        assert all(sum(value for _, _, value in time_parts(row.costs)) == pytest.approx(row.total) for row in rows)
+
+
+def test_few_wall_samples_of_many_busy_lines_are_not_taken_for_parallel_work() -> None:
+    rng, cpu = Random(1), dict.fromkeys(LINES[1:], 1 / len(LINES[1:]))
+    for _ in range(100):
+        wall = {line: 0.05 * count for line, count in Counter(rng.choices(LINES[1:], k=20)).items()}
+
+        costs = split_duration(1.001, sampled(CostKind.WAIT, wall), sampled(CostKind.CPU, cpu), [])
+
+        assert all(cost.value >= 0 for cost in costs)
