@@ -103,6 +103,24 @@ def capture_link() -> bytes | None:
 def run_linked(link: object, function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Any:
     """See ``Recorder.run_linked``."""
 
+def begin_run() -> None:
+    """Follow the critical path of the calling thread outside calls, until the process begins a call."""
+
+def is_in_run() -> bool:
+    """See ``Recorder.is_in_run``."""
+
+def observe_wakeups(method: Callable[..., Any], /) -> Callable[..., Any]:
+    """Return a stand-in for ``call_soon`` or ``call_soon_threadsafe``. Raises OSError."""
+
+def wake_loop_thread() -> None:
+    """Note that the running callback stops its loop, so that the thread's path continues that of the callback."""
+
+def join_worker(thread: int, since_ns: int, /) -> int:
+    """Continue the caller's path in the last job of a pool's thread, if that ended after the monotonic ``since_ns``.
+
+    Return when it ended, or else ``since_ns``.
+    """
+
 def link_stacks(is_linked: bool, /) -> None:
     """Set whether the stacks of the greenlet that the calling function switches to continue in its callers.
 

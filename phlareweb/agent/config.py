@@ -83,7 +83,7 @@ class AgentConfig:
     def description(self) -> str:
         """The version, and the options that change what is measured or what a call costs. The server compares these."""
         options = [name for name in ("memory", "native_memory", "outgoing", "queue_time", "sql") if getattr(self, name)]
-        return f"{VERSION} ({', '.join(options)})" if options else VERSION
+        return f"{VERSION} ({', '.join(['critical_path', *options])})"
 
 
 def agent_config(env: Variables, application: str, folder: str = "") -> AgentConfig:

@@ -1,4 +1,4 @@
-"""Connects the C extension to signals, locks, exceptions, greenlets, asgiref, the garbage collector and allocators."""
+"""Connects the C extension to signals, locks, wake-ups, exceptions, greenlets, asgiref and memory management."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Any
 
 from phlareweb.agent import _native
+from phlareweb.agent.calls import now_ns
 from phlareweb.agent.config import AgentConfig, LockLabel
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.errors import is_own_error
@@ -29,6 +30,9 @@ def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
     _hook_exceptions()
     import_hooks.register("sqlalchemy.ext.asyncio", _hook_sqlalchemy_greenlets)
     import_hooks.register("asgiref.current_thread_executor", _hook_async_to_sync)
+    import_hooks.register("asyncio", lambda asyncio: _hook_wakeups(asyncio.BaseEventLoop))
+    import_hooks.register("uvloop", lambda uvloop: _hook_wakeups(uvloop.Loop))
+    import_hooks.register("concurrent.futures.thread", _hook_pool_shutdown)
     gc.callbacks.append(_native.on_collection)
     if config.memory:
         _hook_allocators(config, import_hooks)
@@ -52,6 +56,36 @@ def _hook_locks(label: LockLabel) -> None:
         _thread.LockType, _thread.RLock, ignored, creation_site if label is LockLabel.CREATION else None
     ):
         report_once("locks are not profiled: this build of Python does not allow it")
+
+
+def _hook_wakeups(loop_class: Any) -> None:
+    """Let the extension see which task wakes which, see ``native/paths.c``."""
+
+    def wake_thread() -> None:
+        _native.wake_loop_thread()
+
+    for name in ("call_soon", "call_soon_threadsafe"):
+        if hasattr(type(method := getattr(loop_class, name)), "__get__"):  # a mock does not expect `self`
+            setattr(loop_class, name, _native.observe_wakeups(method))
+    wrap(loop_class, "stop", before=wake_thread)
+
+
+class _PoolShutdown(Scope):
+    """The wait for a pool's threads, as at the end of its ``with`` block. No lock's release ends that wait."""
+
+    def __init__(self, pool: Any) -> None:
+        self._pool, self._since_ns = pool, now_ns()
+
+    def leave(self, result: Any, error: BaseException | None) -> None:
+        for thread in tuple(vars(self._pool).get("_threads", ())):
+            self._since_ns = _native.join_worker(vars(thread).get("_native_id") or 0, self._since_ns)
+
+
+def _hook_pool_shutdown(module: Any) -> None:
+    def begin_wait(pool: Any, wait: object) -> Scope | None:
+        return _PoolShutdown(pool) if wait is True else None
+
+    wrap(module.ThreadPoolExecutor, "shutdown", around=begin_wait)
 
 
 def _hook_exceptions() -> None:

@@ -78,6 +78,7 @@ class NativeRecorder(Recorder):
             raise OSError("this build of Python has an unknown memory layout")
         self.begin_call, self.count_query, self.call_site = _native.begin_call, _native.count_query, _native.call_site
         self.capture_link, self.run_linked = _native.capture_link, _native.run_linked
+        self.is_in_run = _native.is_in_run
         self._config, self._channel, self._import_hooks = config, channel, import_hooks
         self._loops, self._tasks = loops, tasks
         self._cpu_period_ns = 10**9 // config.sample_rate_hz
@@ -94,6 +95,8 @@ class NativeRecorder(Recorder):
     def start(self) -> None:
         try:
             self._attach()
+            if self._channel.may_be_run:
+                _native.begin_run()
             _native.start(self._cpu_period_ns, self._wall_period_ns)
         except BaseException:
             _native.stop()

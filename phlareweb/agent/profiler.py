@@ -207,6 +207,7 @@ class ProcessProfiler:
             recorder.start()
         self.begin_call, self.count_query = recorder.begin_call, recorder.count_query
         self.links.capture_link, self.links.run_linked = recorder.capture_link, recorder.run_linked
+        self.links.is_in_run = recorder.is_in_run
         self.call_site, self._has_started = recorder.call_site, True
         while self._pending:
             self._pending.pop()()

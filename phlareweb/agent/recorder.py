@@ -41,10 +41,13 @@ class Recorder(ABC):
     count_query: QueryCounter
     #: Returns the stack that called the caller, as a value for ``queries.awaiting``.
     call_site: Callable[[], object]
-    #: Returns a link to the stack that called the caller, or None if no call is running. See ``stack_links.py``.
+    #: Returns a link to the stack that called the caller, or None outside calls and runs. See ``stack_links.py``.
     capture_link: Callable[[], object]
     #: Takes a link, a function and its arguments. While the function runs, the thread's stacks continue in the link.
     run_linked: Callable[..., Any]
+
+    #: Returns whether the running code is outside calls, and works for a program that may be a run.
+    is_in_run: Callable[[], bool] = staticmethod(lambda: False)
 
     #: ``_native.send_exit_status``, if it works in this process.
     send_exit_status: Callable[[int, int], None] | None = None

@@ -100,7 +100,11 @@ PACKAGES = ProfileSchema("packages", (("packages", _COUNT),))
 PROFILER_COST = ProfileSchema("profiler_cost", (("used", _NS),))
 #: The uploader makes ``PACKAGES`` of it.
 IMPORTS = ProfileSchema("imports", (("imports", _COUNT),))
-NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL)
+#: At the end of a process, its wall time on the critical path of its run.
+RUN_PATH = ProfileSchema("run_path", (("wall", _NS),))
+#: The wall time of main threads that wait for worker processes or are such workers, labelled with a time slot.
+PROCESS_TIMELINE = ProfileSchema("process_timeline", (("wall", _NS),))
+NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, PROCESS_TIMELINE)
 
 #: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
 STILL_RUNNING: LabelPairs = (("call_state", "running"),)
@@ -111,6 +115,7 @@ STREAM_KIND, RUN_KIND = ("call_kind", "stream"), ("call_kind", "run")
 #: These separate a stack from the one that started it, see ``stack_links.py``.
 CHILD_TASK: Frame = ("[child task]", "", 0)
 WORKER_THREAD: Frame = ("[worker thread]", "", 0)
+WORKER_PROCESS: Frame = ("[worker process]", "", 0)
 GARBAGE_COLLECTION: Frame = ("[garbage collection]", "", 0)
 NATIVE_THREADS: Frame = ("[native threads]", "", 0)
 NO_PYTHON_FRAME: Frame = ("[no Python frame]", "", 0)

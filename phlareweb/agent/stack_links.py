@@ -1,7 +1,7 @@
 """Continues the stacks of a call's child tasks and pool jobs in the stack that started them.
 
 A *link* is a recorder's reference to that stack. It applies only while its call is the innermost running one, so a task
-that outlives its request, or that begins a call of its own, has its own stack again.
+that outlives its request, or that begins a call of its own, has its own stack again. A script's run has links too.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
-from phlareweb.agent.calls import Call, running_call
+from phlareweb.agent.calls import running_call
 from phlareweb.agent.stand_ins import CallableStandIn
 from phlareweb.agent.wrapping import Assignment, Scope, wrap
 
@@ -33,13 +33,14 @@ class StackLinks:
         #: See the attributes of ``Recorder`` with the same names.
         self.capture_link: Callable[[], object] = lambda: None
         self.run_linked: Callable[..., Any] = lambda _link, function, /: function()
+        self.is_in_run: Callable[[], bool] = lambda: False
 
     def hook_loop(self, loop_class: Any) -> None:
         """Wrap the method that ``gather``, ``TaskGroup``, ``wait_for`` and AnyIO all use to start a task."""
         current_task = sys.modules["asyncio"].current_task
 
         def link_task(loop: Any) -> Scope | None:
-            if running_call() is None:
+            if running_call() is None and not self.is_in_run():
                 return None
             # A task that no task starts, as in `asyncio.run` or `async_to_sync`, continues the thread that waits.
             link = None if current_task(loop) is None else self.capture_link() or task_link.get()
@@ -47,8 +48,21 @@ class StackLinks:
 
         wrap(loop_class, "create_task", around=link_task)
 
-    def job(self, call: Call, function: Callable[..., Any]) -> Callable[..., Any]:
-        """Return ``function`` as a part of ``call``, for another thread to run on behalf of the current stack."""
+    def link_in_run(self) -> object:
+        """Return a link to the current stack if it works for a run, or else None."""
+        return self.capture_link() if self.is_in_run() else None
+
+    def job_of_run(self, link: object, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Return ``function`` as a part of the run, given a result of :meth:`link_in_run`."""
+        return function if link is None else CallableStandIn(function, partial(self.run_linked, link, function))
+
+    def job(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Return ``function`` as a part of the current call or run, for another thread to run on behalf of this stack.
+
+        Outside both, it is returned as it is.
+        """
+        if (call := running_call()) is None:
+            return self.job_of_run(self.link_in_run(), function)
         link = self.capture_link()
         run = partial(call.run, function) if link is None else partial(self.run_linked, link, call.run, function)
         return CallableStandIn(function, run)

@@ -1,4 +1,7 @@
-"""Decides which of a call's threads or tasks get its wall time: those that the others wait for."""
+"""Guesses which of a call's threads or tasks the others wait for, where the call's critical path is not known.
+
+That is the case while a call is still running, under gevent, and without the C extension.
+"""
 
 from __future__ import annotations
 

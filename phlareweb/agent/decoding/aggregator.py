@@ -23,13 +23,14 @@ from phlareweb.agent.decoding.events import (
 from phlareweb.agent.decoding.heap import SampledHeap
 from phlareweb.agent.decoding.latest_stacks import LatestStacks
 from phlareweb.agent.decoding.ring import CallSlot
+from phlareweb.agent.decoding.run_path import RunPath
 from phlareweb.agent.decoding.sample_labels import SampleLabeller
 from phlareweb.agent.decoding.stalls import StallDetector
 from phlareweb.agent.decoding.symbols import HashedStack
-from phlareweb.agent.decoding.thread_states import state_stack
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.endings import LastStacks
+from phlareweb.agent.delivery.process_waits import may_involve_processes, slots_before
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
@@ -61,7 +62,7 @@ class EventAggregator:
         self._waiting: deque[tuple[Interval, set[int]]] = deque()  #: with the calls that each leaves unfinished
         self._profiles: SamplesBySchema = defaultdict(dict)
         self._with_tasks: set[CallName] = set()  #: the handlers whose tasks have been sampled
-        self._latest = LatestStacks()
+        self._latest, self._run_path = LatestStacks(), RunPath()
         self._first_ns = self._start_ns = self._end_ns = 0
 
     def feed(self, log: bytes) -> None:
@@ -118,6 +119,7 @@ class EventAggregator:
             interval.end_ns = min(now_ns, previous_ns + 10**9)
             self._waiting.append((interval, self._calls.preview(interval)))
         self.flush()
+        self._profiles[schemas.RUN_PATH] = self._run_path.samples()
         self._calls.report_inherited({slot.call for slot in slots})
 
     def last_stacks(self, running: Mapping[int, RunningCall]) -> LastStacks:
@@ -175,6 +177,8 @@ class EventAggregator:
         self._add_cpu_samples(by_kind[events.CPU])
         self._add_native_samples(by_kind[events.NATIVE])
         self._add_wall_samples([event for event in by_kind[events.WALL] + by_kind[events.TASK] if event.value])
+        self._add_path_steps(interval, [event.thread for event in by_kind[events.CPU_TIME] if event.detail])
+        self._add_process_timeline(by_kind[events.WALL], interval.end_ns)
         self._add_stalls(by_kind[events.STALL])
         self._add_allocations(by_kind[events.ALLOCATION])
         self._add_locks(by_kind[events.LOCK_WAIT] + by_kind[events.LOCK_HOLD])
@@ -236,6 +240,8 @@ class EventAggregator:
                 and name_of(event.call) in self._with_tasks
             ):
                 continue  # the tasks' samples cover this time
+            if event.kind == events.TASK and event.detail & events.HAS_BUSY_THREAD:
+                continue  # that thread's samples do
             if event.call:
                 by_call_and_cycle[event.call, event.reference].append(event)
             else:
@@ -243,8 +249,24 @@ class EventAggregator:
         for chosen in map(most_specific, by_call_and_cycle.values()):
             for event in chosen:
                 self._calls.add_wall_sample(event, key_of(event), event.value // len(chosen), wall)
-                key = state_stack(event), self._calls.labels_of(name_of(event.call))
-                self._profiles[schemas.THREAD_STATES].setdefault(key, [0])[0] += event.value // len(chosen)
+
+    def _add_path_steps(self, interval: Interval, ended_threads: list[int]) -> None:
+        of_run = []
+        for step in interval.steps:
+            if step.call == events.RUN_ID:
+                of_run.append(step)
+            else:
+                self._calls.add_path_step(step, self._labeller.key_with_span(step.sample))
+        self._calls.end_threads(ended_threads)
+        self._run_path.add(of_run, interval.path_ends.get(events.RUN_ID), ended_threads)
+
+    def _add_process_timeline(self, samples: list[SamplerEvent], end_ns: int) -> None:
+        timeline, names = self._profiles[schemas.PROCESS_TIMELINE], self._labeller.thread_names
+        for event in samples:
+            if not event.call and names.get(event.thread) == "MainThread" and may_involve_processes(event.stack):
+                # Repeated samples that the end of the interval has logged belong to no cycle.
+                for slot, wall_ns in slots_before(event.reference or end_ns, event.value):
+                    timeline.setdefault((event.stack, (("slot", str(slot)),)), [0])[0] += wall_ns
 
     def _add_stalls(self, samples: list[SamplerEvent]) -> None:
         for event in samples:

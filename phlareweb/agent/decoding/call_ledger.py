@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Mapping, Sequence
 from functools import cache
 from operator import itemgetter
 from typing import Any
@@ -27,9 +27,12 @@ from phlareweb.agent.decoding.events import (
     WALL,
     Header,
     Interval,
+    PathStep,
     SamplerEvent,
 )
 from phlareweb.agent.decoding.exemplars import MAX_EXEMPLARS_PER_HANDLER, Exemplar, ExemplarSelector
+from phlareweb.agent.decoding.paths import PathKey, PathSamples, PathTree, add_path_sample
+from phlareweb.agent.decoding.thread_states import state_stack
 from phlareweb.agent.decoding.wall_time import WallAttribution
 from phlareweb.agent.delivery import backlog
 from phlareweb.agent.delivery.accumulator import add_samples
@@ -49,6 +52,8 @@ _MAX_STACKS_PER_CALL = 500
 _MAX_CPU_STACKS = 10_000
 #: The usual largest weight of a sample at the default rate, by its kind.
 _FULL_RATE_WEIGHTS_NS = {CPU: 16_000_000, WALL: 150_000_000, TASK: 250_000_000}
+#: The groups of the samples on a path: taken while the call's end was in sight, or before.
+_HELD, _REPORTED = range(2)
 
 _name_of = itemgetter(CALL_LABELS, OUTER_LABELS)
 _handler_of = itemgetter(CALL_LABELS)
@@ -66,8 +71,10 @@ class _CallNames(dict[int, CallName]):
 class _SampledCall:
     def __init__(self) -> None:
         self.stacks: dict[Stack, list[int]] = {}  #: the weights of wall and CPU samples
-        self.held: Samples = {}  #: wall samples that wait for the call's duration
+        #: The wall samples that wait for the call's duration. They are guessed, until the call's end shows its path.
+        self.held: PathSamples = {}
         self.reported_ns = 0  #: wall time that did not wait
+        self.tree: PathTree | None = None
         self.span = NO_SPAN
         self.is_interleaved = False  #: its meter and its samples disagreed
 
@@ -128,6 +135,7 @@ class CallLedger:
         self._metered_ns: dict[int, int] = {}
         self._long: defaultdict[int, _LongCall] = defaultdict(_LongCall)
         self._backlog: Samples = {}
+        self._states: Samples = {}
         self._intervals = 0
         self._totals, self._wall, self._exemplars = (
             CallTotals(),
@@ -196,16 +204,57 @@ class CallLedger:
                     self._sampled[call].is_interleaved = True
 
     def add_wall_sample(self, event: SamplerEvent, key: SampleKey, wall_ns: int, profile: Samples) -> None:
-        """Hold a sample until its call ends. If that is not in sight, or not counted, add it to ``profile``."""
+        """Add a sample that is guessed to be on its call's critical path.
+
+        It is held until the call ends. If that is not in sight, or the call is not counted, it goes to ``profile``.
+        """
         call, header = self._sampled[event.call], self._ended.get(event.call)
         call.add(key[0], event.span, self._weight_in_call(event, wall_ns), 0)
         if header and header[CALL_LABELS] and not header[DETAIL]:
-            add_sample(call.held, key, wall_ns, event.weight)
+            add_path_sample(call.held, PathKey(*key, state_stack(event)), [wall_ns, event.weight, 0])
             return
+        self._add_state(state_stack(event), event.call, wall_ns)
         if state := self.state_of(event.call):
             self._long[event.call].backlog.add(key[0], backlog.WALL, wall_ns)
         add_sample(profile, (key[0], key[1] + state), wall_ns, event.weight)
         call.reported_ns += wall_ns
+
+    def add_path_step(self, step: PathStep, key: SampleKey) -> None:
+        """Add a sample that the call's end may show to be on its critical path."""
+        call, sample = self._sampled[step.call], step.sample
+        call.tree, call.span = call.tree or PathTree(), max(call.span, sample.span)
+        path_key = PathKey(key[0], group=_REPORTED) if self.state_of(step.call) else PathKey(*key, state_stack(sample))
+        call.tree.add(step, path_key, [sample.value, sample.weight, self._weight_in_call(sample, sample.value)])
+        if path_key.group == _REPORTED:
+            call.tree.compact()
+
+    def end_threads(self, threads: Sequence[int]) -> None:
+        """Note threads that have ended, so that a long call does not retain a sample of each."""
+        for call in self._running if threads else ():
+            if call in self._sampled and (tree := self._sampled[call].tree) is not None:
+                tree.end_threads(threads)
+
+    def _follow_path(self, call: int, last: int) -> None:
+        """Replace the guessed wall samples of a call that has ended by those on its critical path, if that is known."""
+        sampled, header = self._sampled[call], self._ended[call]
+        if sampled.tree is None or not header[CALL_LABELS] or header[DETAIL]:
+            return
+        samples, has_known_start = sampled.tree.path_to(last)
+        if not has_known_start:
+            return
+        sampled.held = {key: values for key, values in samples.items() if key.group == _HELD}
+        for weights in sampled.stacks.values():
+            weights[0] = 0
+        for key, (_, _, in_call_ns) in samples.items():
+            sampled.add(key.stack, NO_SPAN, in_call_ns, 0)
+        sampled.stacks = {stack: weights for stack, weights in sampled.stacks.items() if any(weights)}
+        if reported := {
+            key.stack: values[0] for key, values in samples.items() if key.group == _REPORTED and values[0]
+        }:
+            self._long[call].backlog.redistribute(backlog.WALL, reported)
+
+    def _add_state(self, state: Stack, call: int, wall_ns: int) -> None:
+        self._states.setdefault((state, self.labels_of(self.name_of(call))), [0])[0] += wall_ns
 
     def _weight_in_call(self, event: SamplerEvent, weight_ns: int) -> int:
         """A thinned sample represents many calls, but of its own call only the part before it counted as slow."""
@@ -237,6 +286,8 @@ class CallLedger:
     def close_interval(self, interval: Interval, cpu: CpuAttribution) -> None:
         """Count the calls that ended in an interval, and give ``cpu`` the metered times."""
         self._add_metered_times(interval, cpu)
+        for call in interval.path_ends.keys() & interval.calls.keys():
+            self._follow_path(call, interval.path_ends[call])
         groups: defaultdict[tuple[int, ...], list[Header]] = defaultdict(list)
         for header in interval.calls.values():
             groups[_group_of(header)].append(header)
@@ -252,7 +303,9 @@ class CallLedger:
                 self._exemplars.offer_failed(self._exemplar(header))
         for call in interval.calls.keys() & self._sampled.keys():
             labels, sampled = self.labels_of(self.name_of(call)), self._sampled[call]
-            add_samples(self._wall.sampled[labels], sampled.held)
+            for key, (wall_ns, count, _) in sampled.held.items():
+                add_sample(self._wall.sampled[labels], (key.stack, key.labels), wall_ns, count)
+                self._add_state(key.state, call, wall_ns)
             if (header := interval.calls[call])[CALL_LABELS] and not header[DETAIL]:
                 self._wall.durations[labels] -= sampled.reported_ns
         for call in interval.calls.keys() & self._long.keys():
@@ -282,6 +335,7 @@ class CallLedger:
         """Return the profiles of the calls since the last ``take``."""
         profiles = self._totals.take()
         profiles[schemas.CALL_BACKLOG], self._backlog = self._backlog, {}
+        profiles[schemas.THREAD_STATES], self._states = self._states, {}
         return {**profiles, schemas.CALL_SAMPLES: self._exemplars.take(profiles[schemas.CALL_DURATIONS])}
 
     def _report_backlog(self, call: int) -> None:

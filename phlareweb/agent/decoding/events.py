@@ -34,20 +34,24 @@ CPU_TIME = 11  #: value: CPU time outside meters; detail: the thread has ended. 
 SHRINK = 12  #: reference: the block; value: its new size, 0 if it was freed; count: its old size
 WALL_AGAIN = 13  #: as WALL, with the stack and labels of the thread's previous WALL
 IMPORTS = 14  #: payload: a sample of `schemas.IMPORTS`, in marshal's format
+#: The preceding WALL or TASK is on a path of the call. value: the sample's number; reference: that of the sample before
+#: it on the path; detail: it is of a run's main thread
+PATH_STEP = 15
+PATH_END = 16  #: precedes the end of the call; reference: the number of the last sample on its critical path
 # The rest are samples. Their payload is a stack.
-CPU = 15  #: count: the time that it represents; reference: the call of the meter; detail: the garbage collector ran
-CALLER = 16  #: precedes NATIVE; value: time since the thread last ran; detail: its `CallerState`
-NATIVE = 17  #: a CPU sample of a thread without Python code; value: CALLER events that belong to it; count: as CPU
+CPU = 17  #: count: the time that it represents; reference: the call of the meter; detail: the garbage collector ran
+CALLER = 18  #: precedes NATIVE; value: time since the thread last ran; detail: its `CallerState`
+NATIVE = 19  #: a CPU sample of a thread without Python code; value: CALLER events that belong to it; count: as CPU
 #: value: time; count: samples; reference: identifies the sampling cycle; detail: the bit WAITS_FOR_TASKS and, above it
 #: for a thread in a call, its `enum thread_activity`
-WALL = 18
-TASK = 19  #: as WALL, of a suspended task
-STALL = 20  #: value: time blocked since the last one; reference: identifies the callback; detail: its `StallCause`
-ALLOCATION = 21  #: value: bytes; count: objects; reference: the block, or 0 if it is not tracked
-LOCK_WAIT = 22  #: value: time; count: waits; reference: the definition of the line that created the lock, or 0
-LOCK_HOLD = 23  #: as LOCK_WAIT; count: releases
-EXCEPTION = 24  #: count: exceptions
-CRASH = 25  #: the thread has received a fatal signal
+WALL = 20
+TASK = 21  #: as WALL, of a suspended task; detail: the bits WAITS_FOR_TASKS and HAS_BUSY_THREAD
+STALL = 22  #: value: time blocked since the last one; reference: identifies the callback; detail: its `StallCause`
+ALLOCATION = 23  #: value: bytes; count: objects; reference: the block, or 0 if it is not tracked
+LOCK_WAIT = 24  #: value: time; count: waits; reference: the definition of the line that created the lock, or 0
+LOCK_HOLD = 25  #: as LOCK_WAIT; count: releases
+EXCEPTION = 26  #: count: exceptions
+CRASH = 27  #: the thread has received a fatal signal
 
 #: `struct event`. Calls and queries are frequent, so they stay plain tuples of these fields.
 HEADER = struct.Struct("=BBHIIIQIIqqQ")
@@ -58,6 +62,12 @@ KIND, HAS_SPAN, DETAIL, SIZE, THREAD, LABELS, CALL_ID, CALL_LABELS, OUTER_LABELS
 _COUNTED_RUN = re.compile(rb"(?s)(?:[%c%c%c]...\0{4}.{%d}){1,1000}" % (CALL, QUERY, METER, HEADER.size - 8))
 
 WAITS_FOR_TASKS = 1
+#: A thread was in the task's call, and did not just wait for its tasks.
+HAS_BUSY_THREAD = 2
+#: In place of a call's id, for the path of a program that may be a run.
+RUN_ID = (1 << 64) - 1
+#: In place of a sample's number, at the start of a path.
+NO_SAMPLE = 0
 #: A bit of the field LABELS: the call began inside that block.
 ENCLOSES_CALL = 1 << 31
 
@@ -90,6 +100,16 @@ class SamplerEvent(NamedTuple):
 _new_event: Callable[[Iterable[Any]], SamplerEvent] = partial(tuple.__new__, SamplerEvent)
 
 
+class PathStep(NamedTuple):
+    """A wall sample that may be on the critical path of a call."""
+
+    call: int  #: or ``RUN_ID``
+    number: int
+    previous: int
+    is_main_thread: bool
+    sample: SamplerEvent
+
+
 class Interval:
     """The events between two readings of all threads' clocks."""
 
@@ -98,6 +118,8 @@ class Interval:
         self.events: list[SamplerEvent] = []
         self.calls: dict[int, Header] = {}  #: those that ended, by id
         self.failures: dict[int, Stack] = {}
+        self.steps: list[PathStep] = []
+        self.path_ends: dict[int, int] = {}  #: the number of the last sample on the path, by call
         self.meters: list[Header] = []
         self.queries: list[Header] = []
         self.imports: Samples = {}
@@ -118,6 +140,7 @@ class EventDecoder:
         self._texts: list[tuple[bytes, int]] = []
         self._name = ""
         self._last_wall: dict[int, SamplerEvent] = {}  #: by thread
+        self._last_steps: dict[int, PathStep] = {}  #: of those in `_last_wall`, if they have one
         self._running_calls: set[int] = set()  #: includes those in `_last_wall` that have not ended
 
     @property
@@ -144,6 +167,10 @@ class EventDecoder:
             payload, position = log[start : start + size], start + (size + 7 & ~7)
             if kind == IMPORTS:
                 self.current.imports[marshal.loads(payload)] = [1]
+            elif kind == PATH_STEP:
+                self._add_step(header)
+            elif kind == PATH_END:
+                self.current.path_ends[header[CALL_ID]] = header[REFERENCE]
             elif kind > INTERVAL:
                 self._add_event(header, payload)
             elif kind < CALL:
@@ -203,19 +230,30 @@ class EventDecoder:
         event = _new_event((*header, span, self._symbols.stack(payload) if payload else _NO_STACK, self._name))
         if kind == WALL:
             self._last_wall[thread] = event
+            self._last_steps.pop(thread, None)
             self._running_calls.add(event.call)
         elif kind == CPU_TIME and event.detail:
             self._last_wall.pop(thread, None)
+            self._last_steps.pop(thread, None)
         elif kind == CRASH:
             self.crash = self._last_wall[thread] = event
         self.current.events.append(event)
+
+    def _add_step(self, header: Header) -> None:
+        sample = self.current.events[-1]
+        step = PathStep(header[CALL_ID], header[VALUE], header[REFERENCE], bool(header[DETAIL]), sample)
+        self.current.steps.append(step)
+        if sample.kind == WALL:
+            self._last_steps[sample.thread] = step
 
     def _repeat_wall_sample(self, header: Header) -> None:
         if (last := self._last_wall.get(header[THREAD])) is not None:  # or else it was in the previous log
             fields = list(last)
             fields[CALL_ID] = last.call if last.call in self._running_calls else 0
             fields[VALUE : REFERENCE + 1] = header[VALUE:]
-            self.current.events.append(_new_event(fields))
+            self.current.events.append(sample := _new_event(fields))
+            if (step := self._last_steps.get(last.thread)) is not None and step.call == (sample.call or RUN_ID):
+                self.current.steps.append(step._replace(sample=sample))
 
 
 def _without_profiler(stack: Stack) -> Stack:

@@ -25,6 +25,8 @@ class LatestStacks:
             if event.call not in calls or event.kind not in _KINDS or not event.stack:
                 continue
             latest = self._samples.get(event.call)
+            if event.kind == events.TASK and event.detail & events.HAS_BUSY_THREAD:
+                continue
             if latest is None:
                 self._samples[event.call] = [event]
             elif event.kind in _OF_CYCLES and (event.kind, event.reference) == (latest[0].kind, latest[0].reference):

@@ -12,6 +12,9 @@ _OF_THREAD = (_OTHER, _RUNNABLE, _GIL, _LOCK, _OTHER, _SLEEP)
 _SLEEP_FILES = ("/asyncio/tasks.py", "/gevent/hub.py")
 _LOCK_FILES = ("/asyncio/locks.py", "/asyncio/queues.py", "/gevent/thread.py", "/threading.py")
 
+#: These say only that something has yet to happen. httpx waits for its socket in an event.
+_UNSPECIFIC_WAITS = ("Event.wait", "Condition.wait")
+
 
 def state_stack(event: SamplerEvent) -> Stack:
     """Return the stack of a sample in ``schemas.THREAD_STATES``: its state, called from its innermost frame."""
@@ -21,5 +24,5 @@ def state_stack(event: SamplerEvent) -> Stack:
     elif name == "sleep" and file.endswith(_SLEEP_FILES):
         state = _SLEEP
     else:
-        state = _LOCK if file.endswith(_LOCK_FILES) else _OTHER
+        state = _LOCK if file.endswith(_LOCK_FILES) and name not in _UNSPECIFIC_WAITS else _OTHER
     return (state, "", 0), *event.stack[:1]

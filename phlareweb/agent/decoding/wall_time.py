@@ -20,7 +20,7 @@ _BUDGETED_SAMPLING_ERROR_NS = 6 * MAX_WALL_PERIOD_NS
 
 
 def most_specific(simultaneous: Sequence[SamplerEvent]) -> Sequence[SamplerEvent]:
-    """Of the samples of one call's threads or tasks at one instant, return those that the others wait for."""
+    """Of the samples of one call's threads or tasks at one instant, guess those that the others wait for."""
     if len(simultaneous) == 1:
         return simultaneous
     ranks = [wait_rank(event.stack, bool(event.detail & WAITS_FOR_TASKS)) for event in simultaneous]

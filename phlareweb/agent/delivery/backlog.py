@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Mapping
+
 from phlareweb.agent import schemas
+from phlareweb.agent.decoding.estimator import divide
 from phlareweb.agent.delivery.accumulator import truncate
 from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema, Samples, Stack
 
@@ -29,6 +33,18 @@ class Backlog:
         """Add a sample of queries or outgoing calls. Samples of other profiles are ignored."""
         for column, value in zip(OPERATION_COLUMNS.get(schema.name, ()), values, strict=False):
             self.add(stack, column, value)
+
+    def redistribute(self, column: int, weights: Mapping[Stack, int]) -> None:
+        """Divide the total of a column among other stacks, in proportion to their positive weights."""
+        parts = divide(self.total(column), list(weights.values()))
+        for values in self._samples.values():
+            values[column] = 0
+        for stack, part in zip(weights, parts, strict=True):
+            self.add(stack, column, part)
+
+    def column(self, column: int) -> Counter[Stack]:
+        """Return the values of one column by stack."""
+        return Counter({stack: values[column] for (stack, _), values in self._samples.items() if values[column]})
 
     def total(self, column: int) -> int:
         """Return the sum over all stacks."""

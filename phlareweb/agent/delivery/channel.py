@@ -106,9 +106,15 @@ class Channel:
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
         name = run_name(sys.orig_argv)
         self._run = (name, time.monotonic_ns()) if name else None  #: until it has been sent
+        self._has_run_name = bool(name)
         #: The forks of a server are servers only once they load the application or join a pool.
         self.server_pid = self._origin_pid if is_server(sys.orig_argv) else 0
         self._pools: dict[int, tuple[str, int]] = {}  #: by pid, for the same reason
+
+    @property
+    def may_be_run(self) -> bool:
+        """Whether this is the first process of a program that is not known to be a server."""
+        return self._has_run_name and _getpid() == self._origin_pid
 
     def open(self, descriptors: Mapping[str, int] | None = None) -> None:
         """Register this process with the uploader, and pass it ``descriptors``. Raises OSError.

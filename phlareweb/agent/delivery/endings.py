@@ -45,6 +45,11 @@ class Ending(NamedTuple):
         """Whether the process ended because it was asked to."""
         return self.status is not None and self.status < 0 and _signal_name(-self.status) in _STOP_SIGNALS
 
+    @property
+    def is_success(self) -> bool:
+        """Whether the process ended by itself, without a known failure."""
+        return self.is_announced and not self.status and not self.exception
+
     def is_death(self, fails_as_death: bool, running: Sequence[RunningCall]) -> bool:
         """Return whether the end was neither intended nor the ordinary result of a command.
 

@@ -80,6 +80,8 @@ class Outbox:
         for imports in [profile for profile in profiles if profile.schema == schemas.IMPORTS]:
             self._packages.add(process.message, process.source, imports)
         residual = next((profile.samples for profile in profiles if profile.schema == schemas.WALL_RESIDUAL), {})
+        if process.run is not None:
+            process.run.add(profiles, process.message.pid, not process.message.sampling.is_wall_clock)
         profiles = [
             profile for profile in profiles if not (profile.schema.is_gauge or profile.schema in schemas.NEVER_UPLOADED)
         ]
@@ -93,8 +95,6 @@ class Outbox:
                 frame = "transient" if may_fall_silent(process.message.pid, self._has_own_init) else process.activity
                 profiles += _profiles(_heartbeat(frame), wall.start_ns, wall.end_ns)
                 process.activity = "idle"
-        if process.run is not None:
-            process.run.add(profiles, process.message.pid, not process.message.sampling.is_wall_clock)
         window, labels = self._window_for(process, profiles), process.labels
         for profile in profiles:
             if (key := (labels, profile.schema)) in window.profiles or profile.samples:
@@ -207,6 +207,8 @@ class Outbox:
         self.close_log(process, failures)
         last = LastStacks() if log is None else log.last_stacks(running)
         events: SamplesBySchema = {}
+        if process.run is not None and process.run.has_port and process.is_run and not ending.is_success:
+            process.run.close()  # a server that was stopped or has crashed
         for child in self._processes if process.is_run else ():  # their calls would show that it is no run
             if child.run is process.run and child.log is not None:
                 self.add(child, child.log.take(is_flush=True))

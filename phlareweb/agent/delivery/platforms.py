@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import os
-import re
-import signal
 from contextlib import suppress
 
-from phlareweb.agent.delivery.procfs import read_file, start_time
+from phlareweb.agent.delivery.procfs import handles_sigterm, read_file, start_time
 
 #: Cloud Run, with its functions, and Lambda give an instance CPU time only during requests.
 _SERVERLESS_VARIABLES = ("K_SERVICE", "AWS_LAMBDA_FUNCTION_NAME")
@@ -27,8 +25,7 @@ def may_fall_silent(pid: int, has_own_init: bool) -> bool:
         return True
     if has_own_init or pid == 1 or not _is_main_process_of_container(pid):
         return False
-    masks = re.findall(rb"^Sig(?:Blk|Ign|Cgt):\s*([0-9a-f]+)$", read_file(pid, "status"), re.MULTILINE)
-    return bool(masks) and not any(int(mask, 16) >> (signal.SIGTERM - 1) & 1 for mask in masks)
+    return handles_sigterm(pid) is False
 
 
 def _is_main_process_of_container(pid: int) -> bool:

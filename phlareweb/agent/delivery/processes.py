@@ -16,6 +16,7 @@ from phlareweb.agent.delivery.exit_watch import ExitWatch
 from phlareweb.agent.delivery.process_slots import ProcessSlots
 from phlareweb.agent.delivery.procfs import (
     ProcessState,
+    handles_sigterm,
     listens_on_tcp,
     parent_pid,
     process_state,
@@ -237,8 +238,9 @@ class ProcessTable:
             run.peak_bytes = max(run.peak_bytes, resident[run])
             if now_ns >= process.next_port_search_ns:
                 process.next_port_search_ns = now_ns + min((now_ns - process.first_seen_ns) // 10, _MAX_PORT_SEARCH_NS)
-                if listens_on_tcp(process.message.pid):
-                    run.has_port = True
+                run.has_port = run.has_port or listens_on_tcp(process.message.pid)
+                # A server that handles its stop exits with 0, as if it had ended by itself.
+                if run.has_port and process.is_run and handles_sigterm(process.message.pid):
                     run.close()
 
     def snapshots(self, wanted: list[ProfiledProcess]) -> Iterator[tuple[ProfiledProcess, list[ProcessProfile]]]:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+import signal
 import time
 from contextlib import suppress
 from itertools import islice, takewhile
@@ -118,3 +120,9 @@ def _stat(pid: int) -> list[bytes]:
     parentheses.
     """
     return read_file(pid, "stat").rpartition(b")")[2].split()
+
+
+def handles_sigterm(pid: int) -> bool | None:
+    """Return whether a process catches, blocks or ignores SIGTERM, or None if that is unknown."""
+    masks = re.findall(rb"^Sig(?:Blk|Ign|Cgt):\s*([0-9a-f]+)$", read_file(pid, "status"), re.MULTILINE)
+    return any(int(mask, 16) >> (signal.SIGTERM - 1) & 1 for mask in masks) if masks else None

@@ -6,6 +6,7 @@ the run's labels, and their sum follows at the end as the run's backlog.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 
 from phlareweb.agent import schemas
@@ -13,10 +14,13 @@ from phlareweb.agent.delivery import backlog
 from phlareweb.agent.delivery.backlog import Backlog
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.endings import Ending
+from phlareweb.agent.delivery.process_waits import ProcessWaits
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.schemas import SamplesBySchema
 
 _MAIN_THREAD = ("thread", "MainThread")
+#: A path that explains less of the main thread's time was not followed to the end, as under gevent.
+_MIN_PATH_SHARE = 0.7
 
 
 class Run:
@@ -26,13 +30,14 @@ class Run:
         """``start_ns`` is monotonic."""
         self.name, self.pid, self.start_ns = name, pid, start_ns
         self.is_open = True  #: False once it has ended, or has turned out to be a server
-        self.has_port = False  #: it counts as a server because one of its processes listens
+        self.has_port = False  #: one of its processes listens, so that it counts as a server unless it ends by itself
         self.peak_bytes = 0
-        self._costs = Backlog()
+        self._costs, self._process_waits = Backlog(), ProcessWaits()
+        self._path: Counter[Stack] = Counter()
 
     def close(self) -> None:
         """Stop collecting, and free the samples."""
-        self.is_open, self._costs = False, Backlog()
+        self.is_open, self._costs, self._process_waits = False, Backlog(), ProcessWaits()
 
     def add(self, profiles: Iterable[ProcessProfile], pid: int, has_cpu_time: bool) -> None:
         """Add profiles of the process ``pid``. Unless ``has_cpu_time``, its CPU profile contains wall time."""
@@ -43,6 +48,10 @@ class Run:
                     add(stack, backlog.CPU, values[0])
                 elif name == schemas.WALL.name and pid == self.pid and _MAIN_THREAD in labels:
                     add(stack, backlog.WALL, values[0])
+                elif name == schemas.RUN_PATH.name and pid == self.pid:
+                    self._path[stack] += values[0]
+                elif name == schemas.PROCESS_TIMELINE.name:
+                    self._process_waits.add(int(labels[0][1]), stack, values[0], pid == self.pid)
                 elif name in backlog.OPERATION_COLUMNS:
                     self._costs.add_operations(profile.schema, stack, values)
 
@@ -52,6 +61,10 @@ class Run:
         totals.add(labels, [duration_ns])
         if (ending.is_out_of_memory or ending.status) and not ending.was_stopped:
             totals.add_failure(labels, duration_ns, ending.exception or ending.failure(last_stack))
+        main_thread = self._costs.column(backlog.WALL)
+        path = self._path if self._path.total() >= _MIN_PATH_SHARE * main_thread.total() else main_thread
+        if wall := self._process_waits.divided(path):
+            self._costs.redistribute(backlog.WALL, wall)
         values = [1, duration_ns, self._costs.total(backlog.CPU), self._costs.total(backlog.QUERIES), self.peak_bytes]
         return totals.take() | {
             schemas.CALL_BACKLOG: self._costs.labelled(labels),

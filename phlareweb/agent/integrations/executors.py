@@ -1,11 +1,10 @@
-"""Keeps work that a call hands to a thread pool inside that call."""
+"""Keeps work that a call or a run hands to a thread pool inside it."""
 
 from __future__ import annotations
 
 import sys
 from typing import Any
 
-from phlareweb.agent.calls import running_call
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.wrapping import wrap
 
@@ -14,11 +13,9 @@ def _hook_futures(profiler: ProcessProfiler, module: Any) -> None:
     """Hook the pool that ``run_in_executor``, ``asyncio.to_thread`` and ``sync_to_async`` also use."""
 
     def linked(executor: Any, fn: Any) -> Any:
-        if (call := running_call()) is None:
-            return fn
         # This subclass pickles the function.
         isolated = getattr(sys.modules.get("concurrent.futures.interpreter"), "InterpreterPoolExecutor", ())
-        return fn if isinstance(executor, isolated) else profiler.links.job(call, fn)
+        return fn if isinstance(executor, isolated) else profiler.links.job(fn)
 
     wrap(module.ThreadPoolExecutor, "submit", before=linked, replaces=(1,))
 
@@ -27,9 +24,25 @@ def _hook_anyio(profiler: ProcessProfiler, module: Any) -> None:
     """Hook the pool in which Starlette and FastAPI run synchronous endpoints, dependencies and streams."""
 
     def linked(func: Any) -> Any:
-        return func if (call := running_call()) is None else profiler.links.job(call, func)
+        return profiler.links.job(func)
 
     wrap(module, "run_sync", before=linked, replaces=(0,))
 
 
-HOOKS = {"anyio.to_thread": _hook_anyio, "concurrent.futures.thread": _hook_futures}
+def _hook_thread_pool(profiler: ProcessProfiler, module: Any) -> None:
+    """Hook the pool of joblib and scikit-learn, for runs. It submits most jobs from a thread of its own."""
+
+    def linked(pool: Any, func: Any) -> Any:
+        if (link := profiler.links.link_in_run()) is not None:
+            vars(pool)["phlare_link"] = link
+        return profiler.links.job_of_run(vars(pool).get("phlare_link"), func)
+
+    for name in ("apply_async", "_map_async", "imap", "imap_unordered"):
+        wrap(module.ThreadPool, name, before=linked, replaces=(1,))
+
+
+HOOKS = {
+    "anyio.to_thread": _hook_anyio,
+    "multiprocessing.pool": _hook_thread_pool,
+    "concurrent.futures.thread": _hook_futures,
+}

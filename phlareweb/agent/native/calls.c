@@ -10,8 +10,7 @@
 #include "calls.h"
 
 #include "definitions.h"
-#include "stacks.h"
-#include "threads.h"
+#include "paths.h"
 
 #include <structmember.h>
 
@@ -84,6 +83,7 @@ static void take_slot(struct call *call) {
     end_doze(&task_thread);
     log_lock();
     publish(call);
+    begin_path(id_of(call));
     log_unlock();
 }
 
@@ -231,6 +231,7 @@ static PyObject *call_end(struct call *call, PyObject *Py_UNUSED(arguments)) {
             switch_meter(thread, 0);
             cpu_ns = take_metered_time(thread);
         }
+        end_path(id_of(call));
         log_call(call, thread, duration_ns, cpu_ns);
         free_slot(call);
         call->head.identity.id = 0;

@@ -8,8 +8,7 @@
 
 #include "counted.h"
 #include "definitions.h"
-#include "interpreter.h"
-#include "threads.h"
+#include "paths.h"
 
 /* An acquisition that takes less time did not wait. */
 #define MIN_WAIT_NS (10 * MICROSECOND)
@@ -54,7 +53,9 @@ static struct hold *hold_of(PyObject *lock) {
 
 static PyObject *release(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
     struct hold *hold = hold_of(lock);
-    if (hold->lock != lock || !is_recording || !is_in_profiled_interpreter()) return original(lock, a, b, c);
+    if (!is_recording || !is_in_profiled_interpreter()) return original(lock, a, b, c);
+    wake_lock_waiters(lock);
+    if (hold->lock != lock) return original(lock, a, b, c);
     if (operation == RELEASE && --hold->depth != 0) return original(lock, a, b, c);
     int64_t held_ns = read_clock(CLOCK_MONOTONIC) - hold->since;
     hold->lock = NULL;
@@ -66,10 +67,12 @@ static PyObject *release(enum operation operation, method original, PyObject *lo
 static PyObject *acquire(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
     if (!is_recording || !is_in_profiled_interpreter()) return original(lock, a, b, c);
     bool is_timed = is_caller_timed();
-    int64_t start = is_timed ? read_clock(CLOCK_MONOTONIC) : 0;
+    int64_t start = read_clock(CLOCK_MONOTONIC);
     struct thread *thread = this_thread();
     if (thread) thread->waits_for_lock = true;
+    bool is_traced = thread && begin_lock_wait(thread, lock, start);
     PyObject *result = original(lock, a, b, c);
+    if (is_traced) end_lock_wait(thread);
     if (thread) thread->waits_for_lock = false;
     if (!is_timed || !result) return result;
 

@@ -10,12 +10,14 @@
 #include "free_lists.h"
 #include "locks.h"
 #include "memory.h"
+#include "paths.h"
 #include "pprof.h"
 #include "queries.h"
 #include "scheduler.h"
 #include "stacks.h"
 #include "stalls.h"
 #include "tasks.h"
+#include "wakeups.h"
 
 #define FUNCTION(name)                                                                                                 \
     static PyObject *py_##name(PyObject *module Py_GCC_ATTRIBUTE((unused)),                                            \
@@ -68,7 +70,8 @@ FUNCTION(open) {
     system_reset();
     if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(NULL, NULL, reset_after_fork)) == 0;
     return none_or_os_error(has_fork_handler && definitions_open() && stacks_open() &&
-                            threads_open(record_final_core_waits) && interpreter_open(&l, labels, span, call, link));
+                            threads_open(record_final_core_waits) && interpreter_open(&l, labels, span, call, link) &&
+                            paths_open());
 }
 
 FUNCTION(measure_layout) {
@@ -140,6 +143,7 @@ static void stop_recording(void) {
     }
     stalls_reset();
     log_lock();
+    if (was_recording) log_run_end();
     if (was_recording) flush_interval();
     threads_stop();
     log_unlock(); /* publishes the last events */
@@ -242,6 +246,35 @@ FUNCTION(capture_link) {
 
 static PyObject *py_run_linked(PyObject *Py_UNUSED(module), PyObject *arguments, PyObject *keywords) {
     return run_linked(arguments, keywords);
+}
+
+FUNCTION(begin_run) {
+    begin_run();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(is_in_run) {
+    if (!is_recording || calls_begun) return Py_NewRef(Py_False);
+    log_lock();
+    uint64_t owner = running_owner();
+    log_unlock();
+    return PyBool_FromLong(owner == RUN_ID);
+}
+
+FUNCTION(observe_wakeups) {
+    return observe_wakeups(arguments);
+}
+
+FUNCTION(wake_loop_thread) {
+    if (is_recording) wake_loop_thread();
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(join_worker) {
+    int tid;
+    long long since;
+    if (!PyArg_ParseTuple(arguments, "iL", &tid, &since)) return NULL;
+    return PyLong_FromLongLong(is_recording ? join_worker(tid, since) : since);
 }
 
 FUNCTION(link_stacks) {
@@ -397,6 +430,11 @@ static PyMethodDef methods[] = {
     METHOD(call_site, METH_NOARGS),
     METHOD(capture_link, METH_NOARGS),
     METHOD(run_linked, METH_VARARGS | METH_KEYWORDS),
+    METHOD(begin_run, METH_NOARGS),
+    METHOD(is_in_run, METH_NOARGS),
+    METHOD(observe_wakeups, METH_O),
+    METHOD(wake_loop_thread, METH_NOARGS),
+    METHOD(join_worker, METH_VARARGS),
     METHOD(link_stacks, METH_O),
     METHOD(begin_task_wait, METH_NOARGS),
     METHOD(end_task_wait, METH_VARARGS),

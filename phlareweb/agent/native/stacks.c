@@ -314,7 +314,9 @@ struct stack_link peek_link(PyThreadState *state, uintptr_t context) {
     /* A pool's job may run in a copy of a task's context, or run an event loop itself. The deeper link is newer. */
     if (state && of_task.state != state) of_task = (struct stack_link){0};
     struct stack_link link = of_thread.state == state && of_thread.depth > of_task.depth ? of_thread : of_task;
-    return link.site && link.call == peek_call(context).identity.id ? link : (struct stack_link){0};
+    if (!link.site) return link;
+    uint64_t call = peek_call(context).identity.id;
+    return link.call == (call ? call : RUN_ID) ? link : (struct stack_link){0};
 }
 
 /* A generator that yields while another thread reads its frame has no caller any more. But neither has one that

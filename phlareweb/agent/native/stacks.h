@@ -9,6 +9,9 @@
 /* A deeper stack loses its root too. This also ends the walk of a damaged stack. */
 #define MAX_DEPTH 4096
 
+/* In place of a call's id, for the links and paths of a program that may be a run. As in `decoding/events.py`. */
+#define RUN_ID UINT64_MAX
+
 /* The beginning of a `Call` object. Its identity changes only under the lock. */
 struct call_head {
     PyObject_HEAD
@@ -20,11 +23,14 @@ extern PyTypeObject *call_type;
 
 /* The stack that started a child task or a pool's job, see `stack_links.py`. Python holds it as a `bytes` object. */
 struct stack_link {
-    uint64_t call;
+    uint64_t call;        /* or RUN_ID */
     PyThreadState *state; /* of the thread to which it applies; only compared */
     uint32_t site;        /* 0: no link */
     uint16_t depth;       /* the number of links in the whole stack */
     uint16_t is_task;     /* the site replaces the frames of the event loop */
+    uintptr_t strand;     /* that captured it, see `paths.c` */
+    uint64_t sample;      /* that strand's trail at the time */
+    int64_t captured_at;
 };
 
 bool stacks_open(void);

@@ -187,6 +187,16 @@ bool runs_loop(PyThreadState *state) {
     return false;
 }
 
+enum loop_phase loop_phase_of(PyThreadState *state, uintptr_t context) {
+    for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
+        if (!loop->tid || loop->state != state) continue;
+        int is_entered = 0;
+        if (context != loop->idle_context) peek(context + CONTEXT_IS_ENTERED, &is_entered, sizeof is_entered);
+        return is_entered ? IN_CALLBACK : loop->has_stopped ? NO_LOOP : BETWEEN_CALLBACKS;
+    }
+    return NO_LOOP;
+}
+
 bool is_running_loop(PyObject *object) {
     for (struct loop *loop = loops; loop < loops + loop_slots; loop++)
         if (loop->tid && loop->object == object && !loop->has_stopped) return true;

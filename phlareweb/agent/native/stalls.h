@@ -6,6 +6,11 @@ extern atomic_bool is_polling_loops;
 
 int64_t poll_loops(int64_t now, bool is_long_idle); /* if that is due; returns when it is due next */
 bool has_loops(void);
+
+enum loop_phase { NO_LOOP, BETWEEN_CALLBACKS, IN_CALLBACK };
+
+/* Of a thread whose current context is `context`. Needs `begin_peeking`. */
+enum loop_phase loop_phase_of(PyThreadState *state, uintptr_t context);
 void stalls_reset(void);
 /* The following need the GIL. The caller keeps both objects alive until it replaces or unwatches the loop. `is_running`
  * is NULL, or a compiled function of a loop that may stop without `unwatch_loop`. */

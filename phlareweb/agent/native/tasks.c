@@ -7,8 +7,8 @@
 
 #include "budget.h"
 #include "memory.h"
+#include "paths.h"
 #include "queries.h"
-#include "stacks.h"
 #include "stalls.h"
 
 #include <dlfcn.h>
@@ -24,9 +24,12 @@
 
 enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };
 
+enum { WAITS_FOR_TASKS = 1, HAS_BUSY_THREAD = 2 }; /* bits of a sample's `detail`, as in `decoding/events.py` */
+
 static int64_t period_ns;
 static PyTypeObject *task_type, *future_type;
 static PyObject *waiter_descriptor;       /* Task._fut_waiter, which a subclass could override with Python code */
+static PyObject *done_method;             /* Task.done, likewise */
 static PyObject *task_set, *greenlet_set; /* of weak references; or None */
 
 static struct {
@@ -37,7 +40,7 @@ static struct {
 static int task_list_offset;
 static const char *chain[MAX_DEPTH]; /* the frames of one task, the outermost first */
 static int (*declare_stack)(PyThreadState *, void *start, size_t size); /* NULL before Python 3.14 */
-static atomic_bool has_state, has_greenlets;
+static atomic_bool has_state;
 
 static struct {
     int64_t at, background_at;               /* the last cycle, and the last that sampled the tasks outside calls */
@@ -158,21 +161,26 @@ static bool is_chosen(PyObject *task, PyObject *context) {
     uint64_t call = peek_call((uintptr_t)context).identity.id;
     log_unlock();
     if (!(call ? cycle.call_weight_ns : cycle.other_weight_ns)) return false;
-    if (hash_bits(hash_bits(call ? call : (uintptr_t)task, 64) ^ (uint64_t)cycle.at, 32) % cycle.stride) return false;
-    for (int index = 0; call && index < cycle.busy_count; index++)
-        if (cycle.busy_calls[index] == call) return false;
-    return true;
+    return hash_bits(hash_bits(call ? call : (uintptr_t)task, 64) ^ (uint64_t)cycle.at, 32) % cycle.stride == 0;
 }
 
-static void log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
-    if (!log_string(EVENT_NAME, (uintptr_t)name)) return;
+static bool is_busy(uint64_t call) {
+    for (int index = 0; call && index < cycle.busy_count; index++)
+        if (cycle.busy_calls[index] == call) return true;
+    return false;
+}
+
+/* Returns NULL if the log is full. */
+static struct event *log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
+    if (!log_string(EVENT_NAME, (uintptr_t)name)) return NULL;
     struct event *event = end_stack(EVENT_TASK, 0, (uintptr_t)context);
-    if (!event) return;
+    if (!event) return NULL;
     if (!event->call.id) cycle.stacks_hash += hash_of_sample(event);
     event->value = (event->call.id ? cycle.call_weight_ns : cycle.other_weight_ns) * (int64_t)cycle.stride;
     event->count = (int64_t)cycle.stride;
     event->reference = (uint64_t)cycle.at;
-    event->detail = waits_for_tasks;
+    event->detail = (waits_for_tasks ? WAITS_FOR_TASKS : 0) | (is_busy(event->call.id) ? HAS_BUSY_THREAD : 0);
+    return event;
 }
 
 /* Returns the stack of the thread that waits for a task, or 0. A thread that does not run the loop has started it. */
@@ -186,7 +194,14 @@ static uint32_t waiting_site(PyObject *context) {
     return site;
 }
 
+/* A program may retain thousands of finished tasks, which must not thin the samples of the others. */
+static bool is_done(PyObject *task) {
+    if (!task_type || !PyObject_TypeCheck(task, task_type)) return false;
+    return borrowed(PyObject_CallFunctionObjArgs(done_method, task, NULL)) == Py_True;
+}
+
 static void sample_task(PyObject *task) {
+    if (is_done(task)) return;
     struct task_fields fields = {0};
     visit_referents(task, find_task_field, &fields);
     if (!fields.coroutine && fields.dict) visit_referents(fields.dict, find_task_field, &fields); /* a Python class */
@@ -200,7 +215,8 @@ static void sample_task(PyObject *task) {
         add_frame(chain[depth]);
     struct stack_link link = peek_link(NULL, (uintptr_t)fields.context);
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
-    log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, waits_for_tasks);
+    struct event *event = log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, waits_for_tasks);
+    if (event) trace_task_sample((uintptr_t)fields.context, event, link);
     log_unlock();
 }
 
@@ -221,8 +237,8 @@ static void sample_greenlet(PyObject *greenlet) {
     log_unlock();
 }
 
-static void count_task(PyObject *Py_UNUSED(task)) {
-    cycle.tasks++;
+static void count_task(PyObject *task) {
+    cycle.tasks += !is_done(task);
 }
 
 static void for_each_in_set(PyObject *set, void (*function)(PyObject *)) {
@@ -261,13 +277,14 @@ static void for_each_task(void (*function)(PyObject *)) {
     }
 }
 
-static void find_busy_calls(void) {
+static void find_busy_calls(bool has_gil) {
     log_lock();
     FOR_EACH_THREAD(thread) {
         bool may_be_busy = thread->meter.is_running || thread->wall.has_call || runs_loop(thread->state) ||
                            cycle.at - thread->active_at < SECOND;
         if (!may_be_busy || cycle.busy_count == MAX_BUSY_CALLS) continue;
         begin_peeking(READ_SAFELY);
+        if (!has_gil && runs_loop(thread->state)) skip_running_task(thread, cycle.at);
         uint64_t call = peek_call(peek_context(thread->state)).identity.id;
         if (call && !is_waiting_for_tasks(thread, call)) cycle.busy_calls[cycle.busy_count++] = call;
     }
@@ -294,9 +311,9 @@ static void begin_cycle(int64_t now) {
 static void run_cycle(PyThreadState *state) {
     begin_cycle(read_clock(CLOCK_MONOTONIC));
     if (!(cycle.call_weight_ns || cycle.other_weight_ns) || !(has_greenlets || has_loops())) return;
-    find_busy_calls(); /* a task that is running now has often been suspended by the time that the GIL is free */
+    find_busy_calls(false); /* a task that is running now has often been suspended by the time that the GIL is free */
     PyEval_RestoreThread(state);
-    find_busy_calls();
+    find_busy_calls(true);
     check_loops();
     for_each_task(count_task);
     for_each_in_set(greenlet_set, count_task);
@@ -356,6 +373,7 @@ bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *gree
           INTERN(gr_context) && INTERN(name) && INTERN(__qualname__)))
         return false;
     if (PyType_Check(type) && !(waiter_descriptor = PyObject_GetAttrString(type, "_fut_waiter"))) return false;
+    if (PyType_Check(type) && !(done_method = PyObject_GetAttrString(type, "done"))) return false;
     period_ns = Py_MIN(period, MAX_PAUSE_NS);
     task_type = PyType_Check(type) ? (PyTypeObject *)Py_NewRef(type) : NULL;
     future_type = task_type ? PyType_GetSlot(task_type, Py_tp_base) : NULL;
@@ -378,9 +396,9 @@ bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *gree
 PyObject *capture_link(void) {
     PyThreadState *state = PyThreadState_Get();
     log_lock();
-    begin_peeking(READ_DIRECTLY);
-    uintptr_t context = peek_context(state);
-    struct stack_link link = {peek_call(context).identity.id, state, 0, peek_link(state, context).depth + 1, true};
+    struct stack_link link = {.call = running_owner(), .state = state, .is_task = true};
+    link.depth = peek_link(state, peek_context(state)).depth + 1;
+    if (link.call) note_path_in_link(&link);
     log_unlock();
     if (link.call && link.depth <= MAX_LINK_DEPTH) link.site = calling_site();
     return link.site ? PyBytes_FromStringAndSize((const char *)&link, sizeof link) : Py_NewRef(Py_None);
@@ -398,11 +416,13 @@ PyObject *run_linked(PyObject *arguments, PyObject *keywords) {
     bool is_linked = link.site && link.state != state;
     link.is_task = false;
     log_lock();
-    if (is_linked) link = swap_thread_link(state, link);
+    struct stack_link outer = is_linked ? swap_thread_link(state, link) : link;
+    if (is_linked) begin_job_path(&link);
     log_unlock();
     PyObject *result = PyObject_Call(function, rest, keywords);
     log_lock();
-    if (is_linked) swap_thread_link(state, link);
+    if (is_linked) swap_thread_link(state, outer);
+    if (is_linked) end_job_path(&link);
     log_unlock();
     Py_DECREF(rest);
     return result;

@@ -55,6 +55,14 @@ struct thread {
         uint32_t site;     /* the stack that waits */
     } task_wait;
 
+    /* The lock that the thread is acquiring, and the trail of the strand that released it last; see `paths.c`. */
+    struct lock_wait {
+        uintptr_t lock; /* 0: the thread does not wait */
+        int64_t since;
+        uint64_t call, sample;
+        bool is_from_task;
+    } lock_wait;
+
     struct wall_sample {
         int64_t at, cpu_ns;  /* both clocks at the last sample */
         uint64_t stack_hash; /* of the last sample outside a call */

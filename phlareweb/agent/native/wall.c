@@ -1,8 +1,7 @@
 /* Wall-clock samples of all Python threads, taken without the GIL. */
 #include "wall.h"
 
-#include "stacks.h"
-#include "threads.h"
+#include "paths.h"
 
 #define ATTEMPTS 3
 
@@ -60,6 +59,7 @@ static bool sample_thread(struct thread *thread, struct wall_cycle cycle) {
     uint64_t previous_hash = last->stack_hash, hash = event->call.id ? previous_hash : hash_of_sample(event);
     *last = (struct wall_sample){
         .at = last->at, .cpu_ns = thread->cpu_ns, .stack_hash = hash, .is_logged = true, .has_call = event->call.id};
+    trace_thread_sample(thread, event);
     return hash != previous_hash;
 }
 

@@ -215,8 +215,12 @@ def test_the_last_resident_memory_is_from_before_the_interpreter_frees_its_objec
     assert max(anonymous, key=lambda sample: sample.time_ns).value > 100 << 20
 
 
-def test_a_server_that_gets_no_request_is_no_run(receiver: ProfileReceiver) -> None:
-    code = "import socket; server = socket.create_server(('127.0.0.1', 0)); print(flush=True); sys.stdin.read()"
+@pytest.mark.parametrize(("handler", "status"), [("signal.SIG_DFL", 143), ("lambda *_: sys.exit()", 0)])
+def test_a_server_that_gets_no_request_is_no_run(receiver: ProfileReceiver, handler: str, status: int) -> None:
+    code = (
+        f"import socket; signal.signal(signal.SIGTERM, {handler}); server = socket.create_server(('127.0.0.1', 0)); "
+        "print(flush=True); sys.stdin.read(); signal.raise_signal(signal.SIGTERM)"
+    )
     command = [*receiver.phlare_run("--init"), *python(code)]
     variables = environment(PHLARE_AGENT_UPLOAD_SECONDS="1")
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables) as server:
@@ -224,7 +228,7 @@ def test_a_server_that_gets_no_request_is_no_run(receiver: ProfileReceiver) -> N
         listening_ns = time.time_ns()
         wait_for(lambda: any(sample.time_ns > listening_ns + 2e9 for sample in receiver.samples), 60, "uploads pass")
 
-    assert (server.returncode, receiver.select("runs"), receiver.select("calls")) == (0, [], [])
+    assert (server.returncode, receiver.select("runs"), receiver.select("calls")) == (status, [], [])
 
 
 @pytest.mark.parametrize("end", ["os.kill(os.getpid(), signal.SIGKILL)", "os._exit(0)"])

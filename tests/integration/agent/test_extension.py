@@ -109,7 +109,7 @@ def test_a_cut_stack_has_a_marker_and_its_root(receiver: ProfileReceiver, profil
 
 
 @pytest.mark.parametrize("python", ["", "3.12", "3.14"])
-def test_tasks_have_their_latest_name_and_share_the_wall_time_of_their_call(
+def test_tasks_have_their_latest_name_and_the_wall_time_for_which_their_call_awaits_them(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
     profile("recorded.py", "tasks", python=python)

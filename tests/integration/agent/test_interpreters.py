@@ -103,7 +103,10 @@ def test_a_thread_counts_for_a_call_only_while_it_runs_a_job_during_that_call(
     in_threads = {name: receiver.total("wall", "_bootstrap", task=name) / 1e9 for name in seconds}
     assert in_threads["plain_thread"] == 0
     assert in_threads["idle_pool"] < 0.2 * seconds["idle_pool"]
-    assert 0.3 * seconds["outliving_job"] < in_threads["outliving_job"] < 1.5 * seconds["outliving_job"]
+    if command.split()[0] in FALLBACKS:
+        assert 0.3 * seconds["outliving_job"] < in_threads["outliving_job"] < 1.5 * seconds["outliving_job"]
+    else:  # the call does not wait for that job
+        assert in_threads["outliving_job"] < 0.2 * seconds["outliving_job"]
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,8 @@ async def run_tasks():
     (task := asyncio.create_task(get_renamed())).set_name("export")
     await task
     with agent.labelled(task="outer"), agent.call("all"):
-        await asyncio.gather(stream(), save(), load())
+        for wait in (stream, save, load):
+            await asyncio.gather(wait())
 
 
 def tasks():

@@ -106,4 +106,4 @@ def test_packages_are_import_names():
 
 
 def test_the_description_has_the_version_of_the_project_and_what_is_measured() -> None:
-    assert read(OUTGOING="0", SQL="1")[0].description == f"{settings.VERSION} (queue_time, sql)"
+    assert read(OUTGOING="0", SQL="1")[0].description == f"{settings.VERSION} (critical_path, queue_time, sql)"

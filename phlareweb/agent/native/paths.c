@@ -1,0 +1,344 @@
+/* Follows the critical path of each call: the chain of waits and work that ended when the call ended.
+ *
+ * A *strand* is a thread, an asyncio task or a scheduled callback. Each strand of a call has a *trail*: the number of
+ * the latest wall sample on the path that leads to it. A sample is logged with the number that it replaces in its
+ * strand's trail. A strand that wakes or starts another one of the same call hands its trail over, which cuts off the
+ * samples of the other's wait. A timer, a socket or another call has no such trail, so that wait stays on the path.
+ *
+ * The uploader follows the numbers back from the strand that ends the call, see `decoding/paths.py`. A wake-up is never
+ * logged, so the log grows only with the samples.
+ *
+ * A thread is identified by its id. A task or callback is identified by the address of its context, so the trails of
+ * a context are removed when it is freed.
+ */
+#include "paths.h"
+
+#include "stalls.h"
+
+/* A shorter wait is contention for a mutex, such as that of a logger. It does not make the holder's work critical. */
+#define MIN_LOCK_WAIT_NS MILLISECOND
+
+enum { BUCKET_BITS = 11, WAYS = 8, MAX_TRAILS_PER_STRAND = 4, LOCK_BITS = 10, SAMPLED_BITS = 12 };
+
+enum { TYPE_DEALLOC = 48 }; /* the offset of PyTypeObject.tp_dealloc */
+
+/* Values of `trail.sample`. The uploader never receives a sample with the second, so it does not trust that path. */
+enum { NO_SAMPLE, UNKNOWN_SAMPLE };
+
+struct trail {
+    uint64_t call, sample;
+    uint64_t written;    /* a value of `writes`; the trail with the lowest is evicted */
+    int64_t task_cycle;  /* the latest cycle of the task sampler that this path has been counted in */
+    int64_t finished_at; /* when the thread's job for the call ended; 0 while it runs, and for other strands */
+};
+
+/* A set-associative table. A strand has several trails while it is in nested calls. */
+static struct bucket {
+    _Atomic uintptr_t strands[WAYS]; /* 0: the trail is free. Also read and cleared without the lock. */
+    struct trail trails[WAYS];
+} *buckets;
+
+atomic_bool has_greenlets; /* they switch without a wake-up that could be seen, so no path is followed */
+
+static uint64_t writes, last_sample = UNKNOWN_SAMPLE;
+static uint64_t sampled_calls[1 << SAMPLED_BITS]; /* by id; after a collision, one call's path is unknown */
+static uint16_t lock_waiters[1 << LOCK_BITS];     /* by the hash of the lock; protected by the GIL */
+static pid_t run_thread;
+static destructor dealloc_context;
+
+static struct bucket *bucket_of(uintptr_t strand) {
+    return &buckets[hash_bits(strand, BUCKET_BITS)];
+}
+
+static uintptr_t strand_at(const struct bucket *bucket, int way) {
+    return atomic_load_explicit(&bucket->strands[way], memory_order_relaxed);
+}
+
+static void set_strand(struct bucket *bucket, int way, uintptr_t strand) {
+    atomic_store_explicit(&bucket->strands[way], strand, memory_order_relaxed);
+}
+
+/* A program that has begun a call is no run. */
+static bool is_followed(uint64_t call) {
+    return call && !has_greenlets && (call != RUN_ID || !calls_begun);
+}
+
+/* Returns a strand's trail in a call, or NULL. If `call` is 0, returns the trail that was written last. */
+static struct trail *find_trail(uintptr_t strand, uint64_t call) {
+    struct bucket *bucket = bucket_of(strand);
+    struct trail *found = NULL;
+    for (int way = 0; strand && way < WAYS; way++) {
+        struct trail *trail = &bucket->trails[way];
+        if (strand_at(bucket, way) != strand || (call && trail->call != call)) continue;
+        if (!found || trail->written > found->written) found = trail;
+    }
+    return found && is_followed(found->call) ? found : NULL;
+}
+
+static struct trail *set_trail(uintptr_t strand, struct trail trail) {
+    struct bucket *bucket = bucket_of(strand);
+    int same = -1, unused = -1, oldest = 0, oldest_own = -1, own = 0;
+    for (int way = 0; way < WAYS; way++) {
+        uint64_t written = bucket->trails[way].written;
+        if (!strand_at(bucket, way)) unused = way;
+        if (written < bucket->trails[oldest].written) oldest = way;
+        if (strand_at(bucket, way) != strand) continue;
+        if (bucket->trails[way].call == trail.call) same = way;
+        if (!own++ || written < bucket->trails[oldest_own].written) oldest_own = way;
+    }
+    /* A pool's thread keeps the trails of its finished jobs, which must not displace those of other strands. */
+    int way = same >= 0 ? same : own >= MAX_TRAILS_PER_STRAND ? oldest_own : unused >= 0 ? unused : oldest;
+    set_strand(bucket, way, strand);
+    trail.written = ++writes;
+    bucket->trails[way] = trail;
+    return &bucket->trails[way];
+}
+
+static void hand_over(struct trail trail, uintptr_t strand) {
+    trail.finished_at = 0;
+    set_trail(strand, trail);
+}
+
+static void forget_context(PyObject *context) {
+    struct bucket *bucket = bucket_of((uintptr_t)context);
+    for (int way = 0; way < WAYS; way++)
+        if (strand_at(bucket, way) == (uintptr_t)context) set_strand(bucket, way, 0);
+    dealloc_context(context);
+}
+
+bool paths_open(void) {
+    if (buckets) return true;
+    if (!(buckets = map_zeroed(sizeof *buckets << BUCKET_BITS))) return false;
+    destructor hook = forget_context;
+    dealloc_context = (destructor)PyType_GetSlot(python.context_type, Py_tp_dealloc);
+    return word_at(python.context_type, TYPE_DEALLOC) == (uintptr_t)dealloc_context &&
+           write_memory((char *)python.context_type + TYPE_DEALLOC, &hook, sizeof hook);
+}
+
+/* What a thread is running. */
+struct position {
+    uintptr_t strand;
+    uint64_t call; /* of its context, or 0 */
+    enum loop_phase phase;
+};
+
+static struct position position_of(pid_t tid, PyThreadState *state) {
+    uintptr_t context = peek_context(state);
+    enum loop_phase phase = loop_phase_of(state, context);
+    return (struct position){phase == IN_CALLBACK ? context : (uintptr_t)tid, peek_call(context).identity.id, phase};
+}
+
+static struct position own_position(void) {
+    struct thread *thread = this_thread();
+    begin_peeking(READ_DIRECTLY);
+    return position_of(thread ? thread->tid : current_tid(), PyThreadState_Get());
+}
+
+/* Returns the trail that the running code hands over, or NULL. A pool's thread reports its result after it has left
+ * the call. What a loop runs between its callbacks, such as a signal handler, is not caused by the call. */
+static struct trail *waking_trail(struct position position) {
+    return position.phase == BETWEEN_CALLBACKS ? NULL : find_trail(position.strand, position.call);
+}
+
+/* Returns the trail that a strand's samples extend, or NULL. */
+static struct trail *open_trail(struct position position) {
+    struct trail *trail = find_trail(position.strand, position.call ? position.call : RUN_ID);
+    return trail && !trail->finished_at ? trail : NULL;
+}
+
+void begin_run(void) {
+    log_lock();
+    run_thread = current_tid();
+    set_trail((uintptr_t)run_thread, (struct trail){.call = RUN_ID});
+    log_unlock();
+}
+
+void begin_path(uint64_t call) {
+    set_trail(own_position().strand, (struct trail){.call = call});
+}
+
+static void log_path_end(const struct trail *trail) {
+    struct event *event = log_append(EVENT_PATH_END, 0, 0);
+    if (!event) return;
+    event->call.id = trail->call;
+    event->reference = trail->sample;
+}
+
+void end_path(uint64_t call) {
+    uintptr_t strand = own_position().strand;
+    struct trail *trail = find_trail(strand, call);
+    if (!trail) return;
+    if (sampled_calls[call % (1 << SAMPLED_BITS)] == call) log_path_end(trail);
+    struct bucket *bucket = bucket_of(strand);
+    set_strand(bucket, (int)(trail - bucket->trails), 0);
+}
+
+void log_run_end(void) {
+    const struct trail *trail = find_trail((uintptr_t)run_thread, RUN_ID);
+    if (trail) log_path_end(trail);
+}
+
+uint64_t running_owner(void) {
+    struct position position = own_position();
+    return position.call ? position.call : open_trail(position) ? RUN_ID : 0;
+}
+
+bool has_waking_trail(void) {
+    log_lock();
+    bool is_found = waking_trail(own_position());
+    log_unlock();
+    return is_found;
+}
+
+void wake_new_context(PyObject *context) {
+    log_lock();
+    const struct trail *trail = waking_trail(own_position());
+    if (trail) hand_over(*trail, (uintptr_t)context);
+    log_unlock();
+}
+
+void wake_context(PyObject *context) {
+    log_lock();
+    const struct trail *trail = waking_trail(own_position());
+    if (trail) {
+        uint64_t call = peek_call((uintptr_t)context).identity.id;
+        if (trail->call == (call ? call : RUN_ID)) hand_over(*trail, (uintptr_t)context);
+    }
+    log_unlock();
+}
+
+void wake_loop_thread(void) {
+    log_lock();
+    struct position position = own_position();
+    const struct trail *trail = position.phase == IN_CALLBACK ? waking_trail(position) : NULL;
+    if (trail && find_trail((uintptr_t)current_tid(), trail->call)) hand_over(*trail, (uintptr_t)current_tid());
+    log_unlock();
+}
+
+static uint16_t *waiters_of(uintptr_t lock) {
+    return &lock_waiters[hash_bits(lock, LOCK_BITS)];
+}
+
+bool begin_lock_wait(struct thread *thread, PyObject *lock, int64_t since) {
+    if (thread->lock_wait.lock) return false; /* a signal handler has interrupted another wait */
+    thread->lock_wait = (struct lock_wait){.lock = (uintptr_t)lock, .since = since};
+    ++*waiters_of((uintptr_t)lock);
+    return true;
+}
+
+void end_lock_wait(struct thread *thread) {
+    struct lock_wait wait = thread->lock_wait;
+    if (!wait.lock) return; /* a signal handler has forked, or restarted the profiler */
+    --*waiters_of(wait.lock);
+    thread->lock_wait.lock = 0;
+    if (!wait.call) return;
+    log_lock();
+    struct position position = own_position();
+    const struct trail *own = open_trail(position);
+    /* A library's event loop in another thread runs none of the caller's code, so the waiting line says more. */
+    bool is_of_caller = !wait.is_from_task || is_waiting_for_tasks(thread, position.call);
+    if (own && own->call == wait.call && is_of_caller)
+        set_trail(position.strand, (struct trail){.call = wait.call, .sample = wait.sample});
+    log_unlock();
+}
+
+void wake_lock_waiters(PyObject *lock) {
+    if (!*waiters_of((uintptr_t)lock)) return;
+    log_lock();
+    struct position position = own_position();
+    const struct trail *trail = waking_trail(position);
+    int64_t now = read_clock(CLOCK_MONOTONIC);
+    FOR_EACH_THREAD(thread) {
+        struct lock_wait *wait = &thread->lock_wait;
+        if (wait->lock != (uintptr_t)lock || now - wait->since < MIN_LOCK_WAIT_NS) continue;
+        wait->call = trail ? trail->call : 0;
+        wait->sample = trail ? trail->sample : NO_SAMPLE;
+        wait->is_from_task = position.phase == IN_CALLBACK;
+    }
+    log_unlock();
+}
+
+int64_t join_worker(pid_t tid, int64_t since) {
+    log_lock();
+    struct position position = own_position();
+    const struct trail *own = open_trail(position), *worker = own ? find_trail((uintptr_t)tid, own->call) : NULL;
+    if (worker && worker->finished_at > since) {
+        since = worker->finished_at;
+        hand_over(*worker, position.strand);
+    }
+    log_unlock();
+    return since;
+}
+
+void note_path_in_link(struct stack_link *link) {
+    link->strand = own_position().strand;
+    const struct trail *trail = find_trail(link->strand, link->call);
+    link->sample = trail ? trail->sample : UNKNOWN_SAMPLE;
+    link->captured_at = read_clock(CLOCK_MONOTONIC);
+}
+
+/* A thread that does not run adds to its latest sample, which must no longer grow once another path has it. */
+static void close_latest_sample(uintptr_t strand) {
+    FOR_EACH_THREAD(thread) {
+        if ((uintptr_t)thread->tid != strand) continue;
+        log_repeated_wall_time(thread, 0);
+        thread->wall.is_logged = false;
+    }
+}
+
+void begin_job_path(const struct stack_link *link) {
+    uintptr_t worker = own_position().strand;
+    const struct trail *previous = find_trail(worker, link->call), *submitter = find_trail(link->strand, link->call);
+    if (previous && previous->finished_at > link->captured_at) { /* it was queued behind a job of the same call */
+        hand_over(*previous, worker);
+    } else if (submitter) { /* its samples since then are the job's time in the queue */
+        hand_over(*submitter, worker);
+        close_latest_sample(link->strand);
+    } else {
+        set_trail(worker, (struct trail){.call = link->call, .sample = link->sample});
+    }
+}
+
+void end_job_path(const struct stack_link *link) {
+    struct trail *trail = find_trail(own_position().strand, link->call);
+    if (!trail) return;
+    trail->finished_at = read_clock(CLOCK_MONOTONIC);
+    trail->written = ++writes;
+}
+
+static void extend(struct trail *trail, pid_t tid) {
+    struct event *event = log_append(EVENT_PATH_STEP, tid, 0);
+    if (!event) return;
+    event->call.id = trail->call;
+    event->reference = trail->sample;
+    event->value = (int64_t)(trail->sample = ++last_sample);
+    event->detail = tid && tid == run_thread;
+    trail->written = ++writes;
+    if (trail->call != RUN_ID) sampled_calls[trail->call % (1 << SAMPLED_BITS)] = trail->call;
+}
+
+/* A callback without a trail serves a socket or a timer. It must not get one, or it would hand that over. */
+void trace_thread_sample(const struct thread *thread, const struct event *sample) {
+    struct position position = position_of(thread->tid, thread->state);
+    if (position.call != sample->call.id) return;
+    struct trail *trail = open_trail(position);
+    if (!trail && position.phase != IN_CALLBACK && is_followed(position.call))
+        trail = set_trail(position.strand, (struct trail){.call = position.call, .sample = UNKNOWN_SAMPLE});
+    if (trail) extend(trail, thread->tid);
+}
+
+void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link) {
+    uint64_t call = sample->call.id ? sample->call.id : RUN_ID;
+    struct trail *trail = find_trail(context, call);
+    /* An eager task starts without a wake-up. A task that a timer or a socket has started has no link either. */
+    if (!trail && is_followed(call) && (link.site || call != RUN_ID))
+        trail = set_trail(context, (struct trail){.call = call, .sample = link.site ? link.sample : UNKNOWN_SAMPLE});
+    if (!trail || trail->task_cycle == (int64_t)sample->reference) return;
+    trail->task_cycle = (int64_t)sample->reference;
+    extend(trail, 0);
+}
+
+void skip_running_task(const struct thread *thread, int64_t cycle) {
+    struct trail *trail = open_trail(position_of(thread->tid, thread->state));
+    if (trail) trail->task_cycle = cycle;
+}

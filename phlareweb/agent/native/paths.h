@@ -1,0 +1,34 @@
+#pragma once
+
+#include "stacks.h"
+#include "threads.h"
+
+extern atomic_bool has_greenlets;
+
+/* The following need the GIL. */
+bool paths_open(void);
+void begin_run(void);                     /* in the main thread */
+void wake_context(PyObject *context);     /* the running code schedules a task or callback in it */
+bool has_waking_trail(void);              /* whether that can have an effect */
+void wake_new_context(PyObject *context); /* a copy of the current one, in which the call may have been left */
+void wake_loop_thread(void);              /* the running callback stops its loop */
+/* These surround a blocking acquisition. The first returns whether the second must be called. */
+bool begin_lock_wait(struct thread *thread, PyObject *lock, int64_t since);
+void end_lock_wait(struct thread *thread);
+void wake_lock_waiters(PyObject *lock);
+int64_t join_worker(pid_t tid, int64_t since); /* see `_native.pyi` */
+
+/* The following need the GIL and the lock. */
+void begin_path(uint64_t call);
+void end_path(uint64_t call);
+/* Returns the call of the running code, RUN_ID if it belongs to the run, or else 0. */
+uint64_t running_owner(void);
+void note_path_in_link(struct stack_link *link);
+void begin_job_path(const struct stack_link *link);
+void end_job_path(const struct stack_link *link);
+
+/* The following need the lock and `begin_peeking`. A sample must be the latest event of the log. */
+void trace_thread_sample(const struct thread *thread, const struct event *sample);
+void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link);
+void skip_running_task(const struct thread *thread, int64_t cycle); /* the thread's samples cover this instant */
+void log_run_end(void);

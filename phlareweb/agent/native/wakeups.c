@@ -1,0 +1,114 @@
+/* Observes `call_soon`, through which an event loop wakes every task and schedules every callback of a future.
+ *
+ * That is too frequent for a wrapper in Python. This stand-in adds no frame, and has the attributes of the original.
+ */
+#include "wakeups.h"
+
+#include "paths.h"
+
+#include <dlfcn.h>
+#include <structmember.h>
+
+/* The stable ABI has these since Python 3.12. They are the same in Python 3.11. */
+#define HAVE_VECTORCALL (1UL << 11)
+#define ARGUMENTS_OFFSET ((size_t)1 << (8 * sizeof(size_t) - 1))
+typedef PyObject *(*vector_call)(PyObject *callable, PyObject *const *arguments, size_t flags, PyObject *names);
+
+enum { MAX_ARGUMENTS = 16 };
+
+struct observer {
+    PyObject_HEAD
+    vector_call call;
+    PyObject *original;
+};
+
+static struct {
+    vector_call call;
+    PyObject *(*new_method)(PyObject *function, PyObject *self);
+    PyObject *(*copy_context)(void);
+} cpython;
+
+static PyTypeObject *observer_type;
+static PyObject *context_names; /* the tuple ("context",) */
+
+/* The loop would copy the current context itself. Its address must be known before another thread can run it. */
+static PyObject *call_in_new_context(PyObject *original, PyObject *const *arguments, size_t count) {
+    PyObject *all[MAX_ARGUMENTS + 1], *context = cpython.copy_context();
+    if (!context) return NULL;
+    memcpy(all, arguments, count * sizeof *all);
+    all[count] = context;
+    wake_new_context(context);
+    PyObject *result = cpython.call(original, all, count, context_names);
+    Py_DECREF(context);
+    return result;
+}
+
+static bool has_only_context(PyObject *names) {
+    if (PyTuple_Size(names) != 1) return false;
+    PyObject *name = PyTuple_GetItem(names, 0);
+    return name == PyTuple_GetItem(context_names, 0) || PyUnicode_CompareWithASCIIString(name, "context") == 0;
+}
+
+static PyObject *call_observed(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
+    PyObject *original = ((struct observer *)self)->original;
+    size_t count = flags & ~ARGUMENTS_OFFSET;
+    if (is_recording && count > 1 && (!names || has_only_context(names)) && is_in_profiled_interpreter()) {
+        PyObject *context = names ? arguments[count] : Py_None;
+        if (Py_TYPE(context) == python.context_type)
+            wake_context(context);
+        else if (context == Py_None && count <= MAX_ARGUMENTS && has_waking_trail())
+            return call_in_new_context(original, arguments, count);
+    }
+    return cpython.call(original, arguments, flags, names);
+}
+
+static PyObject *bind(PyObject *self, PyObject *instance, PyObject *Py_UNUSED(type)) {
+    return instance && instance != Py_None ? cpython.new_method(self, instance) : Py_NewRef(self);
+}
+
+static PyObject *get_attribute(PyObject *self, PyObject *name) {
+    return PyObject_GetAttr(((struct observer *)self)->original, name);
+}
+
+static int set_attribute(PyObject *self, PyObject *name, PyObject *value) {
+    return PyObject_SetAttr(((struct observer *)self)->original, name, value);
+}
+
+static PyObject *represent(PyObject *self) {
+    return PyObject_Repr(((struct observer *)self)->original);
+}
+
+static bool create_type(void) {
+    static PyMemberDef members[] = {
+        {"__vectorcalloffset__", T_PYSSIZET, offsetof(struct observer, call), READONLY, NULL},
+        {0},
+    };
+    void *call_with_tuple = dlsym(RTLD_DEFAULT, "PyVectorcall_Call");
+    bool is_found = call_with_tuple && (cpython.call = dlsym(RTLD_DEFAULT, "PyObject_Vectorcall")) &&
+                    (cpython.new_method = dlsym(RTLD_DEFAULT, "PyMethod_New")) &&
+                    (cpython.copy_context = dlsym(RTLD_DEFAULT, "PyContext_CopyCurrent"));
+    if (!is_found) return PyErr_Format(PyExc_OSError, "this build of Python lacks the vectorcall API");
+    PyType_Slot slots[] = {
+        {Py_tp_members, members},
+        {Py_tp_call, call_with_tuple},
+        {Py_tp_descr_get, bind},
+        {Py_tp_getattro, get_attribute},
+        {Py_tp_setattro, set_attribute},
+        {Py_tp_repr, represent},
+        {0},
+    };
+    unsigned flags =
+        HAVE_VECTORCALL | Py_TPFLAGS_METHOD_DESCRIPTOR | Py_TPFLAGS_IMMUTABLETYPE | Py_TPFLAGS_DISALLOW_INSTANTIATION;
+    PyType_Spec spec = {"phlareweb.agent._native.WakeupObserver", sizeof(struct observer), 0, flags, slots};
+    return (context_names = Py_BuildValue("(N)", PyUnicode_InternFromString("context"))) &&
+           (observer_type = (PyTypeObject *)PyType_FromSpec(&spec));
+}
+
+PyObject *observe_wakeups(PyObject *method) {
+    if (!observer_type && !create_type()) return NULL;
+    struct observer *observer = (struct observer *)PyType_GenericAlloc(observer_type, 0);
+    if (!observer) return NULL;
+    observer->call = call_observed;
+    observer->original = Py_NewRef(method); /* never released, like the class that has it */
+    return (PyObject *)observer;
+}

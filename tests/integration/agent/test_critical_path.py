@@ -1,0 +1,113 @@
+"""A call's wall time is on the lines that it waited for, as an independent reference finds them in the same process."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections import Counter
+
+import pytest
+
+from tests.integration.agent.programs import script_waits
+from tests.integration.agent.receiver import ProfileReceiver, receiving
+from tests.support.agent.interpreters import interpreter
+from tests.support.cluster.cluster import wait_for
+from tests.support.waits.shares import largest_error, seconds_by_line
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+#: Of a line's share. The usual error is 0.02, but a busy machine takes fewer samples. A wrong rule errs by 0.3 or more.
+TOLERANCE = 0.2
+
+
+def executable(python: str) -> str:
+    """Without a version, return the Python that has the tests' packages."""
+    return interpreter(python) if python else sys.executable
+
+
+def measure(receiver: ProfileReceiver, command: list[str], **labels: str) -> tuple[Counter[str], dict[str, float]]:
+    """Return the seconds by line according to the profiler, and according to the reference."""
+    expected = json.loads(receiver.profile(command).stdout)
+
+    def measured() -> Counter[str]:
+        return seconds_by_line(receiver.select("wall", **labels) + receiver.select("backlog_wall", **labels))
+
+    wait_for(
+        lambda: receiver.total("duration", __name__="calls", **labels) / 1e9 > 0.95 * sum(expected.values()),
+        30,
+        "all calls arrive",
+    )
+    return measured(), expected
+
+
+def measure_generated(python: str, loop: str, seed: int, variant: str) -> tuple[Counter[str], dict[str, float]]:
+    with receiving() as receiver:
+        return measure(receiver, [executable(python), "generated_waits.py", loop, str(seed), variant], task="generated")
+
+
+@pytest.mark.parametrize(
+    ("python", "loop", "seed"),
+    [
+        ("", "asyncio", 30),
+        ("", "uvloop", 31),
+        ("3.12", "asyncio", 33),
+        ("3.13", "asyncio", 34),
+        ("3.14", "asyncio", 28),
+        ("3.15", "asyncio", 25),
+    ],
+)
+def test_each_line_of_a_generated_program_has_its_share(python: str, loop: str, seed: int) -> None:
+    measured, expected = measure_generated(python, loop, seed, "added")
+
+    assert largest_error(measured, expected) < TOLERANCE, (measured, expected)
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_middleware_keep_alives_and_forgotten_work_change_no_line(seed: int) -> None:
+    _, without_additions = measure_generated("", "asyncio", seed, "plain")
+    measured, _ = measure_generated("", "asyncio", seed, "added")
+
+    assert largest_error(measured, without_additions) < TOLERANCE, (measured, without_additions)
+
+
+@pytest.mark.parametrize(
+    ("stack", "loop"),
+    [
+        ("starlette_middleware", "uvloop"),
+        ("fastapi_events", "asyncio"),
+        ("sse_starlette", "uvloop"),
+        ("anyio_pipeline", "asyncio"),
+        ("django_asgi", "asyncio"),
+        ("aiohttp_server", "uvloop"),
+    ],
+)
+def test_each_line_of_a_real_stack_has_its_share(receiver: ProfileReceiver, stack: str, loop: str) -> None:
+    measured, expected = measure(receiver, [sys.executable, "served_waits.py", loop, stack], method="GET")
+
+    assert largest_error(measured, expected) < TOLERANCE, (measured, expected)
+
+
+@pytest.mark.parametrize(
+    ("name", "python"),
+    [*((name, "") for name in script_waits.TRUTHS), ("tasks", "3.15"), ("thread_pool", "3.15")],
+)
+def test_a_run_has_the_waits_of_its_tasks_jobs_and_workers(receiver: ProfileReceiver, name: str, python: str) -> None:
+    receiver.profile([executable(python), "script_waits.py", name])
+    wait_for(lambda: receiver.total("runs") == 1, 30, "the run arrives")
+
+    def seconds(function: str) -> float:
+        return receiver.total("backlog_wall", function) / 1e9
+
+    assert seconds(script_waits.TRUTHS[name]) > 0.6 * script_waits.SECONDS
+    assert seconds("upload") == pytest.approx(script_waits.SECONDS, rel=0.4)
+    assert seconds("heartbeat") + seconds("forgotten") < 0.3 * script_waits.SECONDS
+    assert seconds("") <= 1.1 * receiver.total("duration", __name__="runs") / 1e9
+
+
+def test_the_jobs_of_a_run_continue_the_line_that_started_them(receiver: ProfileReceiver) -> None:
+    receiver.profile([sys.executable, "script_waits.py", "chained_jobs"])
+    wait_for(lambda: receiver.total("runs") == 1, 30, "the run arrives")
+
+    in_workers = receiver.select("backlog_cpu", "worker")
+    linked = [sample for sample in in_workers if "chained_jobs" in sample.functions]
+    assert sum(sample.value for sample in linked) > 0.8 * sum(sample.value for sample in in_workers) > 0
