@@ -86,7 +86,8 @@ def lines(context: Context, **given: str) -> None:
     """Split the duration of a route or task by line of code, beside a baseline.
 
     ENDPOINT is a title such as "GET /orders". By default, it is the one with the largest total duration.
-    "[outside calls]" splits the CPU time that belongs to no route or task.
+    "[outside calls]" splits the CPU time that belongs to no route or task. That is the default for a service whose only
+    calls are health checks.
     """
     document = context.server().get("/api/v1/lines", _parameters(given))
     _print(context, document, line_table_lines(document))

@@ -12,7 +12,7 @@ from django.views.decorators.http import require_safe
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.rows import UNKNOWN
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.releases.packages import read_upgrades
+from ingest.insights.releases.packages import read_version_changes
 from ingest.insights.service_stats.baselines import OTHERS
 from ingest.insights.service_stats.endpoints import ENDPOINT_MEASURES, baseline_calls, breakdowns, slow_instance
 from ingest.insights.service_stats.line_queries import read_breakdown, read_exemplars
@@ -132,12 +132,12 @@ def _table(
     scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
 ) -> dict[str, Any]:
     reader = scope.page.reader
-    (now, old), upgrades = reader.querier.both(
+    (now, old), changes = reader.querier.both(
         lambda: breakdowns(scope, sel, stats, before, earlier),
-        lambda: read_upgrades(reader.querier, reader.log, before, sel) if before else (),
+        lambda: read_version_changes(reader.querier, reader.log, before, sel),
     )
     titles = scope.subject or "Per call", scope.baseline_label
-    table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True, upgrades=upgrades)
+    table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True, changes=changes)
     driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""
     return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from textwrap import dedent
 from typing import Any, Final
 
 from ingest.insights.releases.analysis.growth import SiteGrowth, library_name
-from ingest.insights.releases.analysis.upgrades import Upgrade, describe_upgrades
+from ingest.insights.releases.analysis.upgrades import describe_upgrades
+from ingest.insights.releases.packages import VersionChanges
 from ingest.insights.service_stats.breakdown import NOT_SAMPLED, OVERLAP
 from ingest.insights.service_stats.line_table import (
     KIND_NAMES,
@@ -52,7 +53,7 @@ class LineTable:
     shown: Callable[[float], str]
     titles: tuple[str, str]  #: of the values and of the baseline
     is_per_call: bool = False
-    upgrades: Sequence[Upgrade] = ()  #: since the baseline
+    changes: VersionChanges = field(default_factory=VersionChanges)  #: since the baseline
 
     def of(self, now: Sequence[StackCost], before: Sequence[StackCost] = ()) -> dict[str, Any]:
         """Return the table's context. The row in the URL is open, or else the row that grew most."""
@@ -63,7 +64,7 @@ class LineTable:
             return {}
         totals = [sum(row[side].total for row in rows) for side in (0, 1)]
         unsampled = sum(abs(row.now.total - row.before.total) for row in rows if row.now.site == NOT_SAMPLED)
-        least = NOTABLE_SHARE * max(totals) + unsampled if before else math.inf
+        least = NOTABLE_SHARE * max(totals) + unsampled if before and not self.changes.warning else math.inf
         named = [row for row in rows if row.now.is_at(wanted)]
         named = named or [row for row in rows if row.now.site.function == page.given.get("fn")]
         opened = max(named or rows, key=lambda row: (row.shown.site != PROFILER, max(0, _notable_change(row, least))))
@@ -76,7 +77,7 @@ class LineTable:
                 {**self._row(row, most, least), **self._origins(row, rows), "is_open": row is opened} for row in rows
             ],
             "has_few_samples": any(side.has_few_samples for row in rows for side in row),
-            "upgrades": describe_upgrades(self.upgrades),
+            "upgrades": f"{self.changes.warning} {describe_upgrades(self.changes.upgrades)}".strip(),
             "totals": [self.shown(one) for one in totals],
             "change": self._change(*totals),
             "parts": self._parts([cost for row in rows for cost in row.now.costs]),
@@ -125,7 +126,7 @@ class LineTable:
         }
 
     def _growth(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
-        if (explanation := explained_growth(row, rows, self.upgrades)) is None:
+        if self.changes.warning or (explanation := explained_growth(row, rows, self.changes.upgrades)) is None:
             return {}
         path, growth = explanation
         return {
@@ -183,10 +184,15 @@ class LineTable:
 
 
 def stacked_bar(parts: Mapping[CostKind, float], most: float) -> Iterator[tuple[str, str, str]]:
-    """Yield the kind, position and width of each segment of a bar whose full width is ``most``."""
-    start = 0.0
-    for kind, value in parts.items():
-        if value > 0 and most > 0:
+    """Yield the kind, position and width of each segment of a bar whose full width is ``most``.
+
+    The segments of parallel work are shortened by their overlap, so that the bar shows the duration.
+    """
+    start, overlap = 0.0, -min(0.0, parts.get(CostKind.OTHER, 0.0))
+    used = sum(value for value in parts.values() if value > 0)
+    for kind, whole in parts.items():
+        if whole > 0 and most > 0 and used > overlap:
+            value = whole * (1 - overlap / used)
             yield kind, f"{100 * start / most:.2f}%", f"{100 * value / most:.2f}%"
             start += value
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from ingest.clock import unix_ms
 from ingest.insights.process_state.documents import schedule_documents
 from ingest.insights.process_state.runs import ScriptRun, previous_run, read_failure_stack, read_runs
-from ingest.insights.service_stats.endpoints import run_costs
+from ingest.insights.service_stats.endpoints import run_changes, run_costs
 from ingest.profiles.call_types import BACKLOG_WALL
 from ingest.profiles.process_state import RUNS
 from ingest.profiles.processes import host_of
@@ -41,7 +41,10 @@ def runs_tab(scope: ServiceScope) -> dict[str, Any]:
     baseline = picked or previous_run(reader, sel, chosen, runs)
     row, earlier = _row(scope, chosen), _row(scope, baseline) if baseline else {}
     titles = "This run", "Baseline" if picked else "Previous"
-    table = LineTable(scope, chosen.selection(sel), BACKLOG_WALL, shown_duration, titles, is_per_call=True)
+    changes = run_changes(scope, chosen, baseline)
+    table = LineTable(
+        scope, chosen.selection(sel), BACKLOG_WALL, shown_duration, titles, is_per_call=True, changes=changes
+    )
     # Old failures stay reachable, however often the script has run since.
     failed = [run for run in runs if run.failure]
     listed = sorted({*runs[:_MAX_RUNS], *failed[:_MAX_RUNS], chosen, picked or chosen}, key=lambda run: -run.end_ms)

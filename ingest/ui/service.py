@@ -17,6 +17,7 @@ from ingest.insights.service_stats.activity import read_activity
 from ingest.insights.service_stats.line_queries import read_heap, read_queries, read_shares
 from ingest.insights.service_stats.outside_calls import (
     OutsideWork,
+    is_main_work,
     read_baseline_work,
     read_line_shares,
     read_outside_work,
@@ -49,8 +50,6 @@ from ingest.ui.statuses import status_charts
 
 #: Memory growth is measured from this fraction of a release's period on, which leaves out its start-up.
 _WARM_UP: Final = 0.2
-#: From this share of the CPU time on, the overview shows the lines of the work outside calls without a click.
-_MAIN_WORK_SHARE: Final = 0.5
 #: The measure that the alert form proposes, by tab.
 _ALERTS: Final = {"memory": "memory", "deaths": "deaths", "runs": "failures"}
 #: The other tabs ignore the baseline, so they do not offer one.
@@ -143,11 +142,7 @@ def _outside_lines(scope: ServiceScope, outside: OutsideWork | None) -> dict[str
     """List the lines of the work outside calls if the user asks for them, or if that is the service's main work."""
     if outside is None:
         return {}
-    kinds = scope.service.kinds()
-    is_only_probed = all(
-        kinds.get(handler) is CallKind.HEALTH_CHECK for handler in scope.service.handlers(scope.release)
-    )
-    if not (is_only_probed or outside.share >= _MAIN_WORK_SHARE or scope.page.given.get("show") == SHOW_OUTSIDE):
+    if not (is_main_work(scope, outside) or scope.page.given.get("show") == SHOW_OUTSIDE):
         return {}
     titles = scope.subject or "Share", scope.baseline_label
     table = LineTable(scope, outside.selection, scope.service.main_type, shown_share, titles)

@@ -99,7 +99,9 @@ class ComparedServiceResponse(shapes.QueryResponse):
     baseline = serializers.CharField(allow_blank=True, help_text="Its title. Empty if there is none.")
     from_ms = serializers.IntegerField()
     until_ms = serializers.IntegerField()
-    baseline_warning = serializers.CharField(allow_null=True, help_text="Set if the baseline has no calls to compare.")
+    baseline_warning = serializers.CharField(
+        allow_null=True, help_text="Set if the baseline has no calls to compare, or its lines are not comparable."
+    )
     stalls = StallsResponse(allow_null=True)
 
 

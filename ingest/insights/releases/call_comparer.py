@@ -127,7 +127,9 @@ class CallComparer:
         comparison = without_overhead(proposal.comparison, self.overhead_ns)
         notes = (_ONE_SIDED.format(measure.replace("_", " ").capitalize()) for measure in self._one_sided)
         proposal = replace(proposal, comparison=replace(comparison, limits=(*comparison.limits, *notes)))
-        comparison = confirmed(proposal, read, self._states, self.stack_ns)
+        comparison = confirmed(
+            proposal, read, self._states, self.stack_ns, lambda: self._packages.profilers.have_moved_waits
+        )
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
         comparison = with_discounted(comparison, self._handlers, self._sides, self._kinds)
 

@@ -16,11 +16,13 @@ from ingest.insights.calls.steps import step_length_ms, with_profiles
 from ingest.insights.releases.analysis.call_changes import CallComparison
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.insights.releases.analysis.counted import with_calls
+from ingest.insights.releases.analysis.profilers import MOVED_WAITS
 from ingest.insights.releases.analysis.script_runs import run_ratio
 from ingest.insights.releases.call_comparer import CallComparer, runs_by_script
 from ingest.insights.releases.crashes import with_crashes
 from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.insights.releases.packages import Packages, with_upgrades
+from ingest.profiles.call_types import BACKLOG_WALL, SAMPLED_WALL, THREAD_STATES, WALL_TIME
 from ingest.profiles.process_state import RUNS
 from ingest.querier.observations import STEPS, refined_step_ms
 from ingest.querier.query_log import QueryLog
@@ -34,6 +36,7 @@ _MIN_STEP_MS: Final = 5 * MS_PER_SECOND
 _MARGIN_MS: Final = 60 * MS_PER_SECOND
 #: Steps of the timeline that finds when a gauge has a value.
 _SEARCH_STEPS: Final = 1000
+_WALL_TYPES: Final = (WALL_TIME, SAMPLED_WALL, BACKLOG_WALL, THREAD_STATES)
 
 
 class Comparer(Protocol):
@@ -71,6 +74,8 @@ class PerCallComparer:
         comparison, packages = log.value(by_function), Packages(self._querier, log, left, right)
         if is_cpu_time:
             comparison = self._with_calls(comparison, sides, log, smallest_change, packages)
+        elif right.profile_type in _WALL_TYPES and comparison.findings and packages.profilers.have_moved_waits:
+            comparison = _with_moved_waits(comparison)
         comparison = with_upgrades(self._querier, log, comparison, sides[1], packages.upgrades)
         comparison = with_crashes(self._querier, self._calls, log, comparison, left, right)
         return replace(log.result(comparison), profiles=by_function.profiles)
@@ -152,3 +157,11 @@ class PerCallComparer:
         if 2 * filled < counted.steps and (finer_ms := refined_step_ms(step_ms, filled)) < step_ms / 2:
             return log.value(self._calls.series(sel, finer_ms, measures=list(Measure)))
         return counted
+
+
+def _with_moved_waits(comparison: Comparison) -> Comparison:
+    """Withdraw a verdict on the shares of wall time, which the profiler's upgrade alone can change."""
+    if comparison.verdict in (ComparisonVerdict.EQUAL, ComparisonVerdict.UNSURE):
+        return comparison
+    findings = tuple(replace(finding, is_certain=False, is_cause=False) for finding in comparison.findings)
+    return replace(comparison, verdict=ComparisonVerdict.UNSURE, findings=findings, moved=(), why_unsure=MOVED_WAITS)

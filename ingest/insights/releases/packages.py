@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import cache, cached_property
-from typing import Final
+from typing import Final, NamedTuple
 
 from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison
-from ingest.insights.releases.analysis.profilers import Profilers, describe_profilers
+from ingest.insights.releases.analysis.profilers import MOVED_WAITS, Profilers, describe_profilers
 from ingest.insights.releases.analysis.summary import further_causes
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_of, upgrades_between
 from ingest.profiles.call_types import PACKAGES
@@ -27,6 +27,13 @@ _LOOK_BACK_MS: Final = 12 * MS_PER_MINUTE
 _IGNORED_LABELS: Final = CALL_LABELS | {"process", "thread"}
 #: The depth of a function that is mostly called by other library code.
 _BELOW_FIRST_CALL: Final = 1.5
+
+
+class VersionChanges(NamedTuple):
+    """How the packages and the profiler differ from those of a baseline."""
+
+    upgrades: tuple[Upgrade, ...] = ()
+    warning: str = ""  #: set if the times of lines are not comparable
 
 
 class Packages:
@@ -51,9 +58,12 @@ def read_profilers(querier: Querier, log: QueryLog, sel: Selection) -> frozenset
     return describe_profilers(_read_packages(querier, log, sel))
 
 
-def read_upgrades(querier: Querier, log: QueryLog, left: Selection, right: Selection) -> tuple[Upgrade, ...]:
-    """Return :attr:`Packages.upgrades`."""
-    return Packages(querier, log, left, right).upgrades
+def read_version_changes(querier: Querier, log: QueryLog, left: Selection | None, right: Selection) -> VersionChanges:
+    """Return what a table of lines must know about its baseline ``left``, if it has one."""
+    if left is None:
+        return VersionChanges()
+    packages = Packages(querier, log, left, right)
+    return VersionChanges(packages.upgrades, MOVED_WAITS if packages.profilers.have_moved_waits else "")
 
 
 def with_upgrades(

@@ -12,12 +12,13 @@ from ingest.insights.calls.summary import CallSummary
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import previous_run, read_runs
 from ingest.insights.releases.analysis.upgrades import Upgrade
-from ingest.insights.releases.packages import read_upgrades
+from ingest.insights.releases.packages import read_version_changes
 from ingest.insights.service_stats.baselines import BEFORE
 from ingest.insights.service_stats.endpoints import (
     baseline_calls,
     baseline_handlers,
     breakdowns,
+    run_changes,
     run_costs,
     slow_instance,
     total_durations,
@@ -33,6 +34,7 @@ from ingest.insights.service_stats.line_table import (
 )
 from ingest.insights.service_stats.outside_calls import (
     OutsideWork,
+    is_only_probed,
     read_baseline_work,
     read_line_shares,
     read_outside_work,
@@ -90,9 +92,10 @@ def endpoints_document(compared: ComparedService) -> Document:
 def lines_document(compared: ComparedService, title: str) -> Document:
     """Split the mean duration of an endpoint by line. Without a title, the one with the largest total is chosen.
 
+    Health checks are chosen last, even after the work outside calls.
     Raises QueryRejectedError unless exactly one route or task has this title or name, or it is ``OUTSIDE_CALLS``.
     """
-    if title == OUTSIDE_CALLS:
+    if title == OUTSIDE_CALLS or (not title and is_only_probed(compared) and read_outside_work(compared)):
         return _outside_lines_document(compared)
     service, handler = compared.service, _chosen(compared, title)
     sel, summary = narrowed(compared.now, *handler.exact_matchers), service.handlers(compared.release)[handler]
@@ -100,14 +103,15 @@ def lines_document(compared: ComparedService, title: str) -> Document:
     before, earlier = baseline_calls(compared, handler, in_range)
     now, old = (breakdown.costs for breakdown in breakdowns(compared, sel, summary, before, earlier))
     outlier, rows = slow_instance(compared, sel), line_rows(now, old, has_own_code((*now, *old)))
-    upgrades = read_upgrades(compared.reader.querier, compared.reader.log, before, sel) if before else ()
+    upgrades, warning = read_version_changes(compared.reader.querier, compared.reader.log, before, sel)
     return {
         **_sides(compared, before is not None),
+        **({"baseline_warning": warning} if warning else {}),
         **_handler(handler),
         "calls": _calls(summary),
         "baseline_calls": _calls(earlier) if before else None,
         "outlier": outlier and {name: getattr(outlier, name) for name in ("label", "value", "mean_ns", "others_ns")},
-        "lines": [_line(row, rows, upgrades) for row in rows],
+        "lines": [_line(row, rows, () if warning else upgrades) for row in rows],
     }
 
 
@@ -171,7 +175,8 @@ def run_document(compared: ComparedService, run_id: str, baseline_id: str) -> Do
         "baseline": f"the run {baseline.id}" if baseline else "",
         "from_ms": run.start_ms,
         "until_ms": run.end_ms,
-        **dict.fromkeys(("baseline_warning", "stalls", "outlier")),
+        "baseline_warning": run_changes(compared, run, baseline).warning or None,
+        **dict.fromkeys(("stalls", "outlier")),
         **_handler(Handler(LABEL_TASK, run.script)),
         "calls": _calls(run.summary),
         "baseline_calls": _calls(baseline.summary) if baseline else None,
@@ -186,6 +191,8 @@ def _chosen(compared: ComparedService, title: str) -> Handler:
         for handler in total_durations(compared.service, compared.release)
         if summaries[handler].total(Measure.DURATION)
     ]
+    kinds = compared.service.kinds()
+    timed.sort(key=lambda handler: kinds.get(handler) is CallKind.HEALTH_CHECK)
     if not timed:
         problem = f"The service {compared.service.name} has no timed calls in this time range."
         raise _rejected(f"{problem} For its other work, choose the endpoint {OUTSIDE_CALLS}.")

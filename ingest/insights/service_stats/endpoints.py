@@ -9,6 +9,7 @@ from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import Measure, MeasureKind, measures_of
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.process_state.runs import ScriptRun
+from ingest.insights.releases.packages import VersionChanges, read_version_changes
 from ingest.insights.service_stats.line_queries import CallBreakdown, read_breakdown
 from ingest.insights.service_stats.outliers import Outlier, read_outlier
 from ingest.insights.service_stats.reader import narrowed
@@ -81,6 +82,15 @@ def run_costs(compared: ComparedService, run: ScriptRun) -> list[StackCost]:
     """Split the duration of a script's run."""
     has_outgoing = OUTGOING_CALLS in compared.service.types.every
     return read_breakdown(compared.reader, run.selection(compared.whole), run.summary, has_outgoing).costs
+
+
+def run_changes(compared: ComparedService, run: ScriptRun, baseline: ScriptRun | None) -> VersionChanges:
+    """Return whether the profiler makes the lines of two runs incomparable. Runs blame no upgrade of a package."""
+    if baseline is None:
+        return VersionChanges()
+    reader = compared.reader
+    left, right = (replace(side.selection(compared.whole), start_ms=side.start_ms) for side in (baseline, run))
+    return read_version_changes(reader.querier, reader.log, left, right)._replace(upgrades=())
 
 
 def slow_instance(compared: ComparedService, sel: Selection) -> Outlier | None:

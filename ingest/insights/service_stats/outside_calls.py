@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.outside import outside_calls
 from ingest.insights.service_stats.endpoints import baseline_handlers
 from ingest.insights.service_stats.line_queries import read_shares
@@ -13,6 +14,9 @@ from ingest.insights.service_stats.scope import ComparedService
 from ingest.insights.service_stats.stack_costs import StackCost
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.querier.types import Selection
+
+#: From this share of the CPU time on, the work outside calls is a service's main work.
+_MAIN_WORK_SHARE: Final = 0.5
 
 
 class OutsideWork(NamedTuple):
@@ -33,6 +37,17 @@ def read_baseline_work(compared: ComparedService) -> OutsideWork | None:
     if compared.before is None:
         return None
     return _read(compared.reader, compared.before, baseline_handlers(compared))
+
+
+def is_only_probed(compared: ComparedService) -> bool:
+    """Return whether the release has no calls other than health checks."""
+    kinds = compared.service.kinds()
+    return all(kinds.get(handler) is CallKind.HEALTH_CHECK for handler in compared.service.handlers(compared.release))
+
+
+def is_main_work(compared: ComparedService, work: OutsideWork) -> bool:
+    """Return whether the work outside calls says more about a service than its calls."""
+    return is_only_probed(compared) or work.share >= _MAIN_WORK_SHARE
 
 
 def read_line_shares(compared: ComparedService, work: OutsideWork | None) -> list[StackCost]:

@@ -19,6 +19,13 @@ from ingest.profiles.stacks.columns import StackProfile
 _UNLISTED: Final = frozenset({"0.10"})
 _REASON: Final = "the CPU time changed, but no more than another version or option of the profiler can cause"
 
+#: In the description of a profiler that gives a call's wall time to its critical path. Up to 0.14, tasks shared it.
+_CRITICAL_PATH: Final = "critical_path"
+MOVED_WAITS: Final = (
+    "The two sides were measured by profilers that divide the time of concurrent tasks and threads differently. "
+    "Time may have moved between lines for that reason alone; the durations of calls are comparable."
+)
+
 
 def describe_profilers(packages: StackProfile) -> frozenset[str]:
     """Return the descriptions of the profilers in a profile of the type ``PACKAGES``."""
@@ -43,6 +50,12 @@ class Profilers(NamedTuple):
     def differ(self) -> bool:
         """Whether the sides have other versions or options."""
         return self.left != self.right
+
+    @property
+    def have_moved_waits(self) -> bool:
+        """Whether the sides may give the same wait to different lines."""
+        left, right = ({_CRITICAL_PATH in description for description in side} or {False} for side in self)
+        return left != right
 
     def would_send(self, side: int, measure: Measure) -> bool:
         """Return whether the absence of a measure from a side means 0, given that the other side has it."""

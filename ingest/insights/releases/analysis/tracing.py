@@ -72,9 +72,16 @@ def with_new_work(
 
 
 def confirmed(
-    proposal: Proposal, read: StackReader, read_states: StateReader, stack_ns: WeightReader
+    proposal: Proposal,
+    read: StackReader,
+    read_states: StateReader,
+    stack_ns: WeightReader,
+    have_moved_waits: Callable[[], bool],
 ) -> CallComparison:
-    """Drop the changes in duration that a busy host can explain, and sort the remaining changes."""
+    """Drop the changes in duration that a busy host can explain, and sort the remaining changes.
+
+    ``have_moved_waits`` returns whether the profilers of the sides give the same wait to different lines.
+    """
     if proposal.comparison.changes is None:
         return proposal.comparison
     found: list[HandlerChange] = []
@@ -87,7 +94,13 @@ def confirmed(
             traced += 1
             has_budget = traced <= _MAX_TRACED or one.handler == WHOLE_SERVICE
             change = _with_duration(
-                one, sign, host_factor, read if has_budget else lambda *_: ({}, {}), read_states, stack_ns
+                one,
+                sign,
+                host_factor,
+                read if has_budget else lambda *_: ({}, {}),
+                read_states,
+                stack_ns,
+                have_moved_waits(),
             )
             if sign > 0 and one.handler == WHOLE_SERVICE and (change is None or _repeats_wait(change, found, read)):
                 change, limits = None, (*limits, _BUSY_HOST.format(proposal.duration_factor))
@@ -184,13 +197,14 @@ def _with_duration(
     read: StackReader,
     read_states: StateReader,
     stack_ns: WeightReader,
+    have_moved_waits: bool,
 ) -> HandlerChange | None:
     """Add the line that waits. Return None if neither waiting, CPU time nor queries explain the duration."""
     wall = read(one.handler, Measure.DURATION)
     cpu = read(one.handler, Measure.CPU) if any(wall) else wall
     states = read_states(one.handler) if all(wall) else ({}, {})
     short, long = list(map(TimedCall, (one.left, one.right), wall, cpu, states, stack_ns(one.handler)))[::sign]
-    if (waits := longer_waits(short, long, host_factor)) is None:
+    if (waits := longer_waits(short, long, host_factor, have_moved_waits)) is None:
         parts = measures_of(MeasureKind.CPU, MeasureKind.WAIT)
         work_ns = sum(long.summary.mean(measure) - short.summary.mean(measure) for measure in parts)
         has_more_work = sign in map(one.signs.get, measures_of(MeasureKind.CPU, MeasureKind.COUNT))

@@ -92,10 +92,13 @@ class LongerWaits(NamedTuple):
     long: PathValues
 
 
-def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> LongerWaits | None:
+def longer_waits(
+    short: TimedCall, long: TimedCall, host_factor: float, may_have_moved: bool = False
+) -> LongerWaits | None:
     """Return the lines on which ``long`` waits longer than ``short``, or None if a busy host can explain the change.
 
     ``host_factor`` is the factor by which other handlers got slower. The values are empty if there are no stacks.
+    With ``may_have_moved``, a line has grown only by what the other lines have not lost.
     """
     added_ns, host_factor = long.wait_ns - short.wait_ns, max(1.0, host_factor)
     if added_ns < MAJORITY * MIN_DURATION_NS:
@@ -113,6 +116,8 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> Longe
     if not is_measured:  # `after` lacks the lines on which these functions compute
         computing = {path: ns for path, ns in long.cpu.items() if path._replace(is_collection=False) not in after}
         was -= min(was, _time_in(grown, short.cpu), _time_in(grown, computing))
+    moved_ns = _lost_time(before, after) if may_have_moved else 0.0
+    was += moved_ns
     is_material = 2 * (now - was) >= added_ns
     if is_measured:
         host_factor = max(host_factor, _queueing_factor(short, long))
@@ -132,6 +137,8 @@ def longer_waits(short: TimedCall, long: TimedCall, host_factor: float) -> Longe
     )
     if not (is_material and is_beyond_host):
         return None
+    if 2 * moved_ns > now - was:  # the line that grew most may be the one to which time has moved
+        return LongerWaits({}, {})
     return LongerWaits(before, {path: ns for path, ns in after.items() if _functions(path) in grown})
 
 
@@ -166,6 +173,11 @@ def _grown_functions(before: PathValues, after: PathValues) -> list[tuple[str, s
     growth = {pair: ns - was[pair] for pair, ns in _by_functions(after).items()}
     grown = [pair for pair in growth if growth[pair] > (0 if pair[0] != NO_SITE.function else MIN_DELAY_NS)]
     return sorted(grown, key=growth.__getitem__)[-MAX_BLOCKING_FUNCTIONS:]
+
+
+def _lost_time(before: PathValues, after: PathValues) -> float:
+    now = _by_functions(after)
+    return sum(max(0.0, ns - now[pair]) for pair, ns in _by_functions(before).items())
 
 
 def _time_in(pairs: Container[tuple[str, str]], values: PathValues) -> float:

@@ -8,6 +8,9 @@ from typing import Any
 
 import pytest
 
+from ingest.insights.releases.analysis.profilers import MOVED_WAITS
+from ingest.insights.releases.comparer import PerCallComparer
+from ingest.profiles.call_types import WALL_TIME
 from tests.support.comparing.requests import View, Work, report_packages, serve
 from tests.support.comparing.shop_releases import LIMIT, verdict
 from tests.support.comparing.traffic import Traffic
@@ -50,3 +53,35 @@ def test_the_first_outgoing_calls_fail_if_the_baseline_would_have_counted_them()
 @pytest.mark.parametrize(("earlier", "fails"), [(VERSION_9, False), (VERSION_10, True)])
 def test_the_first_queries_fail_if_the_baseline_would_have_counted_them(earlier: dict[str, str], fails: bool) -> None:
     assert bool(LIMIT.exceeded(compared((earlier, [FETCH]), (PLAIN, [replace(FETCH, queries=1)])))) is fails
+
+
+WITH_PATH = {"[profiler]": "0.15.0 (critical_path)"}
+
+
+def with_corrected_waits(added_ms: float, busy: float) -> Traffic:
+    """The old profiler gave most of the wait in ``ask`` to a middleware. The new release waits ``added_ms`` longer."""
+    shared = Work("ask", 9, 40, 10, library="recv"), Work("middleware", 3, wait_ms=190, library="wait")
+    corrected = Work("ask", 9, 40), Work("ask", 10, wait_ms=200 + added_ms, library="recv")
+    traffic = Traffic()
+    for version, packages, work, load in (("1", PLAIN, shared, 1), ("2", WITH_PATH, corrected, busy)):
+        serve(traffic, (0, 80), [View("GET /", 8, work)], load, runnable="[runnable]", version=version)
+        report_packages(traffic, 0, packages, version=version)
+    return traffic
+
+
+@pytest.mark.parametrize("busy", [1, 4])
+def test_a_wait_that_the_new_profiler_moves_to_another_line_is_no_regression(busy: float) -> None:
+    assert verdict(with_corrected_waits(0, busy))["verdict"] == "equal"
+
+
+def test_a_longer_wait_beside_a_moved_one_still_fails() -> None:
+    assert LIMIT.exceeded(verdict(with_corrected_waits(400, 1)))
+
+
+def test_wall_profiles_are_not_judged_across_the_upgrade() -> None:
+    traffic = with_corrected_waits(0, 1)
+    sides = (replace(traffic.selection(f'{{version="{one}"}}', (0, 80)), profile_type=WALL_TIME) for one in "12")
+
+    comparison = PerCallComparer(*traffic.stored()).compare(*sides, 0.02).value
+
+    assert (comparison.verdict, comparison.why_unsure) == ("unsure", MOVED_WAITS)
