@@ -37,6 +37,7 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:retention``, ``phlare:audit:turn`` | string | the lock of that periodic job | as the job declares |
 | ``phlare:audit:<sweep>`` | string | the last key that a sweep of the audit has compared | until the sweep ends |
 | ``phlare:audit:<sweep>:begun`` | string | empty; the sweep began within its period | an hour at most |
+| ``phlare:unsaved-disks`` | string | free space of the disks, while the database cannot store it | three measurements |
 | ``phlare:unreadable`` | sorted set | blocks that could not be read, with the reason, by the time (s) | an hour |
 | ``phlare:told:<digest>`` | string | empty; the webhook was notified of this release | a month |
 | ``phlare:receivers`` | string | the workers' list of alert and release receivers | always |
@@ -68,6 +69,7 @@ DUTIES_KEY = f"{_PREFIX}phlare:duties"
 QUERY_REPORTS_KEY = f"{_PREFIX}phlare:query-reports"
 AUDIT_PREFIX = f"{_PREFIX}phlare:audit:"
 OVERDUE_KEY = f"{_PREFIX}phlare:overdue"
+UNSAVED_DISKS_KEY = f"{_PREFIX}phlare:unsaved-disks"
 UNREADABLE_KEY = f"{_PREFIX}phlare:unreadable"
 NOTIFIED_PREFIX = f"{_PREFIX}phlare:told:"
 RECEIVERS_KEY = f"{_PREFIX}phlare:receivers"

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 from prometheus_client.mmap_dict import MmapedDict
@@ -78,11 +79,12 @@ def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_
     cluster.kill("web")
     assert_serves_reads(cluster)
 
-    def advice() -> str:
+    def status() -> Any:
         fill(cluster.data_dir)
-        return str(json.loads(cluster.request("GET", "/api/v1/status")[1])["disk_advice"])
+        return json.loads(cluster.request("GET", "/api/v1/status")[1])
 
-    wait_for(lambda: "tenant set TENANT retention-period 30d" in advice(), 120, "the status advises retention")
+    wait_for(lambda: [disk["summary"] for disk in status()["disks"]] == ["full", "full"], 120, "both disks are full")
+    assert "tenant set TENANT retention-period 30d" in status()["disk_advice"]
     cluster.manage("tenant", "set", "anonymous", "retention-period", "30d")
     cluster.stop()
     cluster.environment = {**cluster.environment, "PHLARE_RETENTION_DELAY_SECONDS": "12"}
