@@ -71,7 +71,7 @@ test-all: kernels  ## Run the tests that make test leaves out; CONTRIBUTING.md l
 	@$(MAKE) --keep-going --jobs=1 $(addprefix test-,$(filter-out docs unit lint newcomer,$(shell $(BIN)/python -m tests.ci.plan all)))
 
 test-%: kernels  ## Run the tests of one stage of CI, e.g. make test-external
-	$(if $(filter alone hosts profiler,$*),$(AS_ROOT)) $(STAGE)=$* $(ARGS)
+	$(if $(filter alone deployment hosts profiler,$*),$(AS_ROOT)) $(STAGE)=$* $(ARGS)
 
 test-profiler: pythons
 

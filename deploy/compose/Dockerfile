@@ -28,8 +28,10 @@ RUN pip install --no-cache-dir --disable-pip-version-check --target /tmp/bun "$(
     && PYTHONPATH=/tmp/bun python -m phlareweb.web.bundling prebuilt/bundles && rm -r /tmp/bun /tmp/requirements-dev.txt
 # The image's user cannot write here, so each process would otherwise compile all modules at its start.
 RUN python -m compileall -q phlareweb ring ingest
-# The name by which messages and the manual refer to manage.py.
-RUN chmod +x manage.py && ln -s /opt/phlareweb/manage.py /opt/venv/bin/phlareweb
+# The two commands that messages and the manual name.
+RUN printf '%s\n' '#!/opt/venv/bin/python' 'import sys' 'sys.path.insert(0, "/opt/phlareweb")' \
+        'from phlareweb.entry import phlare' 'phlare()' > /opt/venv/bin/phlare \
+    && chmod +x manage.py /opt/venv/bin/phlare && ln -s /opt/phlareweb/manage.py /opt/venv/bin/phlareweb
 
 ENV DJANGO_SETTINGS_MODULE=phlareweb.settings \
     PYTHONUNBUFFERED=1 \

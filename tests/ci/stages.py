@@ -120,13 +120,13 @@ STAGES = (
     Stage(
         "deployment",
         (
-            *_below("tests/integration", "package/test_installation.py s3 up"),
+            *_below("tests/integration", "package/test_image.py package/test_installation.py s3 up"),
             *_below(
                 "tests/integration/cluster",
                 "test_database_failover.py test_deployment_restarts.py test_pgbouncer.py test_runbook.py",
             ),
         ),
-        minutes=15,
+        minutes=20,
         ignores=(*_PROSE, "docs/tutorial.md"),
         workers=5,
     ),

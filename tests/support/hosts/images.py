@@ -19,6 +19,8 @@ from string import Template
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _DEBIAN = re.compile(r"debian:([a-z]+)(-slim)?")
 _HOST_CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
+#: Their copy in a base image.
+CERTIFICATES = "/etc/host-certificates.crt"
 #: Of pip, uv and Bun.
 _CERTIFICATE_VARIABLES = ("PIP_CERT", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS")
 
@@ -63,7 +65,7 @@ def build(dockerfile: str, context: Path, root: Path) -> Image:
             case "" | "#" | "ARG" | "EXPOSE" | "STOPSIGNAL":
                 pass
             case "FROM":
-                _bootstrap(rest, root)
+                bootstrap(rest, root)
             case "ENV":
                 image.environment |= _assignments(rest, image)
             case "WORKDIR":
@@ -86,7 +88,8 @@ def build(dockerfile: str, context: Path, root: Path) -> Image:
     return image
 
 
-def _bootstrap(base: str, root: Path) -> None:
+def bootstrap(base: str, root: Path) -> None:
+    """Make the root file system of a Debian image in a new folder."""
     release = _DEBIAN.fullmatch(base)
     if release is None:
         raise ValueError(f"{base} is not a Debian image")
@@ -97,7 +100,7 @@ def _bootstrap(base: str, root: Path) -> None:
     policy.chmod(0o755)
     for name in ("hosts", "resolv.conf"):
         shutil.copyfile(f"/etc/{name}", root / "etc" / name)
-    shutil.copyfile(_HOST_CERTIFICATES, root / "etc/host-certificates.crt")
+    shutil.copyfile(_HOST_CERTIFICATES, f"{root}{CERTIFICATES}")
 
 
 def _assignments(text: str, image: Image) -> dict[str, str]:
@@ -115,5 +118,5 @@ def _copy(source: Path, target: Path) -> None:
 def run_step(image: Image, script: str) -> None:
     """Run one step. Downloads use the host's proxy and certificates, which a company network may require."""
     proxies = {name: value for name, value in os.environ.items() if name.lower() in ("http_proxy", "https_proxy")}
-    environment = proxies | dict.fromkeys(_CERTIFICATE_VARIABLES, "/etc/host-certificates.crt")
+    environment = proxies | dict.fromkeys(_CERTIFICATE_VARIABLES, CERTIFICATES)
     subprocess.run(isolated(image, image.root, ["sh", "-c", script], environment, "true"), check=True)
