@@ -60,16 +60,22 @@ def totals_by_type(
     """Like :meth:`Querier.totals`, for each of ``kinds``. One query is cheaper, and sees each upload for all types."""
     log = QueryLog()
     sel = of_types(sel, kinds)
-    every, by_type = log.value(querier.totals(sel, step_ms, (LABEL_PROFILE_TYPE, *group_by), by_leaf)), []
-    places = [bisect_left(labels, (LABEL_PROFILE_TYPE,)) for labels in every.groups]
-    type_ids = np.array([labels[at][1] for labels, at in zip(every.groups, places, strict=True)], object)
-    others = [labels[:at] + labels[at + 1 :] for labels, at in zip(every.groups, places, strict=True)]
-    for kind in kinds:
-        is_own = type_ids == kind.id
-        groups, rows = list(compress(others, is_own.tolist())), is_own[every.group]
-        group = (np.cumsum(is_own) - 1)[every.group[rows]]
-        by_type.append(Totals(groups, every.leaves, group, every.step[rows], every.leaf[rows], every.total[rows]))
-    return log.result(by_type)
+    every = log.value(querier.totals(sel, step_ms, (LABEL_PROFILE_TYPE, *group_by), by_leaf))
+    return log.result(split_by_label(every, LABEL_PROFILE_TYPE, [kind.id for kind in kinds]))
+
+
+def split_by_label(totals: Totals, name: str, values: Sequence[str]) -> list[Totals]:
+    """Return the totals for each value of a label, without that label. Every group must have the label."""
+    places = [bisect_left(labels, (name,)) for labels in totals.groups]
+    group_values = np.array([labels[at][1] for labels, at in zip(totals.groups, places, strict=True)], object)
+    others = [labels[:at] + labels[at + 1 :] for labels, at in zip(totals.groups, places, strict=True)]
+    parts = []
+    for value in values:
+        is_own = group_values == value
+        groups, rows = list(compress(others, is_own.tolist())), is_own[totals.group]
+        group = (np.cumsum(is_own) - 1)[totals.group[rows]]
+        parts.append(Totals(groups, totals.leaves, group, totals.step[rows], totals.leaf[rows], totals.total[rows]))
+    return parts
 
 
 def aligned_totals(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Final
@@ -25,6 +26,7 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.service import Querier
+from ingest.querier.totals import Totals
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 
@@ -40,29 +42,38 @@ def measure_types(measure: Measure) -> tuple[ProfileType, ProfileType]:
     return MEASURE_TABLE[measure].base_type or CALLS, MEASURE_TABLE[measure].profile_type
 
 
+#: The two types of each measure, in the order of ``MIN_RISES``.
+SERIES_TYPES: Final = tuple(profile_type for measure in MIN_RISES for profile_type in measure_types(measure))
+
+
 def read_series(querier: Querier, kinds: CallKinds, sel: Selection, step_ms: int) -> dict[SeriesKey, StepTotals]:
     """Return the series of a service, over all its releases and hosts. Streams and health checks have only failures."""
-    types = [profile_type for measure in MIN_RISES for profile_type in measure_types(measure)]
+    by_type = whole(totals_by_type(querier, sel, SERIES_TYPES, step_ms, HANDLER_LABELS))
+    return series_of(by_type, kinds, sel, step_ms)
+
+
+def series_of(by_type: Sequence[Totals], kinds: CallKinds, sel: Selection, step_ms: int) -> dict[SeriesKey, StepTotals]:
+    """Return the series in one service's totals of ``SERIES_TYPES``, which are grouped by ``HANDLER_LABELS``."""
     steps = (sel.end_ms - sel.start_ms) // step_ms + 1
-    tables: dict[Handler, F64] = defaultdict(lambda: np.zeros((len(types), steps)))
+    tables: dict[Handler, F64] = defaultdict(lambda: np.zeros((len(SERIES_TYPES), steps)))
     scripts = set()
 
     @cache
     def classify(labels: Labels) -> tuple[Handler | None, CallKind]:
         return handler_of(dict(labels)), kinds.of(dict(labels))
 
-    by_type = whole(totals_by_type(querier, sel, types, step_ms, HANDLER_LABELS))
     for row, cells in enumerate(by_type):
         lines = np.zeros((len(cells.groups), steps))
         lines[cells.group, cells.step] = cells.total
-        is_of_failures = types[row] in measure_types(Measure.FAILURES)
+        is_of_failures = SERIES_TYPES[row] in measure_types(Measure.FAILURES)
         for (handler, kind), line in zip(map(classify, cells.groups), lines, strict=True):
             if handler and (is_of_failures or kind.has_latency):
                 tables[handler][row] += line
                 if kind is CallKind.RUN:
                     scripts.add(handler)
     for handler in scripts:  # a failed run may have ended early
-        tables[handler][types.index(CALLS), tables[handler][types.index(FAILURES)] > 0] = 0
+        has_failed = tables[handler][SERIES_TYPES.index(FAILURES)] > 0
+        tables[handler][SERIES_TYPES.index(CALLS), has_failed] = 0
     return {
         (handler, measure): StepTotals.regular(sel.start_ms, step_ms, calls, totals)
         for handler, table in tables.items()

@@ -7,7 +7,7 @@ import zlib
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache, partial
 from typing import Final, NamedTuple
 
@@ -23,6 +23,7 @@ from ingest.insights.findings.call_series import (
     read_run_series,
     read_series,
 )
+from ingest.insights.findings.minute_batches import MinuteBatches
 from ingest.insights.findings.rise_causes import RiseExplainer
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.scope import CheckResult, CheckScope
@@ -65,6 +66,8 @@ def check_rises(scope: CheckScope, last: CheckResult[Rises]) -> CheckResult[Rise
         scope.service,
         scope.now_ms,
         scope.environment,
+        sources.minutes,
+        scope.next_services,
     )
     result = check.rises(last.state or (), scope.sent.has(RUNS))
     return CheckResult(state=result.rises, is_urgent=result.is_suspect, suppressed=result.suppressed)
@@ -90,6 +93,8 @@ class RiseCheck:
     service: str
     now_ms: int
     environment: tuple[Matcher, ...] = ()
+    minutes: MinuteBatches = field(default_factory=MinuteBatches)
+    next_services: tuple[str, ...] = ()
 
     def rises(self, known: Sequence[Rise], has_runs: bool) -> RiseResult:
         """Return the ``known`` rises in their current state and the new ones, the worst first.
@@ -103,7 +108,7 @@ class RiseCheck:
         if not self.querier.reads_all_of(sel):
             return RiseResult((), is_suspect=False)
         runs = read_run_series(self.querier, sel) if has_runs else {}
-        recent = read_series(self.querier, self.kinds, sel, MS_PER_MINUTE) | runs
+        recent = self._read_minutes(sel) | runs
         latest = self._selection((self.now_ms - RELAPSE_MS) // MS_PER_MINUTE * MS_PER_MINUTE)
         read_all_uploads = cache(partial(read_series, self.querier, self.kinds, latest, _UPLOAD_MS))
 
@@ -134,6 +139,12 @@ class RiseCheck:
         due = sorted(filter(_needs_cause, rises), key=lambda rise: rise.explained_ms)[:_MAX_EXPLAINED]
         explained = tuple(self._add_cause(sel, rise, finds_cause=rise in due) for rise in rises)
         return RiseResult(explained, is_suspect, tuple(suppressed))
+
+    def _read_minutes(self, sel: Selection) -> dict[SeriesKey, StepTotals]:
+        own_start_ms = recent_start_ms(self.service, self.now_ms)
+        with_same_start = (name for name in self.next_services if recent_start_ms(name, self.now_ms) == own_start_ms)
+        of_any_service = dataclasses.replace(sel, matchers=self.environment)
+        return self.minutes.read(self.querier, self.kinds, of_any_service, self.service, with_same_start)
 
     def _suppressed_change(self, tracker: RiseTracker) -> SuppressedChange | None:
         if not tracker.suppressed or not all(rise.is_over for rise in tracker.rises):

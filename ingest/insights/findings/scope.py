@@ -12,6 +12,7 @@ from ingest.alerting.rules.alerts import NEVER_NOTIFY
 from ingest.insights.calls.kinds import CallKinds
 from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.findings import Finding, Sparkline
+from ingest.insights.findings.minute_batches import MinuteBatches
 from ingest.insights.findings.releases import Draw
 from ingest.insights.findings.suppression import SuppressedChange
 from ingest.insights.process_state.history import DurationHistory
@@ -78,6 +79,7 @@ class CheckSources:
     releases: Releases
     kinds: CallKinds
     hours: HourlySeriesCache = field(default_factory=HourlySeriesCache)
+    minutes: MinuteBatches = field(default_factory=MinuteBatches)  #: for one run, unlike the caches
     durations: DurationHistory = field(default_factory=DurationHistory)
     verdicts: ReleaseVerdicts | None = None
     draw: Draw = lambda _expr, _label: None
@@ -104,6 +106,7 @@ class CheckScope:
     #: When the check resumed after its last interruption, during which this server may have received nothing.
     resumed_ms: int = 0
     succeeded_ms: int = 0  #: the time of the last run that had a result
+    next_services: tuple[str, ...] = ()  #: those that this run checks later, with the same ``environment``
 
     @property
     def tenant(self) -> str:

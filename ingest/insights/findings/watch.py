@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
@@ -14,6 +15,7 @@ from ingest.insights.findings.scope import CheckScope, CheckSources, ServiceInve
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState, RowChanges
 from ingest.insights.findings.suppression import merge_suppressed
 from ingest.insights.findings.usage import last_hour_ms
+from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.time_units import MS_PER_MINUTE
 
@@ -54,10 +56,16 @@ class CheckRun:
         """Check the due subjects for one slice of time, and return what must be stored. Raises nothing."""
         changes: RowChanges = dict.fromkeys(self.obsolete())
         deadline = monotonic() + SLICE_SECONDS
-        for last in map(self.state.row, self.due()):
+        environments = {key: self._environment(key) for key in self.due()}
+        waiting = defaultdict[tuple[Matcher, ...], deque[str]](deque)  # the unchecked services by environment
+        for key, environment in environments.items():
+            waiting[environment].append(key.service)
+        for key, environment in environments.items():
             if (started := monotonic()) >= deadline:
                 break
-            row = self._run_check(last, sources)
+            waiting[environment].popleft()
+            last = self.state.row(key)
+            row = self._run_check(last, sources, environment, tuple(waiting[environment]))
             if self._is_new_interval(last) or (row.result, row.problem) != (last.result, last.problem):
                 # A timeout says nothing about the cost of the next attempt.
                 changes[row.key] = replace(row, took_ms=0 if row.problem else round(1000 * (monotonic() - started)))
@@ -101,21 +109,32 @@ class CheckRun:
     def _sent(self, key: CheckKey) -> ServiceInventory:
         return self.state.services.get(key.service) or ServiceInventory()
 
-    def _run_check(self, last: CheckRow[Any], sources: CheckSources) -> CheckRow[Any]:
+    def _environment(self, key: CheckKey) -> tuple[Matcher, ...]:
+        """Return the matchers that keep a subject's staging and production apart, if it needs any."""
+        # A service's long ranges are read from roll-ups, which an unnecessary matcher could prevent.
+        is_separated = key.is_staging or not self.check.is_per_service or self.state.has_staging(key.service)
+        return (environment_matcher(key.is_staging),) if is_separated and self.check.separates_staging else ()
+
+    def _run_check(
+        self,
+        last: CheckRow[Any],
+        sources: CheckSources,
+        environment: tuple[Matcher, ...],
+        next_services: tuple[str, ...],
+    ) -> CheckRow[Any]:
         check, key, now_ms = self.check, last.key, self.now_ms
         is_late = 0 < last.succeeded_ms < now_ms - self.interval_ms - _INTERRUPTION_MS
         was_interrupted = is_late or last.result.lacks_uploads
-        # A service's long ranges are read from roll-ups, which an unnecessary matcher could prevent.
-        is_separated = key.is_staging or not check.is_per_service or self.state.has_staging(key.service)
         scope = CheckScope(
             sources,
             now_ms,
             key.service,
             self._sent(key),
-            (environment_matcher(key.is_staging),) if is_separated and check.separates_staging else (),
+            environment,
             check.follows and self._row_in(check.follows, last).result.state,
             now_ms if was_interrupted else min(now_ms, last.resumed_ms),
             last.succeeded_ms,
+            next_services,
         )
         context = {"tenant": sources.tenant, "check": check.name, "services": [key.service]}
         failing_ms = last.failing_ms or now_ms
