@@ -10,9 +10,10 @@ from random import Random
 
 import pytest
 
+from ingest.insights.releases.analysis.profilers import MOVED_WAITS
 from ingest.text.service_lines import OUTSIDE_CALLS, endpoint_lines, line_table_lines
 from tests.support.comparing.consumers import consume, generated_releases, probe
-from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.requests import View, Work, report_packages, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.model.in_process import in_process
 from tests.support.site.call_requests import START_MS, push
@@ -77,3 +78,32 @@ def test_a_small_share_is_a_row_that_leads_to_its_lines(tmp_path: Path) -> None:
     assert [line["share"] for line in lines["outside_calls"]["lines"]] == pytest.approx([0.75, 0.25], abs=0.02)
     assert re.fullmatch(r"\[outside calls\]: [\d.]+ ?% of the CPU time, 2\.\d+ s", list(endpoint_lines(endpoints))[-1])
     assert re.search(r"7\d[.\d]* ?% <i>refresh \(consumer.py:\d+\)", list(line_table_lines(lines))[2])
+
+
+@pytest.mark.parametrize(("view", "title"), [("GET /healthz", OUTSIDE_CALLS), ("GET /cart", "GET /cart")])
+def test_the_default_table_is_not_that_of_a_health_check(tmp_path: Path, view: str, title: str) -> None:
+    traffic = Traffic(START_MS)
+    consume(traffic, (0, SECONDS), {"main;refresh": 0.3})
+    serve(traffic, (0, SECONDS), [View(view, 1, (Work("answer", 10, 20),))], replay=True)
+
+    with in_process(tmp_path, TIMES["until"]) as deployment:
+        push(deployment, traffic.profiles)
+        lines = json.loads(html_of(deployment.get("/api/v1/lines", {**TIMES, "service": "shop"})))
+
+    assert lines["title"] == title
+
+
+@pytest.mark.parametrize(("earlier", "has_warning"), [("0.14.0", True), ("0.15.0 (critical_path)", False)])
+def test_a_table_warns_if_the_profiler_has_moved_its_waits(tmp_path: Path, earlier: str, has_warning: bool) -> None:
+    traffic = Traffic(START_MS)
+    for version, profiler, start_s in (("1", earlier, 0), ("2", "0.15.1 (critical_path)", SECONDS // 2)):
+        views = [View("GET /cart", 4, (Work("cart", 10, 5, 50),))]
+        serve(traffic, (start_s, start_s + SECONDS // 2), views, version=version)
+        report_packages(traffic, start_s + 1, {"[profiler]": profiler}, version=version)
+
+    with in_process(tmp_path, TIMES["until"]) as deployment:
+        push(deployment, traffic.profiles)
+        lines = json.loads(html_of(deployment.get("/api/v1/lines", {**TIMES, "service": "shop"})))
+        page = html_of(deployment.get("/endpoint", {**TIMES, "service": "shop", "route": "/cart", "method": "GET"}))
+
+    assert (lines["baseline_warning"] == MOVED_WAITS, MOVED_WAITS in text_of(page)) == (has_warning, has_warning)
