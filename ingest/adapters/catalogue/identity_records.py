@@ -236,7 +236,7 @@ def _advance(bucket: Bucket, folders: Collection[str] | None) -> Pairing | None:
     with transaction.atomic():
         if not current.update(sequence=F("sequence") + 1):
             return None
-        # An entry without folders stands for all changes so far. One with folders would hide an unrecorded change.
+        # ``folders=None`` forces a full rebuild, which also covers the unrecorded change.
         if current.filter(has_unrecorded_change=True).update(has_unrecorded_change=False):
             folders = None
         sequence = database_identity().sequence

@@ -98,7 +98,10 @@ def _stored(row: SumRecord) -> StoredDay:
 
 
 def decode_manifest(data: bytes) -> Manifest:
-    """A manifest that this release cannot read counts as empty, so its day is summed again."""
+    """Decode the manifest of a day's sum blocks.
+
+    A manifest that this release cannot read is returned as empty, so its day is summed again.
+    """
     try:
         return _decoder.decode(data)
     except msgspec.DecodeError:

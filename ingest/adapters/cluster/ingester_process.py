@@ -196,7 +196,11 @@ class IngesterProcess:
                 time.sleep(_POLL_SECONDS)
 
     def _has_active_peer(self) -> bool:
-        """Without one, pushes fail anyway. A stop of the whole cluster therefore does not wait."""
+        """Return whether the ring has a healthy ingester that accepts writes.
+
+        If it has none, pushes fail anyway, so a stopping ingester need not wait for them. This speeds up a stop of the
+        whole cluster.
+        """
         view, timeout_ms = self._lifecycler.store.load().view, self._lifecycler.config.rules.heartbeat_timeout_ms
         return any(instance.is_healthy(WRITE, view.ring_ms, timeout_ms) for instance in view.ring)
 

@@ -54,7 +54,10 @@ def save_matches(tenant: str, matches: Mapping[str, str], now_ms: int) -> None:
 
 
 def name_destination(tenant: str, destination: str, service: str, actor: Actor) -> None:
-    """Name the service behind a destination, or remove the name if it is empty. Also raises ValidationError."""
+    """Name the service behind a destination, or remove the name if it is empty.
+
+    Raises ValidationError if the input is invalid.
+    """
     if not (is_address(destination) and _is_name(destination)):
         raise ValidationError("A destination is a host and a port, such as 10.0.0.7:8000.")
     if not _is_name(service):

@@ -71,7 +71,10 @@ class Transport(kombu.transport.redis.Transport):
         self._leave_event_loop = leave
 
     def close_connection(self, connection: Any) -> None:
-        """Also leave the event loop. A reconnect has a new transport, and the loop would call the old ones for ever."""
+        """Close the connection, and remove this transport from the event loop.
+
+        Each reconnect creates a new transport, and the loop would otherwise call the old ones for ever.
+        """
         if self._leave_event_loop is not None:
             self._leave_event_loop()
         super().close_connection(connection)

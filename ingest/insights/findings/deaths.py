@@ -49,7 +49,10 @@ def check_deaths(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None
 
 
 def read_death_cause(reader: ProcessStateReader, sel: Selection, death: Death, stack: CodeStack) -> Cause:
-    """Return why a process died, given its last stack. The line at which an idle process is killed is no cause."""
+    """Return why a process died, given its last stack.
+
+    If the process was idle when it was killed, the line at which it waited is not reported as the cause.
+    """
     host = "" if death.cause == TIMED_OUT else host_of(death.process)  # a timeout is the fault of one call
     is_memory = death.cause == OUT_OF_MEMORY or stack.exception == "MemoryError"
     cause = Cause(site=stack.site, exception=stack.exception, ending=death.cause, host=host, is_memory=is_memory)

@@ -76,7 +76,11 @@ class RiseExplainer:
         return replace(rise, cause=replace(self._cause(), outlier=outlier, release=rise.cause.release))
 
     def _cause(self) -> Cause:
-        """No line causes time in a queue, or an overloaded host."""
+        """Find the cause of the rise in the stacks from before and after its start.
+
+        Time in a queue passes before any code runs, and waiting for a core is the host's fault, so neither names a
+        line.
+        """
         rise, sides = self._rise, (self._before, self._after)
         if rise.measure is Measure.QUEUE_TIME:
             return rise.cause

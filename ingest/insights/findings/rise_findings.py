@@ -73,7 +73,10 @@ def rise_findings(service: str, rises: Sequence[Rise]) -> Iterator[Finding]:
 
 
 def _has_same_cause(worst: Rise, rise: Rise) -> bool:
-    """A rise whose cause has not been looked up yet joins any other that began with it."""
+    """Return whether two rises belong in one finding: they began together, in the same measure, for the same cause.
+
+    A rise whose cause has not been looked up yet matches any cause.
+    """
     causes = {cause.operation or cause.wait or cause.site for cause in (worst.cause, rise.cause)}
     is_alike = not rise.explained_ms or len(causes) == 1
     is_simultaneous = abs(rise.since_ms - worst.since_ms) < BURST_MS

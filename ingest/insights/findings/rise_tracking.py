@@ -236,7 +236,10 @@ class RiseTracker:
         return replace(self._rise(point, (*earlier, (start_ms, end_ms))), is_severe=True)
 
     def _ramp(self, history: StepTotals, recent: StepTotals, size: RiseSize) -> Rise | None:
-        """A slow ramp lifts the baseline of the minutes with it, and shows only in steps of about an hour."""
+        """Return a rise that grew slowly over hours, or None.
+
+        The test by minutes misses such a rise, because its baseline grows too. This test uses steps of about an hour.
+        """
         if not len(history) or recent.calls.sum() < 2 * MAX_INDEPENDENT_CALLS:
             return None
         if self.now_ms - recent.period[0] < RELAPSE_MS:  # after a pause, all recent calls may be one burst
@@ -372,7 +375,10 @@ class RiseTracker:
         return followed
 
     def _with_phases(self, rise: Rise) -> Rise:
-        """Phases change the figures and the cause, but not when a rise begins or ends."""
+        """Return the rise with its latest phase, which begins when the trouble has become clearly better or worse.
+
+        A new phase changes the figures and the cause, but not when the rise begins or ends.
+        """
         steps = self._steps
         if rise.is_severe and len(uploads := self._uploads):
             steps = steps[steps.ends <= uploads.starts[0]] + uploads

@@ -181,7 +181,10 @@ class RiseCheck:
 
 
 def _needs_cause(rise: Rise) -> bool:
-    """The first minutes have few samples, so the cause is looked up again whenever a young rise has doubled in age."""
+    """Return whether the cause of a rise should be looked up, or looked up again.
+
+    The first minutes have few samples, so the lookup is repeated whenever a young rise has doubled in age.
+    """
     since_ms = rise.phase.start_ms if rise.phase else rise.since_ms
     explained_age_ms = rise.explained_ms - since_ms
     is_due = explained_age_ms < RELAPSE_MS and rise.last_ms - since_ms >= 2 * explained_age_ms

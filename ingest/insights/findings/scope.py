@@ -36,7 +36,7 @@ _SETTLED_MS: Final = 3 * MS_PER_SECOND
 
 
 def environment_matcher(is_muted: bool) -> Matcher:
-    """Select the series that ask for no notifications, as those of a staging system do, or else all others."""
+    """Return a matcher for the series with ``phlare_notify=never`` if ``is_muted``, and otherwise for all others."""
     return Matcher(NEVER_NOTIFY[0], "=" if is_muted else "!=", NEVER_NOTIFY[1])
 
 

@@ -94,7 +94,7 @@ class FindingsState:
         return {problem: sorted(services) for problem, services in by_problem.items() if problem}
 
     def has_staging(self, service: str) -> bool:
-        """Return whether only some of a service's series ask for no notifications."""
+        """Return whether a service has series both with and without ``phlare_notify=never``."""
         return service in self.services and len(self.services[service].muted) > 1
 
     def _findings(self) -> Iterator[Finding]:

@@ -87,7 +87,10 @@ class CheckRun:
         return row.tried_ms if row.tried_ms <= self.now_ms else 0  # the clock was set back
 
     def _is_new_interval(self, row: CheckRow[Any]) -> bool:
-        """Intervals follow the clock, so that a late run does not delay the next one."""
+        """Return whether an interval has begun since the check was last tried.
+
+        Intervals are aligned to the clock, so that a late run does not delay the next one.
+        """
         return row.tried_ms // self.interval_ms != self.now_ms // self.interval_ms
 
     def _is_due(self, row: CheckRow[Any], subjects: int) -> bool:

@@ -169,7 +169,10 @@ def _open_incident(group: Sequence[Symptom], closed: Sequence[Incident], now_ms:
 
 
 def _with_symptoms(incident: Incident, current: Sequence[Symptom]) -> Incident:
-    """A culprit that recovers before its victims stays the culprit."""
+    """Return the incident with its current symptoms, and with its other symptoms marked as over.
+
+    A culprit that recovers before its victims stays the culprit.
+    """
     keys, culprit = {symptom.key for symptom in current}, incident.culprit
     past = [replace(symptom, is_over=True) for symptom in incident.symptoms if symptom.key not in keys]
     symptoms = [*current, *past[:_MAX_PAST_SYMPTOMS]]

@@ -34,7 +34,7 @@ def update_incidents(
 ) -> list[Incident]:
     """Return the incidents that replace ``known``. ``links`` has the service behind each known destination.
 
-    ``dismissals`` are those for all users. That of a shortfall says that it is intended.
+    ``dismissals`` are the findings that were dismissed for all users. Dismissing a shortfall marks it as intended.
     """
     shortfalls = (finding for finding in findings if finding.kind is FindingKind.SHORTFALL)
     intended = {finding.id for finding in shortfalls if any(dismissal.hides(finding) for dismissal in dismissals)}

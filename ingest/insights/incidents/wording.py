@@ -89,7 +89,10 @@ def _server_toll(symptoms: Sequence[Symptom], is_past: bool) -> Iterator[Piece]:
 
 
 def _subject(incident: Incident, lead: Symptom) -> str:
-    """A destination that several services wait for is the culprit itself."""
+    """Return the name with which a message begins.
+
+    It is the service of ``lead``, unless several services wait for the same destination, which is then the culprit.
+    """
     destination = lead.cause.destination
     waiting = {symptom.service for symptom in incident.symptoms if symptom.cause.destination == destination}
     is_shared = lead.evidence is not None and is_address(destination) and len(waiting) > 1
@@ -352,7 +355,10 @@ def symptom_path(incident: Incident, symptom: Symptom) -> str:
 
 
 def period_ms(incident: Incident) -> tuple[int, int]:
-    """Return the start and the end, or 0, of what the headline says. That may be only a part of the incident."""
+    """Return the start and the end of the trouble that the headline describes. The end is 0 while it lasts.
+
+    This period may be only a part of the incident.
+    """
     lead = incident.described[0]
     since_ms = lead.since_ms if lead.since_ms > incident.since_ms + _SAME_TIME_MS else incident.since_ms
     return since_ms, lead.last_ms if lead.last_ms < incident.ended_ms - _SAME_TIME_MS else incident.ended_ms

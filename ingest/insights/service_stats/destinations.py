@@ -119,7 +119,11 @@ def match_destinations(traffic: Traffic) -> dict[str, str]:
 
 
 def _sole_claims(received: Mapping[HostClaim, Counts]) -> set[HostClaim]:
-    """Return the claims of the services that have no other name. The absolute limit keeps a flood from hiding one."""
+    """Return the claims of the services that are addressed by only one name.
+
+    Requests under other names are ignored only if they are also few in absolute terms. Otherwise a flood of requests
+    under one name could hide another name.
+    """
     totals: dict[str, float] = defaultdict(float)
     for claim, counts in received.items():
         totals[claim.service] += counts.sum()

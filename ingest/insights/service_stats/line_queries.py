@@ -110,7 +110,7 @@ def _read_counts(reader: PageReader, sel: Selection, kind: ProfileType, total_ns
 def _with_counts(
     costs: list[StackCost], counts: list[StackCost] | None, kind: ProfileType, divisor: float
 ) -> list[StackCost]:
-    """Add what one sample stands for to costs that were divided by ``divisor``."""
+    """Set the weight of one sample on each cost. The costs have been divided by ``divisor``."""
     if counts is None or not costs:
         return costs
     # Runs of scripts and exemplar calls have no counts. They are sampled at the full rate.

@@ -30,7 +30,10 @@ Document = dict[str, Any]
 
 
 def read_outcome_steps(reader: ProcessStateReader, sel: Selection, grid: TimeGrid) -> dict[CallOutcome, F64]:
-    """Return the calls with each outcome in each step of a grid. One more value has the calls after its end."""
+    """Return the number of calls with each outcome in each step of a grid.
+
+    Each array has one further element, which counts the calls after the grid's end.
+    """
     _, [table] = reader.totals(replace(sel, start_ms=grid.start_ms), (CALL_OUTCOMES,), (), grid.step_ms)
     rows = np.zeros((len(table.leaves), grid.steps + 1))
     np.add.at(rows, (table.leaf, np.minimum(table.step, grid.steps)), table.total)

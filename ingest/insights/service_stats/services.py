@@ -189,9 +189,9 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
 def with_calls(
     reader: PageReader, sel: Selection, services: Collection[ServiceSummary], by_handler: bool, release: str = ""
 ) -> list[ServiceSummary]:
-    """Add their calls to services. Measures other than failures are read only ``by_handler``.
+    """Return the services with their calls. Measures other than failures are read only if ``by_handler`` is set.
 
-    With a ``release``, the others get no histograms, which are most of the work if there are many releases.
+    If ``release`` is given, only that release gets histograms. With many releases, reading those is most of the work.
     """
     measures = [measure for measure in Measure if measure is not Measure.CPU] if by_handler else [Measure.FAILURES]
     measures = list({measure: None for service in services for measure in service.types.measured(measures)})

@@ -76,7 +76,10 @@ def find_onset(series: WorkSeries, observed: F64) -> Onset | None:
 
 
 def find_discard_onset(series: WorkSeries, observed: F64) -> Onset | None:
-    """Return since when workers discard a task that they do not know. That needs no baseline: each one is lost."""
+    """Return since when workers have been discarding a task whose name they do not know.
+
+    No baseline is needed, because every such task is lost.
+    """
     assert series.expected is not None
     discarded = series.expected - series.succeeded
     steps = np.flatnonzero(discarded)

@@ -117,7 +117,7 @@ class WorkCounts:
         return sum(rows, np.zeros(len(self.lengths)))
 
     def heartbeats(self, service: str) -> F64:
-        """Return a service's heartbeats. Without any in a step, it did not run or its uploads were lost."""
+        """Return a service's heartbeats. In a step without any, the service did not run or its uploads were lost."""
         return self.total(self.services[service].heartbeats.values())
 
     def requests(self, service: str) -> F64:

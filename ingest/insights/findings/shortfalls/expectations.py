@@ -75,7 +75,10 @@ class WorkSeries(NamedTuple):
 
 
 def list_work(counts: WorkCounts, service: str) -> Iterator[Work]:
-    """Yield the work of a service in the order of :class:`Basis`. That of all handlers precedes that of each one."""
+    """Yield the work of a service in the order of :class:`Basis`.
+
+    Within each basis, the work of all handlers together comes before that of single handlers.
+    """
     own = counts.services[service]
     for server in own.attempts:
         if server.address != "[other destinations]":
@@ -109,7 +112,10 @@ def _status_work(own: ServiceCounts, service: str) -> Iterator[Work]:
 
 
 def _rate_work(own: ServiceCounts, service: str) -> Iterator[Work]:
-    """A single handler is listed only if it was busy, and has stopped while others go on."""
+    """Yield the work whose rate of calls is checked: all requests of a service, all its tasks, and single handlers.
+
+    A single handler is included only if it was busy, and has stopped while others go on.
+    """
     for is_of_tasks in sorted({handler.label == LABEL_TASK for handler in own.calls}):
         whole = Work(Basis.RATE, service, is_of_tasks=is_of_tasks)
         yield whole

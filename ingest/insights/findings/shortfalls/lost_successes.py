@@ -146,7 +146,10 @@ def _rate_rules(loss: _Loss) -> Iterator[SuppressionRule]:
 
 
 def _queue_rules(loss: _Loss, sent: F64) -> Iterator[SuppressionRule]:
-    """No significance is needed: while tasks wait, the number that run is not random, but the workers' capacity."""
+    """Yield the reasons for not reporting that a queue's tasks do not run.
+
+    There is no significance test: while tasks wait, the number that run is the workers' capacity, and not random.
+    """
     # Workers may scale to zero, or drain their queue only now and then.
     ran, start = loss.series.succeeded, loss.onset.step
     pauses = [pause for pause in true_runs(ran[:start] == 0) if pause.stop < start]

@@ -138,7 +138,10 @@ def _find_candidate(context: ScreeningContext, work: Work, reported: Sequence[Sh
 
 
 def _whole_or_parts(found: list[Shortfall], reported: Sequence[Shortfall]) -> list[Shortfall]:
-    """Choose among the new shortfalls of one family: that of all handlers, or else those of single ones."""
+    """Choose which of a family's new shortfalls to report.
+
+    That is the shortfall of all handlers together if there is one, and otherwise those of single handlers.
+    """
     if not found or found[0].work.handler is not None:
         return found
     whole, *new_parts = found

@@ -86,7 +86,10 @@ class FunctionSource(Protocol):
         """Return the stacks that contain a function."""
 
     def stack_ns(self, *handlers: Handler) -> Sequence[float]:
-        """Return the CPU time that one stack stands for on each side. Without handlers, that outside calls."""
+        """Return, for each side, the mean CPU time per recorded stack of ``handlers``.
+
+        Without ``handlers``, returns the same for the work outside calls.
+        """
 
     @property
     def profiles(self) -> Sequence[StackProfile]:

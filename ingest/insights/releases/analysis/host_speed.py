@@ -51,7 +51,10 @@ def _variances(side: CallSide) -> F64:
 
 
 def _squared_variation(histogram: DurationHistogram) -> float:
-    """Return the squared coefficient of variation. One imaginary call has the value 1, as a few may agree by luck."""
+    """Return the squared coefficient of variation.
+
+    A few calls may agree by chance, so the estimate includes a prior of 1 with the weight of one call.
+    """
     total_ns = sum(bucket.sum_ns for bucket in histogram.buckets.values())
     if not total_ns:
         return 1.0
