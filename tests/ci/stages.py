@@ -28,7 +28,7 @@ class Stage:
     #: Whether it also runs beyond the budget. These stages test the profiler and the write path, whose faults harm
     #: users' programs or lose their data.
     is_required: bool = False
-    #: Files and folders that cannot change its result. Test files of other stages count only if they are imported.
+    #: Files and folders that cannot change its result. The test files of other stages never count.
     ignores: tuple[str, ...] = ()
     #: Parallel pytest workers; 0 for one per core. Tests of real servers mostly wait.
     workers: int = 0
