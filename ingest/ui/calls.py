@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TypedDict
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
 from django.urls import reverse
 from django.views.decorators.http import require_safe
 
-from ingest.insights.calls.rows import ROUGH_NOTE
+from ingest.insights.calls.rows import ROUGH_NOTE, HandlerCost
+from ingest.insights.releases.detection import Release
 from ingest.insights.service_stats.reader import narrowed
 from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import Handler
@@ -20,6 +21,22 @@ from ingest.ui.figures import shown_share
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs
+
+
+class CallCostRow(TypedDict):
+    """The CPU time per call of one route or task."""
+
+    cost: HandlerCost
+    share: str  #: of the service's CPU time
+    address: str
+
+
+class CallCostTable(TypedDict):
+    """The table of CPU time per call."""
+
+    rows: list[CallCostRow]
+    release: Release | None
+    notes: list[str]
 
 
 @require_safe
@@ -36,14 +53,14 @@ def calls(request: HttpRequest) -> HttpResponse:
     return redirect(reverse("service", query={name: value for name, value in given.items() if value}))
 
 
-def cost_table(scope: ServiceScope) -> dict[str, Any]:
-    """Return the context of the table, which is empty if the service cannot have call counts."""
+def cost_table(scope: ServiceScope) -> CallCostTable | None:
+    """Return the table, or None if the service cannot have call counts."""
     reader, kind = scope.page.reader, scope.service.main_type
     may_count = CALLS in scope.service.types.every or processes.get_limits(scope.page.tenants[0]).call_metrics
     if not (may_count and kind.is_cpu_time):
-        return {}
+        return None
     table = reader.log.value(get_call_costs().table(scope.whole, reader.release_label))
-    rows = [
+    rows: list[CallCostRow] = [
         {
             "cost": cost,
             "share": shown_share(cost.cpu_ns, table.cpu_ns),

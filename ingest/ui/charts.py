@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from django.utils import timezone
 
@@ -24,6 +24,24 @@ _MIN_BARS, _MAX_BARS = 24, 64
 _TICKS: Final = 5
 
 
+class TimeChartContext(TypedDict):
+    """The context of ``service/time_chart.html``."""
+
+    title: str
+    names: list[str]  #: of the lines
+    data: str  #: JSON for ``service_charts.js``
+    totals: list[tuple[str, str]]  #: names and counts to list below the chart
+
+
+class HistogramChart(TypedDict):
+    """A histogram of durations, laid out in an SVG that is ``count`` bars wide and 100 high."""
+
+    count: int
+    bars: list[tuple[int, str, str]]  #: the position, top and tooltip of each bar
+    outline: str  #: the baseline's histogram as an SVG path
+    ticks: list[str]
+
+
 @dataclass(frozen=True, slots=True)
 class TimeCharts:
     """Charts with one time axis of at least two steps."""
@@ -31,7 +49,7 @@ class TimeCharts:
     grid: TimeGrid
     marks: Sequence[tuple[int, str]]  #: the times and names of releases, newest first
 
-    def chart(self, title: str, lines: Mapping[str, Sequence[float | None]], unit: str = "") -> dict[str, Any]:
+    def chart(self, title: str, lines: Mapping[str, Sequence[float | None]], unit: str = "") -> TimeChartContext:
         """Return the context of ``time_chart.html``. ``lines`` has one value per step for each name.
 
         ``unit`` is a unit of pprof, or ``share`` for fractions.
@@ -44,28 +62,28 @@ class TimeCharts:
             "lines": [[value and float(f"{factor * value:.4g}") for value in values] for values in lines.values()],
             "marks": [{"time": at_ms, "text": name} for at_ms, name in reversed(self.marks)],
         }
-        return {"title": title, "names": list(lines), "data": json.dumps(data, separators=(",", ":"))}
+        return {"title": title, "names": list(lines), "data": json.dumps(data, separators=(",", ":")), "totals": []}
 
-    def rate(self, timeline: CallTimeline) -> dict[str, Any]:
+    def rate(self, timeline: CallTimeline) -> TimeChartContext:
         """Chart the calls per second, or per minute if there is less than one per second."""
         rates = timeline.per_ms(CALLS)
         is_low = MS_PER_SECOND * fmean(rates) < 1
         unit, unit_ms = ("minute", MS_PER_MINUTE) if is_low else ("second", MS_PER_SECOND)
         return self.chart(f"Calls per {unit}", {"": [per_ms * unit_ms for per_ms in rates]})
 
-    def queue_time(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
+    def queue_time(self, steps: Sequence[CallSummary]) -> TimeChartContext:
         """Chart the mean time in the queue."""
         means = [summary.mean_or_none(Measure.QUEUE_TIME) for summary in steps]
         return self.chart("In the queue", {"mean": means}, "nanoseconds")
 
-    def durations(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
+    def durations(self, steps: Sequence[CallSummary]) -> TimeChartContext:
         """Chart percentiles of the duration, or its mean if the profiler sends no histogram."""
         lines = {"p95": [summary.p95_ns for summary in steps], "p50": [summary.median_ns for summary in steps]}
         if not any(lines["p50"]):
             lines = {"mean": [summary.mean_or_none(Measure.DURATION) for summary in steps]}
         return self.chart("Duration", lines, "nanoseconds")
 
-    def failures(self, steps: Sequence[CallSummary]) -> dict[str, Any]:
+    def failures(self, steps: Sequence[CallSummary]) -> TimeChartContext:
         """Chart the share of failed calls."""
         return self.chart("Failed", {"": [summary.mean_or_none(Measure.FAILURES) for summary in steps]}, "share")
 
@@ -77,7 +95,7 @@ def shown_time(grid: TimeGrid, time_ms: int) -> str:
     return str(timezone.localtime(as_datetime(time_ms)).strftime(form))
 
 
-def histogram_chart(now: DurationHistogram, before: DurationHistogram) -> dict[str, Any]:
+def histogram_chart(now: DurationHistogram, before: DurationHistogram) -> HistogramChart:
     """Lay out two histograms on a logarithmic axis, each as shares of its own calls. ``now`` must have calls."""
     index = {bound: round(math.log(max(bound, 1), BUCKET_FACTOR)) for bound in (*now.buckets, *before.buckets)}
     span = max(index.values()) - min(index.values()) + 1

@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, TypedDict
 
 from ingest.application.incidents import get_check_status
 from ingest.ui.figures import as_datetime
 from ingest.ui.service_scope import ServiceScope
 
 
-def checks_tab(scope: ServiceScope) -> dict[str, Any]:
-    """Return the context of ``service/checks.html``, for a page of one tenant."""
+class ChecksTab(TypedDict):
+    """The context of ``service/checks.html``. Its rows are those of the API, with their times as ``datetime``."""
+
+    lacks_receiver: bool
+    receivers_address: str
+    checks: list[dict[str, Any]]
+    unreported: list[dict[str, Any]]
+
+
+def checks_tab(scope: ServiceScope) -> ChecksTab:
+    """Read the status of a service's checks. The page must be of one tenant."""
     status = get_check_status(scope.page.tenants[0], scope.service.name)
     return {
         "lacks_receiver": status["lacks_receiver"],

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from django.core.exceptions import ValidationError
 from django.http import HttpRequest, HttpResponse
@@ -33,8 +33,34 @@ _MAX_ROWS: Final = 100
 _MAX_ERRORS: Final = 4
 
 
-def dependencies_tab(request: HttpRequest, scope: ServiceScope) -> dict[str, Any]:
-    """Return the context of ``service/dependencies.html``."""
+class DependencyRow(TypedDict):
+    """The calls to one destination, or from one caller."""
+
+    service: str  #: empty if the service behind the destination is unknown
+    address: str
+    destination: str
+    is_address: bool
+    calls: str
+    rate: str
+    mean: str
+    failed: str
+    is_failing: bool
+
+
+class DependenciesTab(TypedDict):
+    """The context of ``service/dependencies.html``."""
+
+    servers: list[dict[str, Any]]  #: rows of the API, with formatted figures
+    queues: list[dict[str, Any]]  #: likewise
+    callees: list[DependencyRow]
+    callers: list[DependencyRow]
+    max_rows: int  #: 0 unless a table was truncated
+    may_name_destinations: bool
+    naming_address: str
+
+
+def dependencies_tab(request: HttpRequest, scope: ServiceScope) -> DependenciesTab:
+    """Read what a service calls, and which services call it."""
     page, links = scope.page, scope.page.destination_links
     callees = read_callees(page.process_state, scope.whole)
     callers = read_callers(page.process_state, scope.whole, scope.service.name, links)
@@ -63,7 +89,7 @@ def dependencies_tab(request: HttpRequest, scope: ServiceScope) -> dict[str, Any
     }
 
 
-def _row(scope: ServiceScope, dependency: Dependency, service: str, period_ms: int) -> dict[str, Any]:
+def _row(scope: ServiceScope, dependency: Dependency, service: str, period_ms: int) -> DependencyRow:
     return {
         "service": service,
         "address": scope.page.onward("/service", service=service, query=None),

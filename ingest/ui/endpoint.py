@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from typing import Final, TypedDict
 
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
@@ -24,13 +25,13 @@ from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import Handler, handler_of
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION
-from ingest.profiles.stacks.call_sites import NO_SITE
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.querier.types import Selection
-from ingest.ui.charts import histogram_chart
+from ingest.ui.charts import HistogramChart, TimeChartContext, histogram_chart
 from ingest.ui.figures import call_figures, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
-from ingest.ui.line_table import LineTable, excerpt
-from ingest.ui.process_state import running_panel, stall_notice
+from ingest.ui.line_table import LineTable, LineTableContext, excerpt
+from ingest.ui.process_state import RunningPanel, StallNotice, running_panel, stall_notice
 from ingest.ui.service_scope import ServiceScope
 from ingest.ui.statuses import status_charts
 
@@ -47,17 +48,79 @@ _MIN_SLOWDOWN: Final = 2
 _SHOWN_IF_KNOWN: Final = {MEASURE_TABLE[measure].figure for measure in measures_of(MeasureKind.DELAY)}
 
 
+class OutlierNotice(TypedDict):
+    """The host, pod or region whose calls last longer than the others."""
+
+    label: str
+    value: str
+    mean: str
+    others: str
+    address: str
+
+
+class FailureRow(TypedDict):
+    """The calls that failed with one exception at one line."""
+
+    error: str
+    site: CallSite
+    earlier_position: str  #: always empty; ``service/source.html`` also serves the table of lines
+    raised_at: CallSite | None  #: None if that is the line itself
+    age: str
+    callers: Sequence[CallSite]
+    source: list[tuple[int, str]]
+    may_have_source: bool
+    is_wanted: bool  #: whether the URL names its line
+    count: str
+    share: str
+    is_new: bool
+
+
+class EndpointLines(TypedDict, total=False):
+    """The table of lines in ``endpoint.html``, which is absent if no call was recorded."""
+
+    table: LineTableContext | None
+    table_calls: float
+    driver_cpu: str
+    exemplars_address: str
+
+
+class EndpointContext(EndpointLines, total=False):
+    """What ``endpoint.html`` needs besides the service's context. Without timed calls, it ends at ``flame_address``."""
+
+    handler: Handler | None
+    running: RunningPanel | None
+    flame_address: str
+    outlier: OutlierNotice | None
+    charts: list[TimeChartContext]
+    figures: list[tuple[str, str, str, str | None, str | None]]  #: name, title, value, baseline and slowdown
+    stalls: StallNotice | None
+    p99: str
+    histogram: HistogramChart | None
+    uncovered: str  #: the number of calls that the histogram lacks
+    is_new: bool
+    has_other_boundary: bool
+    show: str
+    views: list[tuple[str, str, str]]  #: the name, title and URL of each
+    failures: list[FailureRow]
+    alert_address: str
+
+
 @require_safe
 def endpoint(request: HttpRequest) -> HttpResponse:
     """Show one route or task of a service, beside the previous release."""
-    return fleet_page(request, "endpoint", _filled)
+    return fleet_page(request, "endpoint", _build_context)
 
 
-def _filled(page: FleetPage) -> dict[str, Any]:
+def _build_context(page: FleetPage) -> Mapping[str, object]:
     handler, scope = handler_of(page.given), ServiceScope.of(page, with_memory=False)
-    context: dict[str, Any] = {"handler": handler, **(scope.context() if scope else {})}
-    if handler is None or scope is None:
-        return context
+    if scope is None:
+        return {"handler": handler}
+    return {**scope.context(), **(_read_endpoint(scope, handler) if handler else {"handler": None})}
+
+
+def _read_endpoint(scope: ServiceScope, handler: Handler) -> EndpointContext:
+    page = scope.page
+    context: EndpointContext = {"handler": handler}
     sel = narrowed(scope.now, *handler.exact_matchers)
     all_releases = narrowed(scope.whole, *handler.exact_matchers)
     measures = scope.service.types.measured(ENDPOINT_MEASURES)
@@ -85,7 +148,8 @@ def _filled(page: FleetPage) -> dict[str, Any]:
         if stats.measured_calls(Measure.QUEUE_TIME):
             context["charts"].append(charts.queue_time(timeline.steps))
     alert = {"new": "failures" if show == "failed" else "duration", "service": scope.service.name, **handler.labels}
-    return context | {
+    return {
+        **context,
         "figures": [
             (name, title, figures[name], earlier_figures.get(name), slowdowns.get(name))
             for name, title in _FIGURES.items()
@@ -114,7 +178,7 @@ def _slowdowns(now: CallSummary, before: CallSummary) -> dict[str, str]:
     return {name: shown_number(round(factor, 1)) for name, factor in factors.items() if factor >= _MIN_SLOWDOWN}
 
 
-def _outlier(scope: ServiceScope, handler: Handler, sel: Selection) -> dict[str, str] | None:
+def _outlier(scope: ServiceScope, handler: Handler, sel: Selection) -> OutlierNotice | None:
     """Describe the host, pod or region whose calls last longer than the others, if there is one."""
     if (outlier := slow_instance(scope, sel)) is None:
         return None
@@ -130,7 +194,7 @@ def _outlier(scope: ServiceScope, handler: Handler, sel: Selection) -> dict[str,
 
 def _table(
     scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
-) -> dict[str, Any]:
+) -> EndpointLines:
     reader = scope.page.reader
     (now, old), changes = reader.querier.both(
         lambda: breakdowns(scope, sel, stats, before, earlier),
@@ -142,7 +206,7 @@ def _table(
     return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}
 
 
-def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallSummary) -> dict[str, Any]:
+def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallSummary) -> EndpointLines:
     """Show the slowest or the failed calls beside all calls of the same release."""
     least_ns = stats.histogram.quantile(0.99) or 0 if outcome == "slow" else 0
     exemplars = narrowed(sel, Matcher("outcome", "=", outcome))
@@ -163,7 +227,7 @@ def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: Ca
 
 def _failures(
     page: FleetPage, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
-) -> list[dict[str, Any]]:
+) -> list[FailureRow]:
     """List the most frequent failures by exception and line. The line in the URL comes first."""
     costs = stack_costs(page.reader.stacks(sel, FAILURES), CostKind.OTHER)
     old = (
@@ -171,25 +235,27 @@ def _failures(
         if before and earlier.total(Measure.FAILURES)
         else []
     )
-    known = {(one.leaf.function, one.line.function) for one in old}
+    known = {(failure.leaf.function, failure.line.function) for failure in old}
     counts: Counter[StackCost] = Counter()
     first: dict[object, StackCost] = {}
-    for one in costs:
-        counts[first.setdefault((one.leaf, one.line), one)] += round(one.value)
+    for failure in costs:
+        counts[first.setdefault((failure.leaf, failure.line), failure)] += round(failure.value)
     ended_ns: Counter[object] = Counter()
     if any(cost.leaf.function.startswith(ENDED_PREFIX) for cost in costs):
         for cost in stack_costs(page.reader.stacks(sel, FAILURE_DURATION), CostKind.OTHER):
             ended_ns[cost.leaf, cost.line] += round(cost.value) * cost.leaf.function.startswith(ENDED_PREFIX)
-    rows, sources = [], SourceIndex(costs)
-    for one, count in counts.most_common(_MAX_FAILURES):
-        raised_at = next(iter(one.stack()[1:]), NO_SITE)
-        line = LineCosts(raised_at if one.line == NO_SITE else one.line, [one], sources)
+    rows: list[FailureRow] = []
+    sources = SourceIndex(costs)
+    for failure, count in counts.most_common(_MAX_FAILURES):
+        raised_at = next(iter(failure.stack()[1:]), NO_SITE)
+        line = LineCosts(raised_at if failure.line == NO_SITE else failure.line, [failure], sources)
         rows.append(
             {
-                "error": one.leaf.function,
+                "error": failure.leaf.function,
                 "site": line.site,
+                "earlier_position": "",
                 "raised_at": None if raised_at == line.site else raised_at,
-                "age": shown_duration(age_ns / count) if (age_ns := ended_ns[one.leaf, one.line]) else "",
+                "age": shown_duration(age_ns / count) if (age_ns := ended_ns[failure.leaf, failure.line]) else "",
                 "callers": line.callers,
                 "source": excerpt(line),
                 "may_have_source": line.site.file.endswith(".py"),
@@ -197,7 +263,7 @@ def _failures(
                 "count": shown_number(count),
                 "share": shown_share(count, stats.histogram.calls),
                 "is_new": earlier.mean_or_none(Measure.FAILURES) is not None
-                and (one.leaf.function, one.line.function) not in known,
+                and (failure.leaf.function, failure.line.function) not in known,
             }
         )
     return sorted(rows, key=lambda row: not row["is_wanted"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TypedDict
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
@@ -14,34 +14,86 @@ from ingest.profiles.calls import Handler
 from ingest.text.service_lines import OUTSIDE_CALLS, SHOW_OUTSIDE
 from ingest.ui.figures import call_figures, shown_duration, shown_share
 from ingest.ui.line_table import stacked_bar
-from ingest.ui.releases import handler_verdicts, judged_range, outside_verdict, release_verdict
+from ingest.ui.releases import (
+    JudgedRange,
+    VerdictCell,
+    handler_verdicts,
+    judged_range,
+    outside_verdict,
+    release_verdict,
+)
 from ingest.ui.service_scope import ServiceScope
 
 
-def endpoint_table(scope: ServiceScope, outside: OutsideWork | None, may_compare: bool = False) -> dict[str, Any]:
+class HandlerRow(TypedDict):
+    """What every table of routes and tasks shows."""
+
+    handler: Handler
+    figures: dict[str, str]  #: see :func:`call_figures`
+    is_hidden: bool  #: by the page's filter
+    address: str
+
+
+class EndpointRow(HandlerRow):
+    """A route or task on the overview tab."""
+
+    kind: str  #: such as ``health check``, or empty for ordinary calls
+    slow_address: str
+    failed_address: str
+    share: str  #: of the total duration
+    bar: list[tuple[str, str, str]]
+    verdict: VerdictCell | None
+
+
+class QueryRow(HandlerRow):
+    """A route or task on the queries tab."""
+
+    before: dict[str, str]  #: the baseline's figures
+
+
+class OutsideRow(TypedDict):
+    """The row of the work outside calls."""
+
+    title: str
+    is_hidden: bool
+    address: str
+    share: str
+    cpu_time: str
+    verdict: VerdictCell | None
+
+
+class EndpointTable(TypedDict):
+    """The table of routes and tasks in ``service/overview.html``."""
+
+    endpoints: list[EndpointRow]
+    outside: OutsideRow | None
+    judged: JudgedRange | None
+
+
+def endpoint_table(scope: ServiceScope, outside: OutsideWork | None, may_compare: bool = False) -> EndpointTable:
     """Return the context of the table. Unless it ``may_compare`` the releases, it has only stored verdicts."""
     handlers = scope.service.handlers(scope.release)
     verdict = release_verdict(scope, may_compare)
     verdicts = handler_verdicts(scope, handlers, verdict) if verdict or may_compare else {}
     return {
         "endpoints": _endpoint_rows(scope, verdicts),
-        "outside": outside and _outside_row(scope, outside, verdict),
+        "outside": _outside_row(scope, outside, verdict) if outside else None,
         "judged": judged_range(scope, verdict),
     }
 
 
-def _outside_row(scope: ServiceScope, outside: OutsideWork, verdict: ReleaseVerdict | None) -> dict[str, Any]:
+def _outside_row(scope: ServiceScope, outside: OutsideWork, verdict: ReleaseVerdict | None) -> OutsideRow:
     return {
         "title": OUTSIDE_CALLS,
         "is_hidden": scope.page.hides(OUTSIDE_CALLS),
         "address": scope.link(show=SHOW_OUTSIDE),
         "share": shown_share(outside.share),
         "cpu_time": shown_duration(outside.cpu_ns),
-        "verdict": verdict and outside_verdict(scope, verdict.comparison),
+        "verdict": outside_verdict(scope, verdict.comparison) if verdict else None,
     }
 
 
-def _endpoint_rows(scope: ServiceScope, verdicts: dict[Handler, dict[str, str]]) -> list[dict[str, Any]]:
+def _endpoint_rows(scope: ServiceScope, verdicts: dict[Handler, VerdictCell]) -> list[EndpointRow]:
     """Return the routes and tasks of the release, by total duration. Streams and health checks come last."""
     now, kinds = scope.service.handlers(scope.release), scope.service.kinds()
     durations = total_durations(scope.service, scope.release)
@@ -61,7 +113,7 @@ def _endpoint_rows(scope: ServiceScope, verdicts: dict[Handler, dict[str, str]])
     ]
 
 
-def query_rows(scope: ServiceScope) -> list[dict[str, Any]]:
+def query_rows(scope: ServiceScope) -> list[QueryRow]:
     """Return the routes and tasks of the release that run queries, by total SQL time."""
     before = baseline_handlers(scope)
     return [
@@ -73,9 +125,9 @@ def query_rows(scope: ServiceScope) -> list[dict[str, Any]]:
     ]
 
 
-def _row(scope: ServiceScope, handler: Handler, stats: CallSummary) -> dict[str, Any]:
+def _row(scope: ServiceScope, handler: Handler, stats: CallSummary) -> HandlerRow:
     return {
-        **call_figures(stats),
+        "figures": call_figures(stats),
         "handler": handler,
         "is_hidden": scope.page.hides(handler.title),
         "address": scope.endpoint(handler),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TypedDict
 
 from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE
 from ingest.profiles.formats.detect import FileFormat
@@ -30,7 +30,15 @@ CREATED_BY = {
 }
 
 
-def file_context() -> dict[str, Any]:
+class UploadContext(TypedDict):
+    """The context of ``upload.html``."""
+
+    formats: list[tuple[str, str]]  #: each with the tools that create it
+    kinds: list[str]
+    text_factor: int
+
+
+def file_context() -> UploadContext:
     """Return the context of the template."""
     return {
         "formats": [(file_format.value, CREATED_BY[file_format]) for file_format in FileFormat],

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cached_property
+from types import MappingProxyType
 from typing import Any, Final, TypeVar
 from urllib.parse import urlencode
 
@@ -131,7 +132,12 @@ def fleet_page(
     ``always`` is context that is shown in either case.
     """
     given = {"from": default_start, **{key: value for key, value in request.GET.items() if value}}
-    context: dict[str, Any] = {"nav": name, "given": given, "now": datetime.now(UTC), **(always or {})}
+    context: dict[str, Any] = {
+        "nav": name,
+        "given": MappingProxyType(given),
+        "now": datetime.now(UTC),
+        **(always or {}),
+    }
     tenants = tenants_of_page(request, Scope.QUERY)
     try:
         if isinstance(tenants, Rejection):

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Sequence
+from typing import TypedDict
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
@@ -25,10 +26,31 @@ from ingest.time_units import NS_PER_SECOND
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, shown_age, shown_cores, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import fleet_page
-from ingest.ui.incidents import incident_cards
+from ingest.ui.incidents import FindingRow, IncidentCard, SparklineContext, incident_cards
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
+
+
+class FindingsContext(TypedDict, total=False):
+    """The part of ``home.html`` that needs no query of profiles. It is empty if the caller may not query the tenant."""
+
+    incidents: list[IncidentCard]
+    findings: list[FindingRow]  #: those that belong to no incident
+    of_server: list[FindingRow]
+    troubled_services: list[str]
+    notifies_no_one: bool
+    receiver_address: str
+    silenced: list[FindingRow]
+    aside: list[FindingRow]  #: dismissed
+    waiting: list[tuple[str, str]]  #: a message and a URL per release that has no verdict yet
+    unknown: Sequence[str]  #: messages about what could not be checked
+    has_profiles: bool
+    metrics_address: str
+    judged: str  #: the age of the last analysis
+    person: str
+    may_for_all: bool
+    own_address: str  #: of the form that dismisses a finding
 
 
 @require_safe
@@ -42,12 +64,13 @@ def home(request: HttpRequest) -> HttpResponse:
 @require_safe
 def overview(request: HttpRequest) -> HttpResponse:
     """Show the home page for any time range. The findings are shown even if profiles cannot be queried."""
-    context: dict[str, Any] = {"origin": origin(request), **_findings(request)}
-    troubled = context.get("troubled_services", [])
-    return fleet_page(request, "home", lambda page: service_table(page, troubled), context)
+    findings = _findings(request)
+    troubled = findings.get("troubled_services", [])
+    always = {"origin": origin(request), **findings}
+    return fleet_page(request, "home", lambda page: service_table(page, troubled), always)
 
 
-def _findings(request: HttpRequest) -> dict[str, Any]:
+def _findings(request: HttpRequest) -> FindingsContext:
     tenant = _tenant(request, Scope.QUERY)
     if isinstance(tenant, Rejection):
         return {}
@@ -108,7 +131,7 @@ def _tenant(request: HttpRequest, scope: Scope) -> str | Rejection:
     return tenants if isinstance(tenants, Rejection) else only_one(tenants)
 
 
-def _finding_row(finding: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
+def _finding_row(finding: Finding, tenant: str, now_ms: int) -> FindingRow:
     def address(path: str) -> str:
         if not path.startswith("/"):  # a runbook
             return path
@@ -142,10 +165,15 @@ def _finding_row(finding: Finding, tenant: str, now_ms: int) -> dict[str, Any]:
     }
 
 
-def _draw_sparkline(chart: Sparkline) -> dict[str, Any]:
+def _draw_sparkline(chart: Sparkline) -> SparklineContext:
     most = max((value for value in (*chart.values, *chart.usual) if value is not None), default=0.0)
-    lines = {"line": sparklines.line(chart.values, most), "usual": sparklines.line(chart.usual, most)}
-    return {"label": chart.label, "top": _amount(most, chart.unit), "size": sparklines.VIEW_BOX, **lines}
+    return {
+        "label": chart.label,
+        "top": _amount(most, chart.unit),
+        "size": sparklines.VIEW_BOX,
+        "line": sparklines.line(chart.values, most),
+        "usual": sparklines.line(chart.usual, most),
+    }
 
 
 def _amount(value: float, unit: str) -> str:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
@@ -20,6 +21,7 @@ from ingest.application.incidents import get_history, get_incident, get_ongoing,
 from ingest.insights.findings.causes import Wait
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.wording import cause, duration, effects, headline, period_ms, plain, symptom_path
+from ingest.profiles.calls import Handler
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
 from ingest.ui.figures import as_datetime
@@ -30,13 +32,93 @@ from ingest.ui.tenancy import with_tenant
 _MAX_OPEN_ROWS: Final = 4
 
 
+class SparklineContext(TypedDict):
+    """The small chart of a finding."""
+
+    label: str
+    top: str
+    size: str  #: its view box
+    line: str  #: an SVG path
+    usual: str  #: likewise
+
+
+class SymptomRow(TypedDict):
+    """The keys that every row of ``finding.html`` has."""
+
+    kind: str
+    badge: str
+    text: str
+    service: str
+    title: str
+    change: str
+    cause: str
+    address: str
+    since: datetime | None
+
+
+class FindingRow(SymptomRow, total=False):
+    """A row of ``finding.html``. The keys declared here are empty or absent if a symptom's finding is not listed."""
+
+    id: str
+    handler: Handler | None
+    is_release: bool
+    level: str
+    details: Sequence[str]
+    advice: str
+    more: list[tuple[str, str]]  #: the texts and URLs of further links
+    age: str
+    chart: SparklineContext | None
+
+
+class IncidentCard(TypedDict):
+    """The context of ``incident.html``."""
+
+    id: str
+    state: str  #: ``severe``, ``mild`` or ``ended``
+    headline: str
+    effects: str
+    since: datetime
+    ended: datetime | None
+    is_muted: bool
+    is_unobserved: bool
+    is_intended: bool
+    intended_findings: list[str]  #: the ids that the button *Retired or intended* dismisses
+    intended_address: str
+    note: str
+    duration: str
+    silenced_until: datetime | None
+    address: str
+    silence_address: str
+    rows: list[FindingRow]
+    further_rows: list[FindingRow]  #: folded away
+
+
+class IncidentNotice(TypedDict):
+    """An ongoing incident on a service's page."""
+
+    headline: str
+    since: datetime
+    cause: str
+    effects: str
+    is_severe: bool
+    is_muted: bool
+    address: str
+
+
+class IncidentsContext(TypedDict):
+    """The context of ``incidents.html``."""
+
+    incidents: list[IncidentCard]
+    is_truncated: bool
+
+
 @require_safe
 def incidents(request: HttpRequest) -> HttpResponse:
     """Show the incidents of a time range, or the one that a message links to."""
     return fleet_page(request, "incidents", partial(_build_context, request), default_start="now-24h")
 
 
-def _build_context(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
+def _build_context(request: HttpRequest, page: FleetPage) -> IncidentsContext:
     if isinstance(tenant := only_one(page.tenants), Rejection):
         raise RequestRejectedError(tenant)
     if "id" in page.given:
@@ -48,7 +130,7 @@ def _build_context(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
     return {"incidents": incident_cards(tenant, listed, {}, may_silence), "is_truncated": is_truncated}
 
 
-def incident_notices(page: FleetPage, service: str) -> list[dict[str, Any]]:
+def incident_notices(page: FleetPage, service: str) -> list[IncidentNotice]:
     """Return the ongoing incidents that a service causes or suffers from, if its page shows the present."""
     ongoing: Sequence[Incident] = ()
     if len(page.tenants) == 1 and page.given.get("until", "now") == "now":
@@ -70,10 +152,11 @@ def incident_notices(page: FleetPage, service: str) -> list[dict[str, Any]]:
 
 
 def incident_cards(
-    tenant: str, listed: Sequence[Incident], findings: Mapping[str, Mapping[str, Any]], may_silence: bool
-) -> list[dict[str, Any]]:
+    tenant: str, listed: Sequence[Incident], findings: Mapping[str, FindingRow], may_silence: bool
+) -> list[IncidentCard]:
     """Return the context of ``incident.html`` for each incident. Rows get their details from ``findings``, by id."""
-    silences, cards = get_silences(tenant, listed), []
+    silences = get_silences(tenant, listed)
+    cards: list[IncidentCard] = []
     for incident in listed:
         rows = list(_rows(tenant, incident, findings))
         open_rows = len(rows) if len(rows) == _MAX_OPEN_ROWS + 1 else _MAX_OPEN_ROWS
@@ -92,7 +175,7 @@ def incident_cards(
                 "headline": plain(headline(incident)),
                 "effects": plain(effects(incident)),
                 "since": as_datetime(period_ms(incident)[0]),
-                "ended": incident.ended_ms and as_datetime(period_ms(incident)[1]),
+                "ended": as_datetime(period_ms(incident)[1]) if incident.ended_ms else None,
                 "is_muted": incident.is_muted,
                 "is_unobserved": incident.is_unobserved,
                 "is_intended": incident.is_intended,
@@ -100,7 +183,7 @@ def incident_cards(
                 "intended_address": with_tenant(reverse("put-aside"), tenant),
                 "note": plain(lead.note) if lead and not incident.quiet_ms else "",
                 "duration": duration(incident),
-                "silenced_until": silence and as_datetime(silence.until_ms),
+                "silenced_until": as_datetime(silence.until_ms) if silence else None,
                 "address": with_tenant(reverse("incidents", query={"id": incident.id}), tenant),
                 "silence_address": silence_address if can_be_silenced else "",
                 "rows": rows[:open_rows],
@@ -110,11 +193,14 @@ def incident_cards(
     return cards
 
 
-def _rows(tenant: str, incident: Incident, findings: Mapping[str, Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
+def _rows(tenant: str, incident: Incident, findings: Mapping[str, FindingRow]) -> Iterator[FindingRow]:
     subject, unused = next(headline(incident)).text, dict(findings)
     for symptom in incident.described:
         kind = "over" if symptom.is_over and not incident.quiet_ms else symptom.label
-        row = {
+        row: FindingRow = {
+            "text": "",
+            "service": "",
+            "since": None,
             "kind": kind,
             "badge": kind,
             "title": symptom.title,
@@ -130,6 +216,13 @@ def _rows(tenant: str, incident: Incident, findings: Mapping[str, Mapping[str, A
         ):
             # A comparison of releases knows more, such as the added queries or the upgraded package.
             knows_more = finding["is_release"] and symptom.cause.wait is not Wait.LOOP
-            row = {**row, **finding} if knows_more else {**finding, **row}
+            row = {**row, **finding} if knows_more else {**finding, **row, "text": finding["text"]}
             del unused[symptom.finding]
-        yield {"text": "", **row, "since": None, "service": "" if symptom.service == subject else symptom.service}
+        yield {
+            "id": "",
+            "level": "",
+            "advice": "",
+            **row,
+            "since": None,
+            "service": "" if symptom.service == subject else symptom.service,
+        }

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, Final
+from types import MappingProxyType
+from typing import Any, Final, TypedDict
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
@@ -31,13 +33,55 @@ _WHOLE: Final = ((3 * MS_PER_DAY, MS_PER_DAY), (12 * MS_PER_HOUR, MS_PER_HOUR))
 _PRESERVED_PARAMETERS: Final = ("from", "until", "service", "order")
 
 
+class CostRow(TypedDict):
+    """A library, function, caller or service in ``cost_list.html``."""
+
+    name: str
+    note: str
+    address: str
+    details: str
+    is_hidden: bool
+    self: str
+    total: str
+    share: str
+    percent: str  #: the width of its bar
+    money: str
+    services: int | None
+    service: str
+
+
+class CostRows(TypedDict):
+    """The first rows of a list, and the length of the whole list."""
+
+    rows: list[CostRow]
+    count: int
+
+
+class LibrariesContext(TypedDict):
+    """The context of ``libraries.html``."""
+
+    view: str
+    order: str
+    library: dict[str, str]  #: the ``name``, ``language`` and ``address`` of the selected one
+    headline: CostRow | None
+    lists: Mapping[str, CostRows]  #: by kind; which kinds there are depends on the view
+    cores: str
+    money: str
+    service_count: int
+    since: datetime
+    until: datetime
+    all_libraries: str
+    more: str
+    has_more: bool
+
+
 @require_safe
 def libraries(request: HttpRequest) -> HttpResponse:
     """Show the CPU cost of all libraries or functions. If one is selected, show its services, functions and callers."""
     return fleet_page(request, "libraries", _build_context, default_start="now-24h")
 
 
-def _build_context(page: FleetPage) -> dict[str, Any]:
+def _build_context(page: FleetPage) -> LibrariesContext:
     is_of_one = "library" in page.given
     instead: dict[str, Any] = {"limit": page.given.get("limit", _ROWS_OF_ONE if is_of_one else _ROWS)}
     if page.given.get("by") == "function" and not is_of_one:
@@ -49,7 +93,7 @@ def _build_context(page: FleetPage) -> dict[str, Any]:
     report = page.value(cost_report(processes.get_querier(), query))
     shown = _RowFormatter(page, query, report)
     language, name = language_and_name(query.choice.library)
-    lists = {
+    lists: dict[str, CostRows] = {
         kind: {"rows": [shown.row(kind, row) for row in cost_list.rows], "count": cost_list.count}
         for kind, cost_list in report.lists.items()
     }
@@ -59,7 +103,7 @@ def _build_context(page: FleetPage) -> dict[str, Any]:
         "order": query.order,
         "library": {"name": name, "language": language, "address": shown.own(library=page.given.get("library"))},
         "headline": None if first is None else shown.row("libraries", first),
-        "lists": lists,
+        "lists": MappingProxyType(lists),
         "cores": shown_cores(report.cores),
         "money": _money(report.cores),
         "service_count": report.service_count,
@@ -100,7 +144,7 @@ class _RowFormatter:
             "/libraries", {**{name: self.page.given.get(name) for name in _PRESERVED_PARAMETERS}, **parameters}
         )
 
-    def row(self, kind: str, cost: Cost) -> dict[str, Any]:
+    def row(self, kind: str, cost: Cost) -> CostRow:
         """Format one table row for the template."""
         language, library = language_and_name(cost.library)
         cores = cost.total_cores if kind == "callers" or self.query.order == "total" else cost.self_cores

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from textwrap import dedent
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from ingest.insights.releases.analysis.growth import SiteGrowth, library_name
 from ingest.insights.releases.analysis.upgrades import describe_upgrades
@@ -27,6 +27,7 @@ from ingest.insights.service_stats.line_table import (
 )
 from ingest.insights.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
 from ingest.ui.figures import shown_number, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
@@ -43,6 +44,81 @@ _OPERATIONS: Final = {
 }
 
 
+class FunctionRow(TypedDict):
+    """A function or a caller in the details of a line, for ``service/functions.html``."""
+
+    name: str
+    place: str
+    value: str
+    before: str
+
+
+class OperationRow(FunctionRow):
+    """A statement or a destination in the details of a line. Its value is its time."""
+
+    count: str
+    earlier_count: str
+    errors: str  #: the share that failed
+    service: str  #: behind the destination, if it is known
+    service_address: str
+
+
+class OperationList(TypedDict):
+    """The queries or the outgoing calls of a line."""
+
+    count: str
+    is_repeated: bool  #: a possible N+1
+    leaves: list[OperationRow]
+
+
+class GrowthDetails(TypedDict):
+    """Where a line's cost grew. The values are empty if it did not."""
+
+    upgrade: str  #: the package that is blamed
+    grown_title: str
+    grown: list[FunctionRow]
+
+
+class LineRowContext(GrowthDetails):
+    """One line of ``service/line_table.html``."""
+
+    title: str  #: of a row that is no line of code
+    note: str
+    site: CallSite
+    text: str
+    callee: str
+    value: str
+    before: str
+    change: str
+    trend: str  #: ``worse``, ``better``, or empty
+    earlier_position: str
+    bar: list[tuple[str, str, str]]
+    parts: list[tuple[str, str, str]]
+    queries: OperationList
+    outgoing: OperationList
+    callees: list[FunctionRow]
+    by_caller: list[FunctionRow]  #: for a helper's line, its cost per caller
+    callers: Sequence[CallSite]  #: otherwise, the stack above it
+    source: list[tuple[int, str]]
+    may_have_source: bool
+    address: str
+    is_open: bool
+
+
+class LineTableContext(TypedDict):
+    """The context of ``service/line_table.html``."""
+
+    titles: tuple[str, str]
+    has_baseline: bool
+    lacks_own_code: bool
+    rows: list[LineRowContext]
+    has_few_samples: bool
+    upgrades: str
+    totals: list[str]
+    change: str
+    parts: list[tuple[str, str, str]]
+
+
 @dataclass(frozen=True, slots=True)
 class LineTable:
     """How one table is shown."""
@@ -55,13 +131,16 @@ class LineTable:
     is_per_call: bool = False
     changes: VersionChanges = field(default_factory=VersionChanges)  #: since the baseline
 
-    def of(self, now: Sequence[StackCost], before: Sequence[StackCost] = ()) -> dict[str, Any]:
-        """Return the table's context. The row in the URL is open, or else the row that grew most."""
+    def of(self, now: Sequence[StackCost], before: Sequence[StackCost] = ()) -> LineTableContext | None:
+        """Return the table's context, or None if no line has a cost.
+
+        The row in the URL is open, or else the row that grew most.
+        """
         page = self.scope.page
         wanted, has_own = page.given.get("line", ""), has_own_code((*now, *before))
         rows = line_rows(now, before, page.own_only and has_own, wanted)
         if not any(row.now.costs for row in rows):
-            return {}
+            return None
         totals = [sum(row[side].total for row in rows) for side in (0, 1)]
         unsampled = sum(abs(row.now.total - row.before.total) for row in rows if row.now.site == NOT_SAMPLED)
         least = NOTABLE_SHARE * max(totals) + unsampled if before and not self.changes.warning else math.inf
@@ -73,17 +152,15 @@ class LineTable:
             "titles": self.titles,
             "has_baseline": bool(before),
             "lacks_own_code": page.own_only and not has_own,
-            "rows": [
-                {**self._row(row, most, least), **self._origins(row, rows), "is_open": row is opened} for row in rows
-            ],
+            "rows": [self._row(row, rows, most, least, is_open=row is opened) for row in rows],
             "has_few_samples": any(side.has_few_samples for row in rows for side in row),
             "upgrades": f"{self.changes.warning} {describe_upgrades(self.changes.upgrades)}".strip(),
-            "totals": [self.shown(one) for one in totals],
+            "totals": [self.shown(total) for total in totals],
             "change": self._change(*totals),
             "parts": self._parts([cost for row in rows for cost in row.now.costs]),
         }
 
-    def _row(self, row: LineRow, most: float, least: float) -> dict[str, Any]:
+    def _row(self, row: LineRow, rows: Sequence[LineRow], most: float, least: float, is_open: bool) -> LineRowContext:
         line, site = row.shown, row.shown.site
         title, note = NAMED_ROWS.get(site, ("", ""))
         parts = {kind: row.now.part(kind) for kind in KIND_NAMES}
@@ -91,7 +168,9 @@ class LineTable:
         callees = [leaf for leaf in leaves if leaf.shown.site.file not in _OPERATIONS and leaf.shown.site.function]
         has_callees = any(leaf.shown.site[:2] != site[:2] for leaf in callees)
         is_line = bool(row.now.costs) and not title and site.file not in _OPERATIONS
+        by_caller = row.by_caller()[:_MAX_CALLERS]
         return {
+            **self._growth(row, rows),
             "title": title,
             "note": note,
             "site": site,
@@ -107,27 +186,20 @@ class LineTable:
             "queries": self._operations(row, leaves, STATEMENT_FILE),
             "outgoing": self._operations(row, leaves, DESTINATION_FILE),
             "callees": [self._leaf(leaf) for leaf in callees[:_MAX_LEAVES] if has_callees],
-            "callers": line.callers[:_MAX_CALLERS],
+            "by_caller": [self._function(caller, caller.site.position) for caller in by_caller],
+            "callers": [] if by_caller else line.callers[:_MAX_CALLERS],
             "source": excerpt(line),
             "may_have_source": site.file.endswith(".py"),
             "address": self.scope.explore(self.sel, self.kind, fn=site.function) if is_line else "",
+            "is_open": is_open,
         }
 
     def _figure(self, line: LineCosts) -> str:
         return ("~" if line.has_few_samples else "") + self.shown(line.total) if line.costs else ""
 
-    def _origins(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
-        """Return the callers of a helper's line, and the functions below a line that grew."""
-        callers = row.by_caller()
-        return {
-            "by_caller": [self._function(caller, caller.site.position) for caller in callers[:_MAX_CALLERS]],
-            **({"callers": []} if callers else {}),
-            **self._growth(row, rows),
-        }
-
-    def _growth(self, row: LineRow, rows: Sequence[LineRow]) -> dict[str, Any]:
+    def _growth(self, row: LineRow, rows: Sequence[LineRow]) -> GrowthDetails:
         if self.changes.warning or (explanation := explained_growth(row, rows, self.changes.upgrades)) is None:
-            return {}
+            return {"upgrade": "", "grown_title": "", "grown": []}
         path, growth = explanation
         return {
             "upgrade": growth.upgrade.title if growth.upgrade else "",
@@ -137,11 +209,13 @@ class LineTable:
             ],
         }
 
-    def _operations(self, row: LineRow, leaves: Sequence[LineRow], file: str) -> dict[str, Any]:
+    def _operations(self, row: LineRow, leaves: Sequence[LineRow], file: str) -> OperationList:
         """Describe a row's queries by statement, or its outgoing calls by destination. ``file`` marks those leaves."""
         counted, timed = _OPERATIONS[file]
         named = [leaf for leaf in leaves if leaf.shown.site.file == file]
         named.sort(key=lambda leaf: -max(side.part(timed) for side in leaf))
+        page = self.scope.page
+        links = page.destination_links if named and file == DESTINATION_FILE else {}
         count = row.now.part(counted)
         is_known = file == STATEMENT_FILE or bool(row.before.part(counted))  # older profilers count only queries
         counts = (leaf.now.part(counted) for leaf in named if leaf.now.costs)
@@ -150,9 +224,10 @@ class LineTable:
             "count": shown_number(count) if count else "",
             "is_repeated": self.is_per_call and repeated >= _MANY_OPERATIONS,
             "leaves": [
-                self._function(SiteGrowth(leaf.shown.site, leaf.before.part(timed), leaf.now.part(timed)), "")
-                | {
-                    **(self._callee(leaf.shown.site.function) if file == DESTINATION_FILE else {}),
+                {
+                    **self._function(SiteGrowth(leaf.shown.site, leaf.before.part(timed), leaf.now.part(timed)), ""),
+                    "service": (service := links.get(leaf.shown.site.function, "")),
+                    "service_address": page.onward("/service", service=service, query=None) if service else "",
                     "count": shown_number(leaf.now.part(counted)),
                     "earlier_count": shown_number(leaf.before.part(counted)) if is_known or leaf.before.costs else "",
                     "errors": shown_share(rate) if (rate := leaf.now.failure_rate) else "",
@@ -161,15 +236,11 @@ class LineTable:
             ],
         }
 
-    def _callee(self, destination: str) -> dict[str, str]:
-        service = self.scope.page.destination_links.get(destination, "")
-        return {"service": service, "service_address": self.scope.page.onward("/service", service=service, query=None)}
-
-    def _leaf(self, leaf: LineRow) -> dict[str, str]:
+    def _leaf(self, leaf: LineRow) -> FunctionRow:
         site = leaf.shown.site
         return self._function(SiteGrowth(site, leaf.before.total, leaf.now.total), library_name(site))
 
-    def _function(self, values: SiteGrowth, place: str) -> dict[str, str]:
+    def _function(self, values: SiteGrowth, place: str) -> FunctionRow:
         now, before = (self.shown(value) if value else "–" for value in (values.after, values.before))
         return {"name": values.site.function, "place": place, "value": now, "before": before}
 
@@ -200,8 +271,8 @@ def stacked_bar(parts: Mapping[CostKind, float], most: float) -> Iterator[tuple[
 def excerpt(line: LineCosts) -> list[tuple[int, str]]:
     """Return the numbered source text around a line, without its common indentation."""
     text = line.sources.function_at(line.site)
-    numbers = [one for one in sorted(text) if abs(one - line.site.line) <= _CONTEXT_LINES]
-    return list(zip(numbers, dedent("\n".join(text[one] for one in numbers)).split("\n"), strict=False))
+    numbers = [number for number in sorted(text) if abs(number - line.site.line) <= _CONTEXT_LINES]
+    return list(zip(numbers, dedent("\n".join(text[number] for number in numbers)).split("\n"), strict=False))
 
 
 def _notable_change(row: LineRow, least: float) -> float:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import replace
-from typing import Any, Final
+from datetime import datetime
+from typing import Final, TypedDict
 
 from ingest.insights.process_state.memory import CgroupMemory, read_cgroups, read_mapped_memory, read_peak
 from ingest.insights.process_state.reader import upload_at
 from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.profiles.process_state import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
 from ingest.profiles.processes import host_of, process_title
-from ingest.profiles.stacks.call_sites import call_sites
+from ingest.profiles.stacks.call_sites import CallSite, call_sites
 from ingest.time_units import MS_PER_MINUTE
+from ingest.ui.charts import TimeChartContext
 from ingest.ui.figures import as_datetime, shown_bytes, shown_share
 from ingest.ui.service_scope import ServiceScope
 
@@ -21,13 +23,33 @@ _MAX_LINES: Final = 5
 _LATEST_MS: Final = 3 * MS_PER_MINUTE
 
 
-def peak_panel(scope: ServiceScope) -> dict[str, Any]:
+class PeakPanel(TypedDict):
+    """The most memory that one process had."""
+
+    size: str
+    at: datetime
+    process: str
+    is_between_uploads: bool
+    holders: list[tuple[CallSite, str]]  #: the lines that had allocated it, with their sizes
+
+
+class LimitPanel(TypedDict):
+    """The memory of the cgroup that is closest to its limit."""
+
+    share: str
+    usage: str
+    limit: str
+    host: str
+    chart: TimeChartContext | None
+
+
+def peak_panel(scope: ServiceScope) -> PeakPanel | None:
     """Return the most memory that one process had in the range, with the lines that held it if they are known."""
     reader, types = scope.page.process_state, scope.service.types
     kind = HEAP_PEAK if HEAP_PEAK in types.every else types.heap or types.memory
     peak = kind and read_peak(reader, scope.now, kind)
     if not (kind and peak):
-        return {}
+        return None
     snapshot = upload_at(scope.now, peak.process, peak.time_ms)
     mapped = read_mapped_memory(reader, snapshot) if kind == HEAP_PEAK else Counter()
     lines = [] if kind == RESIDENT else (call_sites(reader.profile(snapshot, kind)) + mapped).most_common(_MAX_LINES)
@@ -40,17 +62,17 @@ def peak_panel(scope: ServiceScope) -> dict[str, Any]:
     }
 
 
-def limit_panel(scope: ServiceScope) -> dict[str, Any]:
+def limit_panel(scope: ServiceScope) -> LimitPanel | None:
     """Return the usage of the cgroup that is closest to its limit, and a chart of the fullest cgroup at each time."""
     if CGROUP_LIMIT not in scope.service.types.every:
-        return {}
+        return None
     reader, charts = scope.page.process_state, scope.charts()
     grid = charts.grid if charts else TimeGrid.of(scope.service)
     # The service's period ends within a step, so its last uploads may be a little later.
     end_ms = min(scope.whole.end_ms, scope.service.end_ms + _LATEST_MS // 2)
     latest = read_cgroups(reader, replace(scope.whole, start_ms=end_ms - _LATEST_MS, end_ms=end_ms), 1)
     if not latest:
-        return {}
+        return None
     fullest, whole_steps = latest[0], replace(scope.whole, start_ms=grid.start_ms, end_ms=grid.end_ms - 1)
     shares = _fullest(read_cgroups(reader, whole_steps, grid.step_ms), grid) if charts else []
     return {
@@ -58,7 +80,7 @@ def limit_panel(scope: ServiceScope) -> dict[str, Any]:
         "usage": shown_bytes(fullest.usage.values[-1]),
         "limit": shown_bytes(fullest.limit),
         "host": host_of(fullest.usage.labels),
-        "chart": charts and charts.chart("Share of the memory limit", {"": shares}, "share"),
+        "chart": charts.chart("Share of the memory limit", {"": shares}, "share") if charts else None,
     }
 
 

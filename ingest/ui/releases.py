@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from itertools import islice
-from typing import Any, Final
+from typing import Final, TypedDict
 from urllib.parse import parse_qsl
 
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
@@ -16,6 +17,7 @@ from ingest.insights.releases.analysis.call_changes import CallComparison, Handl
 from ingest.insights.releases.analysis.call_summary import describe_discounted, describe_handler
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict, verdict_of
 from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
+from ingest.insights.releases.analysis.upgrades import Upgrade
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdict
 from ingest.insights.service_stats.services import with_calls
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
@@ -41,6 +43,59 @@ _DIFFERENCES: Final = measures_of(
 _MAX_DIFFERENCES: Final = 2
 
 
+class VerdictCell(TypedDict):
+    """The verdict on one route or task, for ``service/verdict_cell.html``."""
+
+    brief: str
+    text: str
+    address: str
+    trend: str  #: ``worse``, ``better``, or empty
+
+
+class JudgedRange(TypedDict):
+    """The time range of a stored verdict, for ``service/judged.html``."""
+
+    since: datetime
+    until: datetime
+    address: str
+
+
+class ReleaseRow(TypedDict):
+    """One release in the list of a range's releases."""
+
+    name: str
+    figures: dict[str, str]  #: see :func:`call_figures`
+    first: datetime
+    last: datetime
+    address: str
+
+
+class FunctionChangeRow(TypedDict):
+    """A function whose share differs between two releases."""
+
+    name: str
+    before: str
+    now: str
+    address: str
+
+
+class ReleasesTab(TypedDict, total=False):
+    """The context of ``service/releases.html``. Without a baseline, it has only the first two keys."""
+
+    has_calls: bool
+    history: list[ReleaseRow]
+    judged: JudgedRange | None
+    comparison: Comparison
+    verdict: str
+    summary: Sequence[str]
+    caveat: str
+    changes: list[VerdictCell]
+    functions: list[FunctionChangeRow]
+    upgrades: list[tuple[Upgrade, bool]]  #: each with whether it is blamed
+    diff_address: str
+    export_address: str
+
+
 def _calls_by_release(scope: ServiceScope) -> dict[str, CallSummary]:
     """If the range has too many releases to read by handler, the older ones have no mean duration and no queries."""
     reader, service = scope.page.reader, scope.service
@@ -57,15 +112,15 @@ def _calls_by_release(scope: ServiceScope) -> dict[str, CallSummary]:
     return calls
 
 
-def releases_tab(scope: ServiceScope) -> dict[str, Any]:
+def releases_tab(scope: ServiceScope) -> ReleasesTab:
     """Return the verdict on the release, as ``phlare compare`` gives it, and the list of the range's releases."""
     page, service = scope.page, scope.service
     calls = _calls_by_release(scope)
-    context: dict[str, Any] = {
+    context: ReleasesTab = {
         "has_calls": any(summary.calls for summary in calls.values()),
         "history": [
             {
-                **call_figures(calls[period.name]),
+                "figures": call_figures(calls[period.name]),
                 "name": period.name,
                 "first": as_datetime(period.start_ms),
                 "last": as_datetime(min(period.end_ms, service.end_ms)),
@@ -82,7 +137,8 @@ def releases_tab(scope: ServiceScope) -> dict[str, Any]:
     else:
         selections, found = verdict.sides(scope.before, scope.now), verdict.comparison
     sides = dict(parse_qsl(difference(*selections).partition("?")[2]))
-    return context | {
+    return {
+        **context,
         "judged": judged_range(scope, verdict),
         "comparison": found,
         "verdict": _VERDICTS[found.verdict],
@@ -117,17 +173,17 @@ def release_verdict(scope: ServiceScope, may_compare: bool) -> ReleaseVerdict | 
     return read(before, scope.now, first_seen_ms)
 
 
-def judged_range(scope: ServiceScope, verdict: ReleaseVerdict | None) -> dict[str, Any]:
-    """Return the context of ``service/judged.html``, which says that a verdict is not about the page's range."""
+def judged_range(scope: ServiceScope, verdict: ReleaseVerdict | None) -> JudgedRange | None:
+    """Return the range that a stored verdict is about, which is not the page's range. None without a verdict."""
     if verdict is None:
-        return {}
+        return None
     address = scope.link("/service", tab="releases", **{"from": scope.whole.start_ms, "until": scope.whole.end_ms})
     return {"since": as_datetime(verdict.start_ms), "until": as_datetime(verdict.end_ms), "address": address}
 
 
 def handler_verdicts(
     scope: ServiceScope, handlers: Iterable[Handler], verdict: ReleaseVerdict | None
-) -> dict[Handler, dict[str, str]]:
+) -> dict[Handler, VerdictCell]:
     """Return the verdict on each of ``handlers``. Without a stored one, the page's range is compared."""
     if scope.before is None or not scope.service.main_type.is_cpu_time:
         return {}
@@ -139,28 +195,29 @@ def handler_verdicts(
             stored.handlers, stored.not_compared, stored.why_not_per_call, discounted=stored.discounted
         )
     tab = scope.link(tab="releases")
-    verdicts = {
-        skipped.handler: {"brief": "not compared", "text": skipped.reason, "address": tab}
-        for skipped in found.not_compared
-    }
+    verdicts = {skipped.handler: _remark("not compared", skipped.reason, tab) for skipped in found.not_compared}
     for increase in found.discounted:
         [text] = describe_discounted([increase], str)
-        verdicts[increase.handler] = {"brief": "slower, cause unclear", "text": text, "address": tab}
+        verdicts[increase.handler] = _remark("slower, cause unclear", text, tab)
     verdicts |= {change.handler: _change(scope, change, verdict) for change in found.changes or ()}
     brief = "not compared" if found.changes is None else "no significant change"
-    usual = verdicts.get(WHOLE_SERVICE, {"brief": brief, "text": found.problem, "address": tab})
+    usual = verdicts.get(WHOLE_SERVICE, _remark(brief, found.problem, tab))
     shown = {
         handler: verdicts.get(handler) or verdicts.get(Handler(handler.label, handler.name), usual)
         for handler in handlers
     }
-    if verdict is not None and found.changes is not None:
-        text, address = "There were no such calls when the release was judged.", judged_range(scope, verdict)["address"]
-        later = {"brief": "not compared", "text": text, "address": address}
+    judged = judged_range(scope, verdict)
+    if verdict is not None and judged is not None and found.changes is not None:
+        later = _remark("not compared", "There were no such calls when the release was judged.", judged["address"])
         shown |= dict.fromkeys(shown.keys() - verdict.handlers - verdicts.keys(), later)
     return shown
 
 
-def outside_verdict(scope: ServiceScope, comparison: Comparison) -> dict[str, str] | None:
+def _remark(brief: str, text: str, address: str) -> VerdictCell:
+    return {"brief": brief, "text": text, "address": address, "trend": ""}
+
+
+def outside_verdict(scope: ServiceScope, comparison: Comparison) -> VerdictCell | None:
     """Return the verdict on the work outside calls, or None unless it was judged apart from the calls."""
     if comparison.handlers is None:
         return None
@@ -179,18 +236,14 @@ def outside_verdict(scope: ServiceScope, comparison: Comparison) -> dict[str, st
     return {"brief": _VERDICTS[verdict], "trend": trend, "text": text, "address": scope.link(tab="releases")}
 
 
-def _change(scope: ServiceScope, handler_change: HandlerChange, verdict: ReleaseVerdict | None) -> dict[str, str]:
-    change = {"trend": "worse" if handler_change.is_worse else "better", "text": describe_handler(handler_change)}
-    if handler_change.handler == WHOLE_SERVICE:
-        return change | {"brief": f"{change['trend']} as a whole", "address": scope.link(tab="releases")}
-    line = (
-        f"{handler_change.cause.site.file}:{handler_change.cause.site.line}"
-        if handler_change.cause and handler_change.cause.site.file
-        else None
-    )
-    show = "failed" if handler_change.signs.get(Measure.FAILURES, 0) > 0 else ""
-    brief = "new" if handler_change.is_new else ", ".join(islice(_differences(handler_change), _MAX_DIFFERENCES))
-    address = scope.endpoint(handler_change.handler, line=line, show=show)
+def _change(scope: ServiceScope, change: HandlerChange, verdict: ReleaseVerdict | None) -> VerdictCell:
+    trend, text = "worse" if change.is_worse else "better", describe_handler(change)
+    if change.handler == WHOLE_SERVICE:
+        return {"trend": trend, "text": text, "brief": f"{trend} as a whole", "address": scope.link(tab="releases")}
+    line = f"{change.cause.site.file}:{change.cause.site.line}" if change.cause and change.cause.site.file else None
+    show = "failed" if change.signs.get(Measure.FAILURES, 0) > 0 else ""
+    brief = "new" if change.is_new else ", ".join(islice(_differences(change), _MAX_DIFFERENCES))
+    address = scope.endpoint(change.handler, line=line, show=show)
     if verdict is not None and verdict.end_ms < scope.whole.start_ms:  # the page's range may not show the change
         judged = {
             "from": verdict.start_ms,
@@ -198,8 +251,8 @@ def _change(scope: ServiceScope, handler_change: HandlerChange, verdict: Release
             "release": scope.release,
             "baseline": scope.baseline,
         }
-        address = scope.endpoint(handler_change.handler, line=line, show=show, **judged)
-    return change | {"brief": brief, "address": address}
+        address = scope.endpoint(change.handler, line=line, show=show, **judged)
+    return {"trend": trend, "text": text, "brief": brief, "address": address}
 
 
 def _differences(change: HandlerChange) -> Iterator[str]:

@@ -27,7 +27,7 @@ from ingest.insights.service_stats.usage import Period, UsageReader
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.time_units import MS_PER_WEEK
-from ingest.ui.service_frame import REPORT, frame_context
+from ingest.ui.service_frame import REPORT, ServiceFrame, frame_context
 from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
 
@@ -36,11 +36,25 @@ _WEEKS: Final = 8
 _FAILURES: Final = (RequestRejectedError, QueryRejectedError, UnavailableError, ValidationError)
 
 
+class ReportContext(ServiceFrame, total=False):
+    """The context of ``report.html``. It has either a ``document`` or a ``problem``."""
+
+    nav: str
+    title: str
+    weeks: list[tuple[str, str]]  #: the values and labels of the choices
+    services: list[tuple[str, str]]  #: likewise
+    document: Document
+    parameters: str  #: the query string of the download links
+    tenant: str
+    problem: str
+
+
 @require_safe
 def report(request: HttpRequest) -> HttpResponse:
     """Show the report of one service or of all services."""
-    context: dict[str, Any] = {"nav": "report", "title": "Report", "weeks": _weeks(request), "services": []}
-    context |= frame_context(request, REPORT) if request.GET.get("format") not in FORMATS else {}
+    context: ReportContext = {"nav": "report", "title": "Report", "weeks": _weeks(request), "services": []}
+    if request.GET.get("format") not in FORMATS:
+        context = {**context, **frame_context(request, REPORT)}
     try:
         tenant, query = only_one(_tenants(request)), _read(request, ReportQuery)
         if isinstance(tenant, Rejection):
@@ -59,7 +73,7 @@ def report(request: HttpRequest) -> HttpResponse:
 @require_safe
 def comparison(request: HttpRequest) -> HttpResponse:
     """Show a comparison with its causes, source lines and flame graphs."""
-    context: dict[str, Any] = {"nav": "report", "title": "Comparison"}
+    context: ReportContext = {"nav": "report", "title": "Comparison"}
     try:
         tenants = _tenants(request)
         found = get_explanation(*sides_of(tenants, _read(request, ComparisonFileQuery)))
@@ -70,7 +84,7 @@ def comparison(request: HttpRequest) -> HttpResponse:
 
 def _respond(
     request: HttpRequest,
-    context: dict[str, Any],
+    context: ReportContext,
     fixed: dict[str, Any],
     tenant: str,
     write: Callable[[Style], Document],
@@ -81,14 +95,14 @@ def _respond(
     parameters = {**request.GET.dict(), **fixed, "tenant": style.tenant}
     address = urlencode({name: value for name, value in parameters.items() if value and name != "format"})
     document = write(style)
-    more = {"document": document, "title": document.title, "parameters": address, "tenant": style.tenant}
+    more: ReportContext = {"document": document, "title": document.title, "parameters": address, "tenant": style.tenant}
     return render(request, "ingest/report.html", context | more)
 
 
-def _render_failure(request: HttpRequest, context: dict[str, Any], error: Exception) -> HttpResponse:
+def _render_failure(request: HttpRequest, context: ReportContext, error: Exception) -> HttpResponse:
     """Render the page with the status and message that the API would return for ``error``."""
     response = handle(error, request)
-    more = {"problem": json.loads(response.content)["message"], "tenant": request.GET.get("tenant", "")}
+    more: ReportContext = {"problem": json.loads(response.content)["message"], "tenant": request.GET.get("tenant", "")}
     return render(request, "ingest/report.html", context | more, status=response.status_code)
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Final, NotRequired, TypedDict
 
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
@@ -26,23 +26,33 @@ from ingest.insights.service_stats.scope import read_handler_calls
 from ingest.insights.service_stats.stack_costs import CostKind, stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid, read_points
 from ingest.profiles.call_types import CALL_DURATION, PROFILER_COST, QUERY_DURATION
+from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.process_state import RUNS
 from ingest.text.profiler_cost import NOT_INCLUDED, describe_cost
 from ingest.text.service_lines import SHOW_OUTSIDE
 from ingest.text.units import quantity
 from ingest.time_units import NS_PER_MS
-from ingest.ui.calls import cost_table
-from ingest.ui.charts import shown_time
+from ingest.ui.calls import CallCostTable, cost_table
+from ingest.ui.charts import TimeChartContext, shown_time
 from ingest.ui.checks import checks_tab
 from ingest.ui.dependencies import dependencies_tab
-from ingest.ui.endpoint_table import endpoint_table, query_rows
+from ingest.ui.endpoint_table import EndpointRow, OutsideRow, QueryRow, endpoint_table, query_rows
 from ingest.ui.figures import shown_bytes, shown_duration, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
-from ingest.ui.incidents import incident_notices
-from ingest.ui.line_table import LineTable
-from ingest.ui.memory_extremes import limit_panel, peak_panel
-from ingest.ui.process_state import deaths_tab, recent_deaths, running_panel, stall_notice, worker_panel
-from ingest.ui.releases import releases_tab
+from ingest.ui.incidents import IncidentNotice, incident_notices
+from ingest.ui.line_table import LineTable, LineTableContext
+from ingest.ui.memory_extremes import LimitPanel, PeakPanel, limit_panel, peak_panel
+from ingest.ui.process_state import (
+    DeathList,
+    RunningPanel,
+    StallNotice,
+    deaths_tab,
+    recent_deaths,
+    running_panel,
+    stall_notice,
+    worker_panel,
+)
+from ingest.ui.releases import JudgedRange, releases_tab
 from ingest.ui.runs import is_between_runs, runs_tab
 from ingest.ui.service_frame import FLAME_GRAPH, REPORT, tab_names
 from ingest.ui.service_scope import ServiceScope
@@ -56,20 +66,64 @@ _ALERTS: Final = {"memory": "memory", "deaths": "deaths", "runs": "failures"}
 _COMPARING_TABS: Final = ("overview", "releases", "queries")
 
 
+class OverviewTab(TypedDict, total=False):
+    """The context of ``service/overview.html``. It has the table of endpoints, the table of lines, or both."""
+
+    charts: list[TimeChartContext]
+    workers: list[tuple[str, str]]
+    running: RunningPanel | None
+    incidents: list[IncidentNotice]
+    stalls: StallNotice | None
+    deaths: DeathList | None
+    is_script: bool
+    has_calls: bool
+    has_histogram: bool
+    has_queue: bool
+    has_outgoing: bool
+    has_untimed: bool
+    has_memory: bool
+    main_type: ProfileType
+    profiler_cost: str
+    figure_columns: int
+    endpoints: list[EndpointRow]
+    outside: OutsideRow | None
+    judged: JudgedRange | None
+    total: str
+    costs: CallCostTable | None
+    table: LineTableContext | None
+
+
+class QueriesTab(TypedDict):
+    """The context of ``service/queries.html``."""
+
+    table: LineTableContext | None
+    endpoints: list[QueryRow]
+
+
+class MemoryTab(TypedDict):
+    """The context of ``service/memory.html``."""
+
+    charts: list[TimeChartContext]
+    peak: PeakPanel | None
+    cgroup: LimitPanel | None
+    has_instants: NotRequired[bool]  #: whether the table shows two points in time instead of an average
+    table: NotRequired[LineTableContext | None]
+
+
 @require_safe
 def service(request: HttpRequest) -> HttpResponse:
     """Show one service."""
-    return fleet_page(request, "service", partial(_filled, request))
+    return fleet_page(request, "service", partial(_build_context, request))
 
 
-def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
+def _build_context(request: HttpRequest, page: FleetPage) -> Mapping[str, object]:
     scope = ServiceScope.of(page)
     if scope is None:
         return {}
     scope = replace(scope, service=read_handler_calls(scope, histograms_of=scope.release))
     types = scope.service.types
     is_script = RUNS in types.every and {group.kind for group in scope.service.calls} == {CallKind.RUN}
-    contents: dict[str, Callable[[ServiceScope], dict[str, Any]]] = {
+    contents: dict[str, Callable[[ServiceScope], Mapping[str, object]]] = {
         "overview": partial(_overview, is_script=is_script),
         "runs": runs_tab,
         "releases": releases_tab,
@@ -98,18 +152,18 @@ def _filled(request: HttpRequest, page: FleetPage) -> dict[str, Any]:
     }
 
 
-def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
+def _overview(scope: ServiceScope, is_script: bool) -> OverviewTab:
     """List the endpoints or, for a service whose profiler times no calls, the most expensive lines."""
     reader, kind = scope.page.reader, scope.service.main_type
     stats = CallSummary() if is_script else scope.service.summary(scope.release)
     if "verdicts" in scope.page.given:  # a comparison takes longer than the page, so fleet.js requests it afterwards
-        return endpoint_table(scope, read_outside_work(scope), may_compare=True)
+        return {**OverviewTab(), **endpoint_table(scope, read_outside_work(scope), may_compare=True)}
     charts, (running, workers) = reader.querier.both(
         lambda: [*_charts(scope, is_script), *_memory_chart(scope)], lambda: (running_panel(scope), worker_panel(scope))
     )
-    context: dict[str, Any] = {
-        "charts": [*charts, *workers.get("charts", ())],
-        "workers": workers.get("figures"),
+    context: OverviewTab = {
+        "charts": [*charts, *workers["charts"]],
+        "workers": workers["figures"],
         "running": running,
         "incidents": incident_notices(scope.page, scope.service.name),
         "stalls": stall_notice(scope),
@@ -128,25 +182,26 @@ def _overview(scope: ServiceScope, is_script: bool) -> dict[str, Any]:
     if any(summary.total(Measure.DURATION) for summary in handlers.values()):
         outside = read_outside_work(scope)
         context["figure_columns"] = 4 + 3 * context["has_histogram"] + context["has_queue"] + context["has_outgoing"]
-        return context | endpoint_table(scope, outside) | _outside_lines(scope, outside)
+        return {**context, **endpoint_table(scope, outside), "table": _outside_lines(scope, outside)}
     table = LineTable(scope, scope.now, kind, shown_share, (scope.subject or "Share", scope.baseline_label))
     before = read_shares(reader, scope.before, kind) if scope.before else []
-    return context | {
+    return {
+        **context,
         "total": "" if kind.is_gauge else quantity(scope.service.activity.total, kind.sample_unit),
         "costs": None if is_script else cost_table(scope),
         "table": table.of(read_shares(reader, scope.now, kind), before),
     }
 
 
-def _outside_lines(scope: ServiceScope, outside: OutsideWork | None) -> dict[str, Any]:
+def _outside_lines(scope: ServiceScope, outside: OutsideWork | None) -> LineTableContext | None:
     """List the lines of the work outside calls if the user asks for them, or if that is the service's main work."""
     if outside is None:
-        return {}
+        return None
     if not (is_main_work(scope, outside) or scope.page.given.get("show") == SHOW_OUTSIDE):
-        return {}
+        return None
     titles = scope.subject or "Share", scope.baseline_label
     table = LineTable(scope, outside.selection, scope.service.main_type, shown_share, titles)
-    return {"table": table.of(read_line_shares(scope, outside), read_line_shares(scope, read_baseline_work(scope)))}
+    return table.of(read_line_shares(scope, outside), read_line_shares(scope, read_baseline_work(scope)))
 
 
 def _profiler_cost(scope: ServiceScope) -> str:
@@ -158,7 +213,7 @@ def _profiler_cost(scope: ServiceScope) -> str:
     return f"{sentence} {NOT_INCLUDED}" if sentence else ""
 
 
-def _charts(scope: ServiceScope, is_script: bool) -> Iterator[dict[str, Any]]:
+def _charts(scope: ServiceScope, is_script: bool) -> Iterator[TimeChartContext]:
     charts, kind = scope.charts(), scope.service.main_type
     stats = CallSummary() if is_script else scope.service.summary("")
     if charts is None or kind.is_gauge:
@@ -180,29 +235,29 @@ def _charts(scope: ServiceScope, is_script: bool) -> Iterator[dict[str, Any]]:
         yield from status_charts(scope, scope.whole)
     per_ms = timeline.per_ms(kind)
     if kind.is_cpu_time:
-        yield charts.chart("CPU cores", {"": [one / NS_PER_MS for one in per_ms]})
+        yield charts.chart("CPU cores", {"": [rate / NS_PER_MS for rate in per_ms]})
     else:
         title = f"{kind.sample_type.capitalize()} per second"
         yield charts.chart(title, {"": [1000 * rate for rate in per_ms]}, kind.sample_unit)
 
 
-def _memory_chart(scope: ServiceScope) -> Iterator[dict[str, Any]]:
+def _memory_chart(scope: ServiceScope) -> Iterator[TimeChartContext]:
     charts, types = scope.charts(), scope.service.types
     if charts and types.memory:
         values = read_points(scope.page.reader, scope.whole, types.memory, charts.grid)
         yield charts.chart("Heap in use" if types.memory == types.heap else "Memory", {"": values}, "bytes")
 
 
-def _queries(scope: ServiceScope) -> dict[str, Any]:
+def _queries(scope: ServiceScope) -> QueriesTab:
     durations, counts = read_queries(scope.page.reader, scope.now)
     table = LineTable(scope, scope.now, QUERY_DURATION, shown_duration, ("SQL time", ""))
     return {"table": table.of([*durations, *counts]), "endpoints": query_rows(scope)}
 
 
-def _memory(scope: ServiceScope) -> dict[str, Any]:
+def _memory(scope: ServiceScope) -> MemoryTab:
     """Show the lines that hold memory at the end of the release's period, beside an early point of that period."""
     reader, service, grid = scope.page.reader, scope.service, TimeGrid.of(scope.service)
-    context: dict[str, Any] = {
+    context: MemoryTab = {
         "charts": list(_memory_chart(scope)),
         "peak": peak_panel(scope),
         "cgroup": limit_panel(scope),
@@ -222,4 +277,4 @@ def _memory(scope: ServiceScope) -> dict[str, Any]:
         context["has_instants"] = True
     else:
         titles, now, before = ("Average", ""), stack_costs(reader.stacks(scope.now, heap), CostKind.OTHER), []
-    return context | {"table": LineTable(scope, scope.now, heap, shown_bytes, titles).of(now, before)}
+    return {**context, "table": LineTable(scope, scope.now, heap, shown_bytes, titles).of(now, before)}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from django.http import HttpRequest
 
@@ -31,6 +31,14 @@ REPORT: Final = "report"
 _DEPENDENCY_TYPES: Final = {OUTGOING_CALLS, ADDRESSED_CALLS, DESTINATION_OUTCOMES, TASKS_SENT, QUEUED_CALLS}
 
 
+class ServiceFrame(TypedDict, total=False):
+    """The context of ``service/frame.html``, which is empty if the page has no frame."""
+
+    framed_service: str
+    tab: str
+    tabs: list[tuple[str, str]]  #: names and URLs
+
+
 def tab_names(page: FleetPage, service: str, types: ServiceTypes) -> list[str]:
     """Return the tabs of the service page for which a service has data."""
     has_data = {
@@ -46,7 +54,7 @@ def tab_names(page: FleetPage, service: str, types: ServiceTypes) -> list[str]:
     return [name for name in has_data if has_data[name]]
 
 
-def frame_context(request: HttpRequest, tab: str) -> dict[str, Any]:
+def frame_context(request: HttpRequest, tab: str) -> ServiceFrame:
     """Return the context of ``service/frame.html`` for a page whose parameter ``service`` names a service.
 
     Without that parameter, or if the service cannot be read, the page has no frame.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from datetime import datetime
+from typing import TypedDict
 
 from ingest.insights.service_stats.baselines import BEFORE, baselines_of, period_baseline
 from ingest.insights.service_stats.scope import ComparedService, read_compared
@@ -15,7 +16,25 @@ from ingest.querier.types import Selection
 from ingest.ui.charts import TimeCharts
 from ingest.ui.figures import as_datetime
 from ingest.ui.fleet import FleetPage
-from ingest.ui.services import service_figures
+from ingest.ui.services import ServiceFigures, service_figures
+
+
+class ServiceContext(TypedDict):
+    """The context of ``service/base.html``."""
+
+    service: ServiceFigures
+    service_address: str
+    selector: str
+    release: str
+    releases: list[str]
+    baseline: str
+    baseline_label: str
+    baseline_name: str
+    is_release_baseline: bool
+    subject: str
+    baselines: list[tuple[str, str]]  #: the names and titles of the choices
+    since: datetime
+    until: datetime
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,7 +89,7 @@ class ServiceScope(ComparedService):
                 marks = [*marks, (self.whole.start_ms, self.subject)]
         return TimeCharts(grid, marks) if grid.steps > 2 else None
 
-    def context(self) -> dict[str, Any]:
+    def context(self) -> ServiceContext:
         """Return the context of ``service/base.html``."""
         names = [period.name for period in self.service.activity.releases]
         releases = {name: name for name in (*names, self.baseline_release) if name not in ("", self.release)}

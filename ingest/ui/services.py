@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from datetime import datetime
+from typing import Final, TypedDict
 
 import numpy as np
 from numpy.typing import NDArray
@@ -32,7 +33,50 @@ _ORDERS: Final[dict[str, Callable[[ServiceSummary, Pulse], float | None]]] = {
 }
 
 
-def service_table(page: FleetPage, troubled: Sequence[str]) -> dict[str, Any]:
+class ServiceFigures(TypedDict):
+    """The figures that the home page and the service page share."""
+
+    figures: dict[str, str]  #: see :func:`call_figures`
+    is_failing: bool
+    rate: str
+    cores: str
+    memory: str
+    is_heap: bool
+    last_seen: datetime | None  #: None while the service runs
+    withdrawn: str  #: the release that was rolled back, if any
+    released: datetime | None
+
+
+class ServiceRow(ServiceFigures):
+    """One row of the table of services."""
+
+    age: str  #: of the last upload, if uploads have stopped
+    wall_threads: str
+    name: str
+    release: str
+    text: str  #: what the filter searches
+    is_hidden: bool
+    address: str
+    release_address: str
+    memory_address: str
+    trends: dict[str, str]  #: SVG paths by column
+
+
+class ServiceTable(TypedDict):
+    """The table of services in ``home.html``."""
+
+    rows: list[ServiceRow]
+    young: list[ServiceRow]  #: those whose release has no verdict yet
+    has_calls: bool
+    has_stale_rows: bool
+    has_wall_time: bool
+    recent_minutes: int | None  #: None if the figures cover the whole range
+    order: str
+    size: str  #: the view box of the sparklines
+    week_address: str
+
+
+def service_table(page: FleetPage, troubled: Sequence[str]) -> ServiceTable:
     """Return the context of the table. Unless the user sorts it, the ``troubled`` services come first, in order."""
     reader, sel, is_live = page.reader, page.selection, page.given.get("until", "now") == "now"
     services, read_pulses = read_services(reader, sel), read_recent if is_live else read_averages
@@ -60,12 +104,12 @@ def service_table(page: FleetPage, troubled: Sequence[str]) -> dict[str, Any]:
     }
 
 
-def service_figures(service: ServiceSummary, release: str, pulse: Pulse | None = None) -> dict[str, Any]:
+def service_figures(service: ServiceSummary, release: str, pulse: Pulse | None = None) -> ServiceFigures:
     """Format the figures that the home page and the service page share. By default, they cover the whole range."""
     pulse = pulse or Pulse.of_range(service, release)
     rollback = service.current.rollback
     return {
-        **call_figures(pulse.calls),
+        "figures": call_figures(pulse.calls),
         "is_failing": bool(pulse.calls.total(Measure.FAILURES)),
         "rate": shown_rate(pulse.calls_per_second),
         "cores": shown_cores(pulse.cores),
@@ -77,11 +121,15 @@ def service_figures(service: ServiceSummary, release: str, pulse: Pulse | None =
     }
 
 
-def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends) -> dict[str, Any]:
+def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends) -> ServiceRow:
     text = f"{service.name} {service.current.value}"
+    figures, age = service_figures(service, service.current.value, pulse), ""
+    if pulse.last_upload_ms is not None:
+        figures["last_seen"] = as_datetime(pulse.last_upload_ms)
+        age = shown_age(page.selection.end_ms - pulse.last_upload_ms)
     return {
-        **service_figures(service, service.current.value, pulse),
-        **_staleness(page, pulse),
+        **figures,
+        "age": age,
         "wall_threads": "" if pulse.wall_threads is None else shown_cores(pulse.wall_threads),
         "name": service.name,
         "release": service.current.value,
@@ -97,13 +145,6 @@ def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends)
             "cpu": _sparkline(trends.cpu),
         },
     }
-
-
-def _staleness(page: FleetPage, pulse: Pulse) -> dict[str, Any]:
-    if pulse.last_upload_ms is None:
-        return {}
-    age_ms = page.selection.end_ms - pulse.last_upload_ms
-    return {"last_seen": as_datetime(pulse.last_upload_ms), "age": shown_age(age_ms)}
 
 
 def _is_young(service: ServiceSummary) -> bool:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from ingest.insights.calls.arrays import F64
 from ingest.insights.service_stats.outcomes import read_outcome_steps
 from ingest.profiles.call_types import CALL_OUTCOMES
 from ingest.profiles.outcomes import CallOutcome, StatusClass, explained
 from ingest.querier.types import Selection
+from ingest.ui.charts import TimeChartContext
 from ingest.ui.figures import shown_number
 from ingest.ui.service_scope import ServiceScope
 
@@ -16,7 +17,7 @@ _MAX_LINES: Final = 5
 _MAX_TOTALS: Final = 8
 
 
-def status_charts(scope: ServiceScope, sel: Selection) -> list[dict[str, Any]]:
+def status_charts(scope: ServiceScope, sel: Selection) -> list[TimeChartContext]:
     """Chart the share of each status, in one query. There is no chart if it would only repeat that of failures."""
     if CALL_OUTCOMES not in scope.service.types.every or (charts := scope.charts()) is None:
         return []
@@ -38,7 +39,7 @@ def status_charts(scope: ServiceScope, sel: Selection) -> list[dict[str, Any]]:
         (f"{_name(outcome)} {explained(outcome.reason)}".rstrip(), shown_number(int(row.sum())))
         for outcome, row in outcomes[:_MAX_TOTALS]
     ]
-    return [charts.chart("Statuses", shares, "share") | {"totals": totals}]
+    return [{**charts.chart("Statuses", shares, "share"), "totals": totals}]
 
 
 def _name(outcome: CallOutcome) -> str:

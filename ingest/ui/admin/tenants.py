@@ -14,6 +14,7 @@ from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.template.loader import render_to_string
 from django.template.response import TemplateResponse
 from django.urls import path, reverse
+from django.utils import timezone
 from django.utils.html import format_html
 from unfold.decorators import action, display
 
@@ -140,7 +141,8 @@ class TenantAdmin(EditableAdmin):
     def effective_limits(self, tenant: Tenant) -> str:
         """Return a table of all limits: default, override, effective value, usage."""
         rows = shown_limits(tenant, datetime.now(UTC), get_limits(tenant.name), _used_of(tenant.name))
-        return render_to_string("ingest/admin/limits_table.html", {"rows": rows})
+        context = {"rows": rows, "time_zone": timezone.get_current_timezone_name()}
+        return render_to_string("ingest/admin/limits_table.html", context)
 
     @display(description="")
     def changes(self, tenant: Tenant) -> str:
