@@ -13,6 +13,7 @@ from django.test import Client
 from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
 from tests.support.site.openapi_check import problems_of
+from tests.support.site.strict_templates import recording_missing_variables
 from tests.support.site.upload_times import MemoryUploadTimes
 
 
@@ -37,3 +38,11 @@ def _responses_match_the_schema(monkeypatch: pytest.MonkeyPatch) -> None:
         return response
 
     monkeypatch.setattr(Client, "request", request)
+
+
+@pytest.fixture(autouse=True)
+def _templates_lack_no_variable() -> Iterator[None]:
+    """Fail a test in which a page uses a variable that its context does not have."""
+    with recording_missing_variables() as missing:
+        yield
+    assert not missing, "\n".join(sorted(missing))
