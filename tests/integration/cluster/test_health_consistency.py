@@ -56,7 +56,8 @@ FAULTS: dict[str, tuple[Fault, str, str, str, set[int]]] = {
     ),
     "the database is away": (
         lambda cluster: displaced(cluster, "phlareweb.sqlite3", Path.mkdir), "all", "none",
-        "The database does not respond. Start it, or correct PHLARE_DATABASE_URL.", set(),
+        "The database does not respond. If /status names a lock, wait for its session or end it. "
+        "Otherwise start the database, or correct PHLARE_DATABASE_URL.", set(),
     ),
     "Redis is away": (
         lambda cluster: cluster.halted("redis"), "none", "none",

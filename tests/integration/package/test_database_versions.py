@@ -106,4 +106,5 @@ def test_commands_and_processes_stop_if_the_database_needs_a_later_release(tmp_p
     ):
         ended = launcher.run(arguments, environment | {"PHLARE_ROLE": role})
         assert ended.returncode == 1, arguments
-        assert ended.stderr.startswith("The database needs phlareweb 10.0.0 or later"), ended.stderr
+        last_line = ended.stderr.splitlines()[-1]  # commands first note that no server has used this database
+        assert last_line.startswith("The database needs phlareweb 10.0.0 or later"), ended.stderr
