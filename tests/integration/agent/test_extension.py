@@ -118,7 +118,9 @@ def test_tasks_have_their_latest_name_and_the_wall_time_for_which_their_call_awa
     assert receiver.cpu_seconds("rename_itself", task="import-_") > 0.02
     assert receiver.cpu_seconds("get_renamed", task="export") > 0.02
     duration_ns = receiver.total("duration", __name__="calls")
-    assert receiver.total("wall", task="all") == receiver.total("wall", __name__="call_samples") == duration_ns
+    assert receiver.total("wall", __name__="call_samples") == duration_ns
+    # The first samples of so long a call are sent before its duration is known, so they are not scaled to it.
+    assert receiver.total("wall", task="all") == pytest.approx(duration_ns, rel=0.1)
     for function in ("in_generator", "in_context_manager", "in_awaitable"):
         assert receiver.total("wall", function, task="all") == pytest.approx(duration_ns / 3, rel=0.3), function
 
