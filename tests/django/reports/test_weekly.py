@@ -18,6 +18,7 @@ from ingest.insights.reports.weekly import CLAIM_MS, DELAY_MS, WeeklyReports
 from ingest.insights.service_stats.usage import Period
 from ingest.jobs.reports import send_weekly
 from ingest.models import BlockRecord
+from ingest.operations.duties import Duty, enabled_duties
 from ingest.querier.types import UnavailableError
 from ingest.time_units import MS_PER_WEEK
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
@@ -96,10 +97,12 @@ def test_a_report_that_cannot_be_built_is_built_later(settings: Any) -> None:
     assert notifications(script) == [("a", END_MS), ("b", END_MS)]
 
 
-def test_weekly_reports_can_be_disabled(settings: Any) -> None:
-    with chat(settings, TAKEN, weekly_report=False) as (script, _):
-        send_weekly(MONDAY_MS)
-    assert script.requests == []
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_weekly_reports_can_be_disabled_apart_from_release_messages(settings: Any, is_enabled: bool) -> None:
+    with chat(settings, TAKEN, weekly_report=is_enabled):
+        jobs_that_run = enabled_duties(settings.INGEST)
+    assert Duty.RELEASE_MESSAGES in jobs_that_run
+    assert (Duty.WEEKLY_REPORT in jobs_that_run) == is_enabled
 
 
 def test_only_one_worker_builds_a_report_at_a_time() -> None:
