@@ -45,7 +45,7 @@ class RemovalError(Exception):
 
 
 def count_stored(tenant: str, tombstone: ProfileDeletion | None = None) -> dict[str, int]:
-    """Return what the database, the bucket and Redis have of a tenant: counts by description, without zeros."""
+    """Count a tenant's items in the database, the bucket and Redis, by description. Counts of zero are omitted."""
     counts = tenant_purge.count_stored(blocks_bucket(), tenant, tombstone)
     redis_keys = len(keys_of_tenant(get_redis(), tenant))
     return counts | ({"keys in Redis": redis_keys} if redis_keys else {})

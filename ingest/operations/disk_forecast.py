@@ -88,7 +88,7 @@ class DiskForecast:
 
 
 def advice_for(forecasts: Sequence[DiskForecast]) -> str:
-    """Return what to do if a disk is urgent, and otherwise an empty string. Only a local bucket has a forecast."""
+    """Return the advice for an urgent disk, and otherwise an empty string. Only a local bucket has a forecast."""
     urgent = [forecast.name for forecast in forecasts if forecast.is_urgent]
     if BUCKET_DISK in urgent:
         return f"The bucket's disk is running out of space. Delete foreign files, or enlarge it. {_BUCKET_ADVICE}"

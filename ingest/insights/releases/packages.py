@@ -59,7 +59,7 @@ def read_profilers(querier: Querier, log: QueryLog, sel: Selection) -> frozenset
 
 
 def read_version_changes(querier: Querier, log: QueryLog, left: Selection | None, right: Selection) -> VersionChanges:
-    """Return what a table of lines must know about its baseline ``left``, if it has one."""
+    """Return the package upgrades since the baseline ``left``, and a warning if the profilers' waits differ."""
     if left is None:
         return VersionChanges()
     packages = Packages(querier, log, left, right)

@@ -50,7 +50,7 @@ def run_in_shell(script: str, folder: Path, variables: Mapping[str, str]) -> str
 
 
 def observe(cluster: Cluster, token: str, until_ms: int) -> list[object]:
-    """Return what a client and an operator see of an installation."""
+    """Return the installation's state, as clients and operators can read it."""
     client = Sender(cluster, {"Authorization": f"Bearer {token}"})
     span = urlencode({"from": until_ms - 3_600_000, "until": until_ms})
     paths = (f"/api/v1/labels/service_name/values?{span}", "/api/v1/deletions", "/prometheus/config/v1/rules")

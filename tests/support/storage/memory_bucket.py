@@ -76,7 +76,7 @@ class MemoryBucket:
             self.objects.pop(key, None)
 
     def _rank(self, key: str) -> Sequence[str]:
-        """Return what determines a key's position in listings."""
+        """Return the sort key of an object in listings."""
         return key
 
     @contextmanager

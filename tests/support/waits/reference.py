@@ -94,7 +94,10 @@ def _awaiting(awaited: Any) -> Iterator[FrameType]:
 
 
 def _position() -> Position | None:
-    """Return what is running. A callback stands for what scheduled it, and one of a timer or socket for nothing."""
+    """Return the position of the running task or thread.
+
+    In a callback, return the position that scheduled it. That is None for the callback of a timer or a socket.
+    """
     if _state.is_in_loop and _state.task is None:
         return _state.cause
     actor = _state.task or _state.actor
