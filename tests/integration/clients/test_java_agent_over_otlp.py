@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 
 #: In this mode the agent sends neither its application's name nor its labels, and logs a warning.
 SERVICE = "unknown_service"
-TYPE = "itimer:itimer:ns:itimer:ns"
+TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 SETTINGS = {"FORMAT": "otlp", "UPLOAD_INTERVAL": "3s", "PROFILER_EVENT": "itimer", "LOG_LEVEL": "error"}
 
 
