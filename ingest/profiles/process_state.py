@@ -48,6 +48,8 @@ TRANSIENT: Final = "transient"
 
 #: The leaf frame of a call that failed because its process ended is this prefix and the ending.
 ENDED_PREFIX: Final = "process ended: "
+#: The innermost frame of a crash whose own stack is unknown. The process may have left the other frames since.
+EARLIER_SAMPLE: Final = "[sampled before the crash]"
 OUT_OF_MEMORY: Final = "out of memory"
 TIMED_OUT: Final = "timed out"
 _ORDERLY_ENDINGS: Final = frozenset(

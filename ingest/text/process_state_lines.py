@@ -36,7 +36,9 @@ def death_lines(document: _Document) -> Iterator[str]:
         process = " ".join(filter(None, (death["service"], death["process"]["title"])))
         cause = ", ".join(filter(None, (death["cause"], death.get("exception"))))  # older servers send none
         yield f"{_time(death['time_ms'])} {process}: {cause}"
-        yield f"  last {_position(death['stack'])}"
+        is_earlier_sample = death["stack"].get("is_earlier_sample")  # older servers send none
+        lead = "crashed at an unknown line; last sampled" if is_earlier_sample else "last"
+        yield f"  {lead} {_position(death['stack'])}"
         yield from _frames(death["stack"])
         yield f"  {counted(death['running_calls'], 'running call')}"
         for calls in death["calls"]:

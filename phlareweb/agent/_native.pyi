@@ -157,6 +157,9 @@ def hook_fatal_signals() -> None:
 def hook_exit() -> bool:
     """Prepare :func:`send_exit_status`; return whether the C library passes the status to exit handlers."""
 
+def hook_kills(kill: object, killpg: object, on_kill: Callable[[int], None], /) -> None:
+    """Call ``on_kill`` before these built-in functions send SIGKILL, with the pid or the negated process group."""
+
 def send_exit_status(connection: int, timeout_ms: int, /) -> None:
     """When the process exits, send its status as one byte and wait for a response. Takes over the descriptor."""
 

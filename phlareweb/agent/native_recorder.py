@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posix
 import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
@@ -108,6 +109,7 @@ class NativeRecorder(Recorder):
             describe_templates()
             self._import_hooks.register(spans.MODULE, lambda _module: _native.expect_spans())
             install_hooks(self._config, self._import_hooks)
+            _native.hook_kills(posix.kill, posix.killpg, self._channel.report_kill)
             if _native.hook_exit():
                 self.send_exit_status = _native.send_exit_status
         self._watches_asyncio = False

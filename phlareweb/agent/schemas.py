@@ -124,6 +124,8 @@ NOT_SAMPLED: Frame = ("[not sampled]", "", 0)
 BETWEEN_SAMPLES: Stack = (NOT_SAMPLED, ("[between samples]", "", 0))
 SURPLUS: Frame = ("[surplus]", "", 0)
 OTHER_RESIDENT: Frame = ("[resident memory without a stack]", "", 0)
+#: The innermost frame of a crash whose own stack is unknown. The process may have left the other frames since.
+EARLIER_SAMPLE: Frame = ("[sampled before the crash]", "", 0)
 TRUNCATED: Frame = ("[truncated]", "", 0)
 WAITING_FOR_GIL: Frame = ("[waiting for the GIL]", "", 0)
 

@@ -59,6 +59,9 @@ class CodeStackResponse(serializers.Serializer):
     line = CodeLineResponse(allow_null=True, help_text="The innermost line of application code, or else of any code.")
     text = serializers.CharField(help_text="The source text of that line, if it was sent.")
     frames = CodeLineResponse(many=True, help_text="Innermost first.")
+    is_earlier_sample = serializers.BooleanField(
+        help_text="True if the stack of a crash is unknown, and this is the last sample before it."
+    )
 
 
 class RunningLineResponse(serializers.Serializer):

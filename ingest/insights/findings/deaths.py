@@ -55,7 +55,7 @@ def read_death_cause(reader: ProcessStateReader, sel: Selection, death: Death, s
     """
     host = "" if death.cause == TIMED_OUT else host_of(death.process)  # a timeout is the fault of one call
     is_memory = death.cause == OUT_OF_MEMORY or stack.exception == "MemoryError"
-    cause = Cause(site=stack.site, exception=stack.exception, ending=death.cause, host=host, is_memory=is_memory)
+    cause = Cause(site=stack.crash_site, exception=stack.exception, ending=death.cause, host=host, is_memory=is_memory)
     if death.cause not in _KILLS:
         return cause
     if (growth := read_last_growth(reader, sel, death)) is None:
@@ -74,6 +74,9 @@ def _finding(reader: ProcessStateReader, sel: Selection, deaths: Sequence[Death]
     if (line := stack.title) and stack.exception:
         line = f"{stack.exception} in {line}"
         sentences.append(f"It raised {line}.")
+    elif stack.is_earlier_sample:
+        sentences.append(f"The line of the crash is unknown; the last sample before it was in {line}.")
+        line = ""
     elif line:
         sentences.append(f"It was last in {line}{f', serving {death.handler.title}' if death.handler else ''}.")
     origin = msgspec.structs.replace(read_death_cause(reader, sel, death, stack), ending="")  # ``change`` has it

@@ -209,7 +209,7 @@ def _cause(reader: ProcessStateReader, sel: Selection, crash: Crash) -> Cause:
                 reader, sel, replace(death, process=crash.process), read_last_stack(reader, sel, death)
             )
     for failure in reader.stacks(upload, FAILURES):
-        cause = Cause.of_failure(failure.stack.site, failure.leaf.removeprefix(ENDED_PREFIX))
+        cause = Cause.of_failure(failure.stack.crash_site, failure.leaf.removeprefix(ENDED_PREFIX))
         return msgspec.structs.replace(cause, host=host_of(crash.process))
     return Cause()
 

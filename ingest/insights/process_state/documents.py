@@ -143,4 +143,9 @@ def _process(labels: Labels) -> Document:
 
 def _stack(stack: CodeStack) -> Document:
     line = None if stack.site == NO_SITE else stack.site._asdict()
-    return {"line": line, "text": stack.text, "frames": [frame._asdict() for frame in stack.frames]}
+    return {
+        "line": line,
+        "text": stack.text,
+        "frames": [frame._asdict() for frame in stack.frames],
+        "is_earlier_sample": stack.is_earlier_sample,
+    }

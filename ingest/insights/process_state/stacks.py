@@ -8,6 +8,7 @@ from typing import Final
 
 import numpy as np
 
+from ingest.profiles.process_state import EARLIER_SAMPLE
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, nearest_own, node_sites
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.source_listings import listings_of_function
@@ -30,6 +31,16 @@ class CodeStack:
         return next(
             (frame.function for frame in self.frames[:1] if not frame.file and frame.function.isidentifier()), ""
         )
+
+    @property
+    def is_earlier_sample(self) -> bool:
+        """For the stack of a crash: whether it is only the last sample, so that its line may be innocent."""
+        return bool(self.frames) and self.frames[0].function == EARLIER_SAMPLE
+
+    @property
+    def crash_site(self) -> CallSite:
+        """For the stack of a crash: the line to blame, or ``NO_SITE``."""
+        return NO_SITE if self.is_earlier_sample else self.site
 
     @property
     def title(self) -> str:

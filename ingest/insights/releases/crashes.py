@@ -59,8 +59,8 @@ def with_crashes(
 def _read_crashes(reader: ProcessStateReader, sel: Selection) -> Crashes | None:
     if deaths := read_deaths(reader, sel):
         stack = read_last_stack(reader, sel, deaths[0])
-        return Crashes(len(deaths), stack.exception or deaths[0].cause, stack.site.position)
+        return Crashes(len(deaths), stack.exception or deaths[0].cause, stack.crash_site.position)
     # A server that fails at an import may look like a script. An exit status alone can be a script's result.
     if runs := [run for run in read_runs(reader, sel) if run.failure and not run.failure.startswith("exit status")]:
-        return Crashes(len(runs), runs[0].failure, read_failure_stack(reader, sel, runs[0]).site.position)
+        return Crashes(len(runs), runs[0].failure, read_failure_stack(reader, sel, runs[0]).crash_site.position)
     return None

@@ -157,6 +157,14 @@ class Channel:
         """Notify the uploader that a worker is about to be ended, and wait until it has read the worker's calls."""
         self._request(self._message(Request.NOTHING, timed_out_pid=pid), _TIMEOUT_REPORT_SECONDS)
 
+    def report_kill(self, target: int) -> None:
+        """Notify the uploader that this process is about to kill another one, or the process group ``-target``.
+
+        A pool also kills a worker that has just died, which must not hide that death.
+        """
+        if target < 0 or (target != _getpid() and _has_memory(target)):
+            self._request(self._message(Request.NOTHING, kill_target=target), 0)
+
     def close(self, status: int | None = None, exception: Stack = ()) -> None:
         """Notify the uploader that this process is exiting. ``Ending`` describes the arguments.
 
@@ -170,7 +178,7 @@ class Channel:
     def close_later(self, send_exit_status: Callable[[int, int], None], exception: Stack) -> None:
         """Like :meth:`close`, but ``_native.send_exit_status`` completes the message and waits for the upload."""
         with suppress(Exception):
-            memory = _read_own_file("smaps_rollup"), _read_own_file("status")
+            memory = _read_proc_file("self/smaps_rollup"), _read_proc_file("self/status")
             message = self._message(
                 Request.EXIT, exit_status=protocol.STATUS_FOLLOWS, exception=exception, last_memory=memory
             )
@@ -260,10 +268,15 @@ class Channel:
             os.waitpid(child, 0)
 
 
-def _read_own_file(name: str) -> bytes:
-    """Return a short file of ``/proc/self``, or nothing if it cannot be read."""
+def _has_memory(pid: int) -> bool:
+    """Return whether a process exists and is not exiting. It releases its memory before its parent can notice."""
+    return _read_proc_file(f"{pid}/statm").partition(b" ")[0] not in (b"", b"0")
+
+
+def _read_proc_file(name: str) -> bytes:
+    """Return a short file below ``/proc``, or nothing if it cannot be read."""
     with suppress_own(OSError), ExitStack() as stack:
-        stack.callback(_close, file := _open(f"/proc/self/{name}", os.O_RDONLY))
+        stack.callback(_close, file := _open(f"/proc/{name}", os.O_RDONLY))
         return _read(file, 1 << 16)
     return b""
 

@@ -11,10 +11,12 @@ from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.call_profiles import split_reason
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
 from phlareweb.agent.delivery.running_calls import RunningCall
-from phlareweb.agent.schemas import STREAM_KIND, SampleKey
+from phlareweb.agent.schemas import EARLIER_SAMPLE, STREAM_KIND, SampleKey
 
 #: The signals with which a user or a supervisor asks a process to end, and SIGPIPE, with which its reader does.
 _STOP_SIGNALS = ("SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGPIPE")
+#: The signals that a process causes itself, at one instruction.
+_CRASH_SIGNALS = ("SIGSEGV", "SIGBUS", "SIGILL", "SIGFPE", "SIGABRT")
 #: Celery's workers exit with 15 when they are stopped and with 155 when they are recycled, and uWSGI's with 17 and 30.
 #: By the shell's convention, 130 and 143 follow SIGINT and SIGTERM.
 _ORDERLY_WORKER_STATUSES = (0, 15, 17, 30, 130, 143, 155)
@@ -28,6 +30,7 @@ class Ending(NamedTuple):
     is_announced: bool = False  #: the process ran its exit handlers
     exception: Stack = ()  #: the class and the traceback of the exception that ended it
     is_timed_out: bool = False  #: its master ended it for exceeding a time limit
+    is_cleanup: bool = False  #: its own program killed it, and it was no server's worker
 
     @property
     def name(self) -> str:
@@ -46,6 +49,11 @@ class Ending(NamedTuple):
         return self.status is not None and self.status < 0 and _signal_name(-self.status) in _STOP_SIGNALS
 
     @property
+    def is_crash(self) -> bool:
+        """Whether a fault in the process's own code raised the signal that ended it."""
+        return self.name.removeprefix("signal ") in _CRASH_SIGNALS
+
+    @property
     def is_success(self) -> bool:
         """Whether the process ended by itself, without a known failure."""
         return self.is_announced and not self.status and not self.exception
@@ -57,6 +65,8 @@ class Ending(NamedTuple):
         """
         if self.is_out_of_memory or self.is_timed_out:
             return True
+        if self.is_cleanup:
+            return False
         if self.status is None and self.exception:
             return fails_as_death
         if self.status is None:  # an idle worker that was stopped looks like one that was killed
@@ -98,6 +108,11 @@ def likely_cause(ending: Ending, running: Sequence[RunningCall], last: LastStack
         return split_reason(ending.exception)[0], ()
     if last.crashed is not None:
         return last.crashed
+    stack, labels = _last_sample(running, last)
+    return (EARLIER_SAMPLE, *stack) if stack and ending.is_crash else stack, labels
+
+
+def _last_sample(running: Sequence[RunningCall], last: LastStacks) -> SampleKey:
     if running:
         oldest = min(running, key=lambda call: (STREAM_KIND in call.labels, call.start_ns))
         return oldest.stack, oldest.labels

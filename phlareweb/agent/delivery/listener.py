@@ -74,15 +74,15 @@ class MessageListener:
             for connection in connections:
                 yield from self._read(connection)
             self._accept()
-            if self._buffers.keys() <= set(connections):  # `has_unread_message` also accepts connections
+            if self._buffers.keys() <= set(connections):  # `unread_senders` also accepts connections
                 return
 
-    def has_unread_message(self, pid: int) -> bool:
-        """Return whether the given process has sent something that :meth:`receive` has yet to read."""
+    def unread_senders(self) -> set[int]:
+        """Return the processes that have sent something that :meth:`receive` has yet to read."""
         while self._accept():
             pass
         readable = {key.fileobj for key, _ in self._selector.select(0)}
-        return any(connection in readable and peer_pid(connection) == pid for connection in self._buffers)
+        return {peer_pid(connection) for connection in self._buffers if connection in readable}
 
     def drain_and_close(self) -> Iterator[Envelope]:
         """Reject new connections, yield the messages that have arrived, and free the address for another uploader."""

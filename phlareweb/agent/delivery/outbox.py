@@ -197,8 +197,10 @@ class Outbox:
         running = dict(enumerate(_surely_running(process, ending))) if log is None else log.running_calls()
         calls = list(running.values())
         fails_streams = ending.is_death(True, calls)
+        # Without the crash's own stack, a failure would blame the line of an earlier sample.
+        is_line_unknown = ending.is_crash and not (log is not None and log.fatal_signal)
         failures = {
-            key: ending.failure(call.stack)
+            key: ending.failure(() if is_line_unknown else call.stack)
             for key, call in running.items()
             if fails_streams or schemas.STREAM_KIND not in call.labels
         }

@@ -69,9 +69,11 @@ class ProfiledProcess:
     is_stopping: bool = False  #: its last heartbeat has reported a stop
     worker_death_ns: int | None = None  #: when one of its descendants last died
     timed_out_calls: list[RunningCall] | None = None  #: its calls when its master timed it out
+    is_killed_by_program: bool = False  #: another process of its program has sent it SIGKILL, as a pool does
     has_called_exec: bool = False
     is_removed: bool = False
     stack_address: int = 0  #: see ``ProcessState``
+    group: int = 0  #: its process group when it was last seen running
     state: ProcessState | None = None  #: as of the table's last check
     measured: tuple[int, ProcessState] | None = None  #: the time and the state of the last measurement
     next_port_search_ns: int = 0
@@ -153,16 +155,23 @@ class ProfiledProcess:
         """Return how the process has ended, if it did so without a last message."""
         crash = 0 if self.log is None else self.log.fatal_signal  # uWSGI turns it into the exit status 1
         status = -crash or self.exit_watch.status()
-        may_be_victim = status in (None, -signal.SIGKILL)
-        return Ending(status, may_be_victim and self.cgroup is not None and self.cgroup.claim_kill(time.monotonic()))
+        if status not in (None, -signal.SIGKILL):
+            return Ending(status)
+        if self.is_killed_by_program:
+            return Ending(-signal.SIGKILL, is_cleanup=not (self.serves_calls() or self.message.is_server))
+        return Ending(status, self.cgroup is not None and self.cgroup.claim_kill(time.monotonic()))
+
+    def serves_calls(self) -> bool:
+        """Return whether it has served a call, or is in its first."""
+        return self.has_served_calls or bool(self.running_calls())
 
 
 class ProcessTable:
     """The processes that are being profiled."""
 
-    def __init__(self, host: Mapping[str, str], slots: ProcessSlots, has_unread_message: Callable[[int], bool]) -> None:
+    def __init__(self, host: Mapping[str, str], slots: ProcessSlots, unread_senders: Callable[[], set[int]]) -> None:
         self._host, self._slots = host, slots
-        self._has_unread_message = has_unread_message  #: takes a pid
+        self._unread_senders = unread_senders
         self._by_pid: dict[int, ProfiledProcess] = {}
         self._cgroups: dict[str, MemoryCgroup | None] = {}  #: by the content of ``/proc/<pid>/cgroup``
         #: Must remove a process that has ended without a last message, or has called exec. It then has no ending.
@@ -182,12 +191,15 @@ class ProcessTable:
         process = self._by_pid.get(message.pid) or self._add(message, source)
         state = process_state(message.pid)
         process.stack_address, process.has_called_exec = state.stack_address if state else 0, False
+        process.group = state.group if state else process.group
         if message.run is not None and process.ancestor is None:
             process.run = Run(message.run[0], message.pid, message.run[1])
         if message.is_server:
             process.root.activity = process.root.activity or "idle"
         if (worker := self._by_pid.get(message.timed_out_pid)) is not None and worker.root is process.root:
             worker.timed_out_calls = worker.running_calls()
+        if message.kill_target:
+            self._note_kill(process, message.kill_target)
         if service not in process.slots:
             in_use = {other.slots[service] for other in self._by_pid.values() if service in other.slots}
             process.slots[service] = self._slots.acquire(service, in_use)
@@ -211,9 +223,10 @@ class ProcessTable:
         ended: set[int] = set()
         for pid, process in reversed(list(self._by_pid.items())):  # a run includes its children, so it ends last
             state = process.state = process_state(pid)
+            process.group = state.group if state else process.group
             if state is None or state.start_time != process.start_time:
                 ended.add(pid)
-                if not self._has_unread_message(pid):  # otherwise that message may say how it has ended
+                if not self._may_be_explained_by_message(process):
                     self.on_gone(process, None if process.has_called_exec else process.ending())
             elif process.has_called_exec or (
                 process.stack_address and state.stack_address not in (0, process.stack_address)
@@ -270,6 +283,23 @@ class ProcessTable:
                 process.run.close()
         self._expire_measurements()
         return self._by_pid.setdefault(pid, process)
+
+    def _note_kill(self, killer: ProfiledProcess, target: int) -> None:
+        """Mark the processes of the same program that ``target`` selects, as in kill(2)."""
+        is_master = killer.message.is_server and not killer.serves_calls()
+        if is_master:  # it kills a worker only if that has failed to start, to respond or to stop
+            return
+        for pid, process in self._by_pid.items():
+            is_relative = process.root is killer.root and process not in (killer, killer.root)
+            if is_relative and target == (pid if target > 0 else -process.group):
+                process.is_killed_by_program = True
+
+    def _may_be_explained_by_message(self, ended: ProfiledProcess) -> bool:
+        """Return whether an unread message may say how a process has ended: its own, or that of its killer."""
+        senders = self._unread_senders()
+        if ended.root is ended:
+            return ended.message.pid in senders
+        return any(self._by_pid[pid].root is ended.root for pid in senders & self._by_pid.keys())
 
     def _expire_measurements(self) -> None:
         """A process that starts or ends changes the others' shares of their common pages."""

@@ -22,6 +22,7 @@ class ProcessState(NamedTuple):
     stack_address: int  #: changes at exec; 0 while the process is exiting, or if it may not be inspected
     resident_bytes: int
     faulted_bytes: int  #: the pages of all its page faults so far, including copies of shared pages
+    group: int  #: its process group
 
 
 def read_file(pid: int, name: str) -> bytes:
@@ -64,7 +65,7 @@ def process_state(pid: int) -> ProcessState | None:
     if not fields or fields[0] in (b"Z", b"X"):
         return None
     page, faults = os.sysconf("SC_PAGE_SIZE"), int(fields[7]) + int(fields[9])
-    return ProcessState(int(fields[19]), int(fields[25]), int(fields[21]) * page, faults * page)
+    return ProcessState(int(fields[19]), int(fields[25]), int(fields[21]) * page, faults * page, int(fields[2]))
 
 
 def listens_on_tcp(pid: int) -> bool:

@@ -26,7 +26,7 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, Stack
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-7-"
+ADDRESS_PREFIX = "phlare-uploader-8-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
 #: ``phlare run`` passes the project's folder in this variable, so that all processes find the same git commit.
@@ -114,6 +114,7 @@ class ProcessMessage(NamedTuple):
     #: The name of the process's worker pool, and how many calls the process can run at once. None if that is unknown.
     pool: tuple[str, int] | None = None
     timed_out_pid: int = 0  #: a worker that the sender is about to end, because it has exceeded a time limit
+    kill_target: int = 0  #: a process to which the sender is about to send SIGKILL, or a negated process group
     is_stopping: bool = False  #: a signal has asked the server to stop
 
 

@@ -62,7 +62,7 @@ class Uploader:
         self._listener, self._reporter = listener, reporter
         self._run = reporter.options if isinstance(reporter, RunReporter) else None
         self._slots = ProcessSlots()
-        self._processes = ProcessTable(host, self._slots, listener.has_unread_message)
+        self._processes = ProcessTable(host, self._slots, listener.unread_senders)
         self._outbox = Outbox(self._processes, reporter, self._run is not None and self._run.ends_container)
         self._owners: dict[int, int | None] = {}  #: start time by pid
         self._waiters: list[Callable[[], None]] = []  #: each lets an exiting process continue

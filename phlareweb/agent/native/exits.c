@@ -1,4 +1,5 @@
-/* Tells the uploader how the process ends: the stack of a crash, and the status that is passed to `exit`. */
+/* Tells the uploader how processes end: the stack of a crash, the status that is passed to `exit`, and which processes
+ * the program kills itself. */
 #include "exits.h"
 
 #include "stacks.h"
@@ -153,4 +154,44 @@ void send_exit_status_to(int connection, int timeout_ms) {
     status_receiver.connection = connection;
     status_receiver.timeout_ms = timeout_ms;
     if (exit_status >= 0) send_exit_status(exit_status, NULL); /* uWSGI finalizes Python in a later exit handler */
+}
+
+enum { BUILTIN_DEFINITION = 16 }; /* the offset of PyCFunctionObject.m_ml */
+
+typedef PyObject *(*fast_function)(PyObject *module, PyObject *const *arguments, Py_ssize_t count);
+
+static fast_function original_kill, original_killpg;
+static PyObject *on_kill;
+
+/* `sign` is -1 for a process group, as in kill(2). Returns false if the program's exception has arrived meanwhile. */
+static bool announce_kill(PyObject *const *arguments, Py_ssize_t count, int sign) {
+    if (!is_recording || count != 2 || !PyLong_Check(arguments[0]) || !PyLong_Check(arguments[1])) return true;
+    int has_overflowed; /* the result is then -1, which is neither SIGKILL nor the id of a process */
+    long number = PyLong_AsLongAndOverflow(arguments[1], &has_overflowed);
+    long target = PyLong_AsLongAndOverflow(arguments[0], &has_overflowed);
+    if (number != SIGKILL || labs((pid_t)target) <= 1 || !is_in_profiled_interpreter()) return true;
+    Py_XDECREF(PyObject_CallFunction(on_kill, "l", sign * (long)(pid_t)target));
+    return ignore_error();
+}
+
+static PyObject *observe_kill(PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
+    return announce_kill(arguments, count, 1) ? original_kill(module, arguments, count) : NULL;
+}
+
+static PyObject *observe_killpg(PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
+    return announce_kill(arguments, count, -1) ? original_killpg(module, arguments, count) : NULL;
+}
+
+/* The function stays the same object, so references that the program already has are covered too. */
+static void replace_function(PyObject *function, fast_function hook, fast_function *original) {
+    if (*original || !PyCFunction_Check(function) || PyCFunction_GetFlags(function) != METH_FASTCALL) return;
+    PyMethodDef *definition = (PyMethodDef *)word_at(function, BUILTIN_DEFINITION);
+    memcpy(original, &definition->ml_meth, sizeof hook);
+    write_memory(&definition->ml_meth, &hook, sizeof hook); /* the table may be read-only */
+}
+
+void hook_kills(PyObject *kill, PyObject *killpg, PyObject *callback) {
+    on_kill = Py_NewRef(callback);
+    replace_function(kill, observe_kill, &original_kill);
+    replace_function(killpg, observe_killpg, &original_killpg);
 }

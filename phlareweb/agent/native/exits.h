@@ -6,3 +6,4 @@ void hook_fatal_signals(void);
 void ensure_signal_stack(void);
 bool hook_exit(void);
 void send_exit_status_to(int connection, int timeout_ms);
+void hook_kills(PyObject *kill, PyObject *killpg, PyObject *callback); /* see `_native.pyi` */

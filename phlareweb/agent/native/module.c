@@ -343,6 +343,13 @@ FUNCTION(hook_exit) {
     return PyBool_FromLong(hook_exit());
 }
 
+FUNCTION(hook_kills) {
+    PyObject *kill, *killpg, *on_kill;
+    if (!PyArg_ParseTuple(arguments, "OOO", &kill, &killpg, &on_kill)) return NULL;
+    hook_kills(kill, killpg, on_kill);
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(send_exit_status) {
     int connection, timeout_ms;
     if (!PyArg_ParseTuple(arguments, "ii", &connection, &timeout_ms)) return NULL;
@@ -445,6 +452,7 @@ static PyMethodDef methods[] = {
     METHOD(ignore_sigterm, METH_NOARGS),
     METHOD(hook_fatal_signals, METH_NOARGS),
     METHOD(hook_exit, METH_NOARGS),
+    METHOD(hook_kills, METH_VARARGS),
     METHOD(send_exit_status, METH_VARARGS),
     METHOD(yield_signal, METH_O),
     METHOD(hook_locks, METH_VARARGS),

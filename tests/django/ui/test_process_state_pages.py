@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 
 from ingest.profiles.call_types import PROFILER_COST
-from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS, RESIDENT, WORKER_BUSY, WORKER_CAPACITY
+from ingest.profiles.process_state import EARLIER_SAMPLE, HEAP_PEAK, LAST_STACKS, RESIDENT, WORKER_BUSY, WORKER_CAPACITY
 from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 from tests.support.findings.simulated_process import MIB, Call, added, at_line, steady
 from tests.support.site.page_text import figures, line_rows, text_of
@@ -47,6 +47,18 @@ def test_the_service_page_sums_the_cost_of_the_profiler(tmp_path: Path) -> None:
     with site_with(tmp_path, *senders) as site:
         cost = section(site.page("/service", service="shop"), "profiler-cost")
     assert "2.0 s of CPU time, which adds 2.0 % to the service's (threads 0.6 %, uploader 1.4 %). This leaves" in cost
+
+
+def test_every_view_says_that_a_stack_is_from_before_the_crash(tmp_path: Path) -> None:
+    call = Call(-310, stack=(*at_line(40, "render"), added(EARLIER_SAMPLE)))
+    with site_with(tmp_path, process(1).serve(-600, -300, [call], "signal SIGSEGV")) as site:
+        overview, tab = site.page("/service", service="shop"), site.page("/service", service="shop", tab="deaths")
+        document = site.api("deaths")
+
+    assert "render (views.py:40) sampled before the crash" in section(overview, "deaths")
+    assert "The line of the crash is unknown." in section(tab, "death")
+    assert document["deaths"][0]["stack"]["is_earlier_sample"]
+    assert "  crashed at an unknown line; last sampled in render (/app/views.py:40)" in death_lines(document)
 
 
 def test_a_death_is_shown_with_its_calls_threads_and_last_memory(tmp_path: Path) -> None:

@@ -182,6 +182,65 @@ def test_a_child_that_exits_or_is_interrupted_is_no_death(receiver: ProfileRecei
     assert receiver.select("deaths") == []
 
 
+#: Starts ``child``, which is profiled and then waits.
+WITH_CHILD = """
+import multiprocessing, psutil
+def idle(pipe): os.setpgrp(); PREPARE; agent.flush(); pipe.send(None); signal.pause()
+ours, theirs = multiprocessing.Pipe()
+child = multiprocessing.get_context("fork").Process(target=idle, args=[theirs])
+child.start(); ours.recv()
+"""
+#: The child stays a zombie, so that every kernel shows its signal.
+AWAIT_END = "os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)"
+KILL_FROM_OUTSIDE = "subprocess.run(['sh', '-c', f'kill -9 {child.pid}'])"
+
+
+@pytest.mark.parametrize(
+    ("prepare", "end", "deaths"),
+    [
+        ("pass", "child.kill()", []),
+        ("pass", "psutil.Process(child.pid).kill()", []),
+        ("pass", "os.killpg(child.pid, signal.SIGKILL)", []),
+        ("pass", "serve(); child.kill()", []),
+        ("serve()", "child.kill()", ["signal SIGKILL"]),
+        ("pass", KILL_FROM_OUTSIDE, ["signal SIGKILL"]),
+        # A pool kills all its workers once one has died.
+        ("pass", f"{KILL_FROM_OUTSIDE}; {AWAIT_END}; child.kill()", ["signal SIGKILL"]),
+        ("pass", "os.kill(child.pid, signal.SIGUSR1)", ["signal SIGUSR1"]),
+    ],
+)
+def test_a_helper_that_its_own_program_kills_is_no_death(
+    receiver: ProfileReceiver, prepare: str, end: str, deaths: list[str]
+) -> None:
+    code = f"{WITH_CHILD.replace('PREPARE', prepare)}{end}\n{AWAIT_END}\nassert agent.flush()"
+
+    receiver.profile(python(code))
+
+    assert leaves(receiver, "deaths") == deaths
+
+
+@pytest.mark.parametrize("has_own_action", [False, True])
+def test_a_stack_from_before_a_crash_is_marked(receiver: ProfileReceiver, has_own_action: bool) -> None:
+    code = f"""
+if os.fork() == 0:
+    if {has_own_action}: signal.signal(signal.SIGSEGV, signal.SIG_DFL)
+    with agent.call("convert"): burn(0.5); crash()
+os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)
+assert agent.flush()
+"""
+    receiver.profile(python(code))
+
+    [death], [failure] = (
+        [sample for sample in receiver.select(name) if sample.value] for name in ("deaths", "failures")
+    )
+    if has_own_action:
+        assert death.functions[:2] == ("signal SIGSEGV", "[sampled before the crash]")
+        assert failure.functions == ("process ended: signal SIGSEGV",)
+    else:
+        assert death.functions[:2] == ("signal SIGSEGV", "crash")
+        assert failure.functions[:2] == ("process ended: signal SIGSEGV", "crash")
+
+
 def test_a_run_has_the_costs_of_all_its_processes(receiver: ProfileReceiver) -> None:
     code = f"""
 began = time.time_ns()

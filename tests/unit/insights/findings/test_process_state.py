@@ -19,6 +19,7 @@ from ingest.profiles.process_state import DEATHS, HEAP_PEAK, RESIDENT
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from phlareweb.agent.schemas import EARLIER_SAMPLE
 from tests.support.findings.checks import sources_of
 from tests.support.findings.simulated_process import MIB, PAY, Call, SimulatedProcess, added, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
@@ -169,6 +170,18 @@ def test_a_death_names_its_cause_line_and_memory_and_is_listed_for_twelve_hours(
     }
     [latest] = results[start + 310]
     assert (latest.title, latest.since_ms) == ("2 processes died in 4 min", NOW_MS + 1000 * (start + 300))
+
+
+def test_a_crash_is_not_blamed_on_the_line_of_an_earlier_sample() -> None:
+    call = Call(-110, stack=(*at_line(30, "export"), added(EARLIER_SAMPLE[0])))
+    process = SimulatedProcess().serve(-300, -100, [call], "signal SIGSEGV")
+
+    [finding] = findings_at([0], process)[0]
+
+    assert finding.text.endswith(
+        "The line of the crash is unknown; the last sample before it was in export (views.py:30)."
+    )
+    assert (finding.cause, finding.condition.cause.site) == ("", None)
 
 
 def test_a_death_keeps_its_stack_if_the_range_is_cut_by_a_moving_limit() -> None:
