@@ -62,7 +62,7 @@ STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
 #: The CPU time of the profiler and of the program, see :mod:`ingest.text.profiler_cost`.
 PROFILER_COST: Final = ProfileType("profiler_cost", "used", "nanoseconds", "", "")
-#: What the wall samples of calls were waiting for, see :mod:`ingest.insights.service_stats.wait_reasons`.
+#: What the wall samples of calls were waiting for, see :mod:`ingest.insights.line_costs.wait_reasons`.
 THREAD_STATES: Final = ProfileType("thread_states", "state", "nanoseconds", "", "")
 #: The versions of Python and of the imported distributions, see :mod:`ingest.insights.releases.analysis.upgrades`.
 PACKAGES: Final = ProfileType("packages", "packages", "count", "", "")

@@ -25,9 +25,9 @@ from ingest.profiles.labels.labels import (
     LABEL_UNIT,
 )
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.stacks.call_sites import node_sites
 from ingest.profiles.stacks.columns import StackProfile, Symbols
 from ingest.profiles.stacks.projection import prune
+from ingest.profiles.stacks.site_nodes import node_sites
 
 #: The leaf of all measured time without a stack. As a root, it is work that the sampler cannot see.
 NOT_SAMPLED: Final = "[not sampled]"

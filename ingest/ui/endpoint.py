@@ -13,13 +13,15 @@ from django.views.decorators.http import require_safe
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.rows import UNKNOWN
 from ingest.insights.calls.summary import CallSummary
+from ingest.insights.line_costs.costs import CostKind, StackCost
+from ingest.insights.line_costs.rows import LineCosts
 from ingest.insights.releases.packages import read_version_changes
 from ingest.insights.service_stats.baselines import OTHERS
 from ingest.insights.service_stats.endpoints import ENDPOINT_MEASURES, baseline_calls, breakdowns, slow_instance
 from ingest.insights.service_stats.line_queries import read_breakdown, read_exemplars
-from ingest.insights.service_stats.line_table import LineCosts, SourceIndex
+from ingest.insights.service_stats.line_table import SourceIndex, own_callers
 from ingest.insights.service_stats.reader import narrowed
-from ingest.insights.service_stats.stack_costs import CostKind, StackCost, stack_costs
+from ingest.insights.service_stats.stack_costs import stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import Handler, handler_of
@@ -256,7 +258,7 @@ def _failures(
                 "earlier_position": "",
                 "raised_at": None if raised_at == line.site else raised_at,
                 "age": shown_duration(age_ns / count) if (age_ns := ended_ns[failure.leaf, failure.line]) else "",
-                "callers": line.callers,
+                "callers": own_callers(line),
                 "source": excerpt(line),
                 "may_have_source": line.site.file.endswith(".py"),
                 "is_wanted": line.is_at(page.given.get("line", "")),

@@ -6,10 +6,10 @@ from typing import TypedDict
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
+from ingest.insights.line_costs.costs import CostKind
 from ingest.insights.releases.verdicts import ReleaseVerdict
 from ingest.insights.service_stats.endpoints import baseline_handlers, total_durations
 from ingest.insights.service_stats.outside_calls import OutsideWork
-from ingest.insights.service_stats.stack_costs import CostKind
 from ingest.profiles.calls import Handler
 from ingest.text.service_lines import OUTSIDE_CALLS, SHOW_OUTSIDE
 from ingest.ui.figures import call_figures, shown_duration, shown_share

@@ -8,24 +8,29 @@ from dataclasses import dataclass, field
 from textwrap import dedent
 from typing import Final, TypedDict
 
-from ingest.insights.releases.analysis.growth import SiteGrowth, library_name
-from ingest.insights.releases.analysis.upgrades import describe_upgrades
-from ingest.insights.releases.packages import VersionChanges
-from ingest.insights.service_stats.breakdown import NOT_SAMPLED, OVERLAP
-from ingest.insights.service_stats.line_table import (
+from ingest.insights.line_costs.breakdown import NOT_SAMPLED, OVERLAP
+from ingest.insights.line_costs.costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
+from ingest.insights.line_costs.rows import (
     KIND_NAMES,
     NAMED_ROWS,
-    NOTABLE_SHARE,
     PROFILER,
     LineCosts,
     LineRow,
-    explained_growth,
     has_own_code,
-    landmarks,
-    line_rows,
     time_parts,
 )
-from ingest.insights.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
+from ingest.insights.releases.analysis.growth import SiteGrowth, library_name
+from ingest.insights.releases.analysis.upgrades import describe_upgrades
+from ingest.insights.releases.packages import VersionChanges
+from ingest.insights.service_stats.line_table import (
+    NOTABLE_SHARE,
+    costs_by_caller,
+    explained_growth,
+    has_more_work,
+    landmarks,
+    line_rows,
+    own_callers,
+)
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
@@ -168,7 +173,7 @@ class LineTable:
         callees = [leaf for leaf in leaves if leaf.shown.site.file not in _OPERATIONS and leaf.shown.site.function]
         has_callees = any(leaf.shown.site[:2] != site[:2] for leaf in callees)
         is_line = bool(row.now.costs) and not title and site.file not in _OPERATIONS
-        by_caller = row.by_caller()[:_MAX_CALLERS]
+        by_caller = costs_by_caller(row)[:_MAX_CALLERS]
         return {
             **self._growth(row, rows),
             "title": title,
@@ -187,7 +192,7 @@ class LineTable:
             "outgoing": self._operations(row, leaves, DESTINATION_FILE),
             "callees": [self._leaf(leaf) for leaf in callees[:_MAX_LEAVES] if has_callees],
             "by_caller": [self._function(caller, caller.site.position) for caller in by_caller],
-            "callers": [] if by_caller else line.callers[:_MAX_CALLERS],
+            "callers": [] if by_caller else own_callers(line)[:_MAX_CALLERS],
             "source": excerpt(line),
             "may_have_source": site.file.endswith(".py"),
             "address": self.scope.explore(self.sel, self.kind, fn=site.function) if is_line else "",
@@ -203,7 +208,7 @@ class LineTable:
         path, growth = explanation
         return {
             "upgrade": growth.upgrade.title if growth.upgrade else "",
-            "grown_title": f"Where {'its CPU time' if row.has_more_work else 'it'} grew, outermost first",
+            "grown_title": f"Where {'its CPU time' if has_more_work(row) else 'it'} grew, outermost first",
             "grown": [
                 self._function(function, library_name(function.site)) for function in landmarks(path, growth, rows)
             ],

@@ -12,7 +12,8 @@ from ingest.insights.process_state.reader import upload_at
 from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.profiles.process_state import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
 from ingest.profiles.processes import host_of, process_title
-from ingest.profiles.stacks.call_sites import CallSite, call_sites
+from ingest.profiles.stacks.call_sites import CallSite
+from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.time_units import MS_PER_MINUTE
 from ingest.ui.charts import TimeChartContext
 from ingest.ui.figures import as_datetime, shown_bytes, shown_share

@@ -13,6 +13,7 @@ from django.views.decorators.http import require_safe
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
+from ingest.insights.line_costs.costs import CostKind
 from ingest.insights.service_stats.activity import read_activity
 from ingest.insights.service_stats.line_queries import read_heap, read_queries, read_shares
 from ingest.insights.service_stats.outside_calls import (
@@ -23,7 +24,7 @@ from ingest.insights.service_stats.outside_calls import (
     read_outside_work,
 )
 from ingest.insights.service_stats.scope import read_handler_calls
-from ingest.insights.service_stats.stack_costs import CostKind, stack_costs
+from ingest.insights.service_stats.stack_costs import stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid, read_points
 from ingest.profiles.call_types import CALL_DURATION, PROFILER_COST, QUERY_DURATION
 from ingest.profiles.labels.profile_type import ProfileType

@@ -7,13 +7,13 @@ from typing import Final
 
 import numpy as np
 
+from ingest.insights.line_costs.costs import MIN_SAMPLES
 from ingest.profiles.call_types import CPU_TIME, WALL_TIME
-from ingest.profiles.stacks.call_sites import CallSite, node_sites
+from ingest.profiles.stacks.call_sites import CallSite
+from ingest.profiles.stacks.site_nodes import node_sites
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 
-#: With fewer samples, a time's standard error exceeds about a third of it.
-MIN_SAMPLES: Final = 10
 #: The type with the number of stacks that were taken, by the type of their time.
 SAMPLE_COUNTS: Final = {
     kind: replace(kind, sample_type="samples", sample_unit="count") for kind in (CPU_TIME, WALL_TIME)

@@ -24,8 +24,8 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import process_matchers, process_name
-from ingest.profiles.stacks.call_sites import call_sites
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.query_log import QueryLog

@@ -18,6 +18,7 @@ from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.hosts import read_grown_host
 from ingest.insights.findings.rise_tracking import Rise
 from ingest.insights.findings.thresholds import BURST_MS, MIN_RISES, MIN_WAIT_SHARE
+from ingest.insights.line_costs.wait_reasons import RUNNABLE
 from ingest.insights.releases.analysis.code_lines import (
     PathValues,
     cause_at,
@@ -37,7 +38,6 @@ from ingest.profiles.call_types import (
 )
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.stacks.thread_states import RUNNABLE
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.time_units import MS_PER_MINUTE

@@ -18,7 +18,8 @@ from ingest.insights.process_state.workers import WorkerPool, WorkerTime, read_w
 from ingest.profiles.call_types import CALLS, WALL_TIME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.process_state import LABEL_WORKER_POOL
-from ingest.profiles.stacks.call_sites import NO_SITE, call_sites
+from ingest.profiles.stacks.call_sites import NO_SITE
+from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 

@@ -18,11 +18,11 @@ from ingest.insights.findings.thresholds import MIN_WAIT_SHARE
 from ingest.insights.incidents.servers import read_hanging_server, read_outcome_cause
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
 from ingest.insights.incidents.thresholds import MIN_HOLD_FACTOR, MIN_OCCUPANCY, ONSET_MS
+from ingest.insights.line_costs.costs import DESTINATION_FILE, STATEMENT_FILE
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.stacks import CountedStack
 from ingest.insights.releases.analysis.code_lines import path_values
 from ingest.insights.service_stats.dependencies import read_callees
-from ingest.insights.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE
 from ingest.profiles.call_types import (
     CALLS,
     FAILURES,

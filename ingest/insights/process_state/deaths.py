@@ -26,8 +26,9 @@ from ingest.profiles.process_state import (
     RESIDENT,
 )
 from ingest.profiles.processes import LABEL_PROCESS
-from ingest.profiles.stacks.call_sites import CallSite, call_sites
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_HOUR
 

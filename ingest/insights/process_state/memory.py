@@ -15,8 +15,9 @@ from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.process_state import BYTES_PER_KIB, CGROUP_LIMIT, CGROUP_USAGE, RESIDENT
 from ingest.profiles.processes import process_label_names
 from ingest.profiles.sample_filter import ExemplarKind
-from ingest.profiles.stacks.call_sites import CallSite, call_sites
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_DAY

@@ -9,6 +9,8 @@ from typing import Any, Final
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.summary import CallSummary
+from ingest.insights.line_costs.row_documents import share_document, time_document
+from ingest.insights.line_costs.rows import LineRow, has_own_code
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import previous_run, read_runs
 from ingest.insights.releases.analysis.upgrades import Upgrade
@@ -23,15 +25,7 @@ from ingest.insights.service_stats.endpoints import (
     slow_instance,
     total_durations,
 )
-from ingest.insights.service_stats.line_table import (
-    NAMED_ROWS,
-    LineCosts,
-    LineRow,
-    explained_growth,
-    has_own_code,
-    line_rows,
-    time_parts,
-)
+from ingest.insights.service_stats.line_table import costs_by_caller, explained_growth, line_rows
 from ingest.insights.service_stats.outside_calls import (
     OutsideWork,
     is_only_probed,
@@ -41,7 +35,6 @@ from ingest.insights.service_stats.outside_calls import (
 )
 from ingest.insights.service_stats.reader import PageReader, narrowed
 from ingest.insights.service_stats.scope import ComparedService, read_compared, read_handler_calls
-from ingest.insights.service_stats.stack_costs import DESTINATION_FILE, STATEMENT_FILE, CostKind
 from ingest.insights.service_stats.stalls import read_stalls
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.labels.labels import label_value
@@ -51,7 +44,7 @@ from ingest.text.service_lines import OUTSIDE_CALLS
 
 Document = dict[str, Any]
 
-_MAX_LEAVES: Final = 4
+_MAX_CALLERS: Final = 4
 _MAX_SUGGESTED: Final = 8
 
 
@@ -121,7 +114,7 @@ def _outside_lines_document(compared: ComparedService) -> Document:
         raise _rejected(f"The service {compared.service.name} has no CPU time outside calls in this time range.")
     earlier = read_baseline_work(compared)
     now, old = read_line_shares(compared, work), read_line_shares(compared, earlier)
-    lines = [_line_share(row) for row in line_rows(now, old, has_own_code((*now, *old)))]
+    lines = [share_document(row) for row in line_rows(now, old, has_own_code((*now, *old)))]
     return {
         **_sides(compared, earlier is not None),
         "title": OUTSIDE_CALLS,
@@ -136,21 +129,6 @@ def _outside_lines_document(compared: ComparedService) -> Document:
 
 def _outside(work: OutsideWork, earlier: OutsideWork | None) -> Document:
     return {"cpu_ns": work.cpu_ns, "share": work.share, "baseline_share": earlier.share if earlier else None}
-
-
-def _line_share(row: LineRow) -> Document:
-    share, baseline_share = (side.total if side.costs else None for side in row)
-    return {**_sampled_line(row), "share": share, "baseline_share": baseline_share}
-
-
-def _sampled_line(row: LineRow) -> Document:
-    site = row.shown.site
-    return {
-        **site._replace(function=NAMED_ROWS.get(site, (site.function,))[0])._asdict(),
-        "text": row.shown.text,
-        "has_few_samples": row.now.has_few_samples,
-        "baseline_has_few_samples": row.before.has_few_samples,
-    }
 
 
 def run_document(compared: ComparedService, run_id: str, baseline_id: str) -> Document:
@@ -234,41 +212,13 @@ def _calls(summary: CallSummary) -> Document:
 
 
 def _line(row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]) -> Document:
-    site = row.shown.site
     explanation = explained_growth(row, rows, upgrades) if upgrades else None
     upgrade = explanation[1].upgrade if explanation else None
     callers = [
         {"name": f"{caller.function} ({caller.position})", "mean_ns": after or None, "baseline_ns": before or None}
-        for caller, before, after in row.by_caller()[:_MAX_LEAVES]
+        for caller, before, after in costs_by_caller(row)[:_MAX_CALLERS]
     ]
-    leaves = [leaf for leaf in row.leaves() if leaf.shown.site.function and leaf.shown.site[:2] != site[:2]]
-    leaves.sort(key=lambda leaf: -max(map(_time_ns, leaf)))
-    return {
-        **_sampled_line(row),
-        **_times(row),
-        "parts": [{"name": name, "mean_ns": mean_ns} for _, name, mean_ns in time_parts(row.now.costs)],
-        "queries": row.now.part(CostKind.QUERIES),
-        "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,
-        "callees": [_callee(leaf) for leaf in leaves[:_MAX_LEAVES]],
-        "callers": callers,
-        "upgrade": upgrade.title if upgrade else None,
-    }
-
-
-def _callee(leaf: LineRow) -> Document:
-    count = leaf.now.part(CostKind.OUTGOING_CALLS) or leaf.now.part(CostKind.QUERIES)
-    is_operation = leaf.shown.site.file in (DESTINATION_FILE, STATEMENT_FILE)
-    figures = {"count": count if is_operation else None, "failure_rate": leaf.now.failure_rate}
-    return {"name": leaf.shown.site.function, **_times(leaf), **figures}
-
-
-def _time_ns(costs: LineCosts) -> float:
-    return costs.part(CostKind.OUTGOING_TIME) if costs.site.file == DESTINATION_FILE else costs.total
-
-
-def _times(row: LineRow) -> Document:
-    now_ns, before_ns = (_time_ns(side) if side.costs else None for side in row)
-    return {"mean_ns": now_ns, "baseline_ns": before_ns}
+    return {**time_document(row), "callers": callers, "upgrade": upgrade.title if upgrade else None}
 
 
 def _rejected(message: str) -> QueryRejectedError:

@@ -8,14 +8,15 @@ from typing import Final
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import Measure, MeasureKind, measures_of
 from ingest.insights.calls.summary import CallSummary
+from ingest.insights.line_costs.call_costs import CallBreakdown
+from ingest.insights.line_costs.costs import StackCost
 from ingest.insights.process_state.runs import ScriptRun
 from ingest.insights.releases.packages import VersionChanges, read_version_changes
-from ingest.insights.service_stats.line_queries import CallBreakdown, read_breakdown
+from ingest.insights.service_stats.line_queries import read_breakdown
 from ingest.insights.service_stats.outliers import Outlier, read_outlier
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.scope import ComparedService
 from ingest.insights.service_stats.services import ServiceSummary, with_calls
-from ingest.insights.service_stats.stack_costs import StackCost
 from ingest.profiles.call_types import OUTGOING_CALLS
 from ingest.profiles.calls import LABEL_METHOD, Handler
 from ingest.profiles.labels.selector import Matcher

@@ -3,29 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 import numpy as np
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.sample_counts import SAMPLE_COUNTS
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.service_stats.breakdown import (
+from ingest.insights.line_costs.breakdown import (
     extrapolated,
     sampled_sql,
     scaled_to,
     split_duration,
-    with_compiled_queries,
 )
+from ingest.insights.line_costs.call_costs import CallBreakdown, CallCosts
+from ingest.insights.line_costs.costs import MAX_SAMPLE_NS, CostKind, StackCost, with_sample_counts
+from ingest.insights.line_costs.wait_reasons import state_fractions
 from ingest.insights.service_stats.reader import PageReader
-from ingest.insights.service_stats.stack_costs import (
-    CostKind,
-    StackCost,
-    bucket_bounds,
-    stack_costs,
-    with_sample_counts,
-)
-from ingest.insights.service_stats.wait_reasons import state_fractions, with_outgoing_waits, with_wait_reasons
+from ingest.insights.service_stats.stack_costs import bucket_bounds, stack_costs
 from ingest.profiles.call_types import (
     CALL_DURATION,
     CALLS,
@@ -44,13 +39,12 @@ from ingest.profiles.call_types import (
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.thread_states import state_times
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.types import Selection
 
 _EXEMPLAR_STEPS: Final = 1000
-#: The time that one sample stands for: at most, and at the profiler's full rate.
-_MAX_SAMPLE_NS: Final = {CPU_TIME: 100e6, WALL_TIME: 500e6}
-_FULL_RATE_SAMPLE_NS: Final = {CPU_TIME: 10e6, WALL_TIME: 50e6}
+_COST_KINDS: Final = {CPU_TIME: CostKind.CPU, WALL_TIME: CostKind.WAIT}
 #: With this many samples in all, even the smallest row of a table has enough, so their numbers are not read.
 _PLENTY_OF_SAMPLES: Final = 2000
 _OUTGOING_TYPES: Final = {
@@ -58,14 +52,6 @@ _OUTGOING_TYPES: Final = {
     CostKind.OUTGOING_TIME: OUTGOING_DURATION,
     CostKind.OUTGOING_ERRORS: OUTGOING_ERRORS,
 }
-
-
-class CallBreakdown(NamedTuple):
-    """The costs of the mean of some calls, in nanoseconds."""
-
-    calls: int
-    costs: list[StackCost]
-    driver_cpu_ns: float = 0.0  #: CPU time inside queries, which ``costs`` has as SQL time
 
 
 def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_outgoing: bool = False) -> CallBreakdown:
@@ -82,27 +68,22 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
     cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
     wall_counts, cpu_counts = (_read_counts(reader, sel, kind, duration_ns) for kind in (WALL_TIME, CPU_TIME))
     if wall_counts != []:  # what a script's run lacks is not chance, but the start of its interpreter
-        wall = scaled_to(duration_ns / calls, wall, _MAX_SAMPLE_NS[WALL_TIME] / calls)
+        wall = scaled_to(duration_ns / calls, wall, MAX_SAMPLE_NS[CostKind.WAIT] / calls)
     wall, cpu = _with_counts(wall, wall_counts, WALL_TIME, calls), _with_counts(cpu, cpu_counts, CPU_TIME, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
-    cpu = with_compiled_queries(cpu, sql, wall)
-    driver_cpu_ns = sum(cost.value for cost in cpu if cost.is_in_query and sql)
-    costs = split_duration(duration_ns / calls, wall, cpu, sql)
-    if fractions := state_fractions(reader.stacks(sel, THREAD_STATES)):
-        costs = with_wait_reasons(costs, (cost for cost in wall if not (sql and cost.is_in_query)), fractions)
-    if has_outgoing or stats.total(Measure.OUTGOING_CALLS):
-        outgoing = [
-            cost
-            for kind, profile_type in _OUTGOING_TYPES.items()
-            for cost in stack_costs(reader.call_stacks(sel, profile_type), kind, calls)
-        ]
-        costs = [*with_outgoing_waits(costs, outgoing), *outgoing]
-    return CallBreakdown(calls, [*costs, *queries], driver_cpu_ns)
+    outgoing = [
+        cost
+        for kind, profile_type in _OUTGOING_TYPES.items()
+        if has_outgoing or stats.total(Measure.OUTGOING_CALLS)
+        for cost in stack_costs(reader.call_stacks(sel, profile_type), kind, calls)
+    ]
+    states = state_fractions(state_times(reader.stacks(sel, THREAD_STATES)))
+    return CallCosts(wall, cpu, sql, queries, outgoing, states).breakdown(calls, duration_ns / calls)
 
 
 def _read_counts(reader: PageReader, sel: Selection, kind: ProfileType, total_ns: float) -> list[StackCost] | None:
     """Return the numbers of samples behind a table of ``total_ns``, or None if they do not matter."""
-    if kind not in SAMPLE_COUNTS or total_ns >= _PLENTY_OF_SAMPLES * _MAX_SAMPLE_NS[kind]:
+    if kind not in SAMPLE_COUNTS or total_ns >= _PLENTY_OF_SAMPLES * MAX_SAMPLE_NS[_COST_KINDS[kind]]:
         return None
     return stack_costs(reader.stacks(sel, SAMPLE_COUNTS[kind]), CostKind.OTHER)
 
@@ -111,10 +92,7 @@ def _with_counts(
     costs: list[StackCost], counts: list[StackCost] | None, kind: ProfileType, divisor: float
 ) -> list[StackCost]:
     """Set the weight of one sample on each cost. The costs have been divided by ``divisor``."""
-    if counts is None or not costs:
-        return costs
-    # Runs of scripts and exemplar calls have no counts. They are sampled at the full rate.
-    return with_sample_counts(costs, counts, (_MAX_SAMPLE_NS if counts else _FULL_RATE_SAMPLE_NS)[kind] / divisor)
+    return costs if counts is None or not costs else with_sample_counts(costs, counts, _COST_KINDS[kind], divisor)
 
 
 def read_exemplars(reader: PageReader, sel: Selection, least_ns: float, most_calls: int | None) -> CallBreakdown:

@@ -1,75 +1,35 @@
-"""Groups costs into one row per line, and pairs each row with the same line of a baseline."""
+"""The rows of stored profiles: their source text, their callers, and where they grew."""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
-from difflib import SequenceMatcher
-from functools import cached_property
-from itertools import groupby, product
-from typing import Final, NamedTuple
+from itertools import groupby
+from typing import Final
 
-from ingest.insights.calls.sample_counts import MIN_SAMPLES
+from ingest.insights.line_costs.costs import CostKind, StackCost, WaitReason
+from ingest.insights.line_costs.rows import OTHER_LINES, PROFILER, LineCosts, LineRow, has_own_code, paired_rows
 from ingest.insights.releases.analysis.growth import Growth, GrowthPath, SiteGrowth, library_name, split_by_caller
 from ingest.insights.releases.analysis.thresholds import MIN_WORK_FRACTION
 from ingest.insights.releases.analysis.upgrades import Upgrade
-from ingest.insights.service_stats.breakdown import NOT_SAMPLED, OVERLAP
-from ingest.insights.service_stats.stack_costs import (
-    DESTINATION_FILE,
-    STATEMENT_FILE,
-    CostKind,
-    StackCost,
-    WaitReason,
-    weighted_stacks,
-)
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, is_own_file, own_packages
+from ingest.insights.service_stats.stack_costs import ProfileStacks, weighted_stacks
+from ingest.profiles.stacks.call_sites import CallSite, is_own_file
+from ingest.profiles.stacks.site_nodes import own_packages
 from ingest.profiles.stacks.source_listings import listings_of_function
-from ingest.profiles.stacks.weighted_stacks import FunctionKey, WeightedStacks, function_key
 
-#: The row that sums the lines which are too small to list.
-OTHER_LINES: Final = CallSite("[other lines]", "", 0)
-PROFILER: Final = CallSite("[profiler]", "", 0)
-#: The title and the explanation of each row that is not a line.
-NAMED_ROWS: Final = {
-    NO_SITE: ("Framework and libraries", "None of your code is on these stacks, apart from middleware."),
-    NOT_SAMPLED: ("Not sampled", "This time was measured, but no sample shows where it was spent."),
-    OVERLAP: ("Overlap", "CPU and SQL time exceed the duration: work ran in parallel, or outside the counted calls."),
-    PROFILER: ("Profiler", "The time in the profiler's own hooks."),
-    OTHER_LINES: ("Smaller lines", ""),
-}
 #: A row's change is notable if it is this fraction of the table's larger column.
 NOTABLE_SHARE: Final = 0.1
 #: An upgrade is blamed only for a line that grew by this factor.
 _BLAMED_FACTOR: Final = 1.25
-KIND_NAMES: Final = {CostKind.CPU: "CPU", CostKind.SQL: "SQL", CostKind.WAIT: "waiting", CostKind.OTHER: "unknown"}
-_WAIT_NAMES: Final = {
-    WaitReason.OUTGOING: "waiting for outgoing calls",
-    WaitReason.CORE: "waiting for a core",
-    WaitReason.GIL: "waiting for the GIL",
-    WaitReason.LOCK: "waiting for a lock or pool",
-    WaitReason.SLEEP: "sleeping",
-}
-#: A smaller fraction of some waiting is not listed by its reason.
-_MIN_REASON_FRACTION: Final = 0.05
-#: A smaller part of a duration is not named: it is what subtracting sampled from measured time happens to leave.
-_MIN_PART_SHARE: Final = 0.001
-_MAX_ROWS: Final = 20
 #: The growth below a row is shown in at most this many libraries.
 _MAX_LIBRARIES: Final = 4
-#: A line is listed if it has this share of either column.
-_MIN_SHARE: Final = 0.005
-#: Only the largest lines of a function are paired, because the effort is quadratic.
-_MAX_PAIRED: Final = 40
-#: One line may be an edit of another if this fraction of their first characters matches.
-_SIMILAR, _MAX_CHARS = 0.6, 200
 
 
 class SourceIndex:
     """The source text that the profiles of some costs contain."""
 
     def __init__(self, costs: Iterable[StackCost]) -> None:
-        self._profiles = {id(one.profile): one.profile for one in costs if one.profile is not None}.values()
+        profiles = (cost.origin.profile for cost in costs if isinstance(cost.origin, ProfileStacks))
+        self._profiles = {id(profile): profile for profile in profiles}.values()
         self._versions: dict[tuple[str, str], list[dict[int, str]]] = {}
 
     def function_at(self, site: CallSite) -> dict[int, str]:
@@ -86,152 +46,48 @@ class SourceIndex:
         return max(found, key=len) if len({one[site.line] for one in found}) == 1 else {}
 
 
-@dataclass(frozen=True, eq=False)
-class LineCosts:
-    """The costs of one line. ``NO_SITE`` has the stacks without application code."""
-
-    site: CallSite
-    costs: Sequence[StackCost]
-    sources: SourceIndex
-
-    def part(self, kind: CostKind) -> float:
-        """Return the sum of one kind of cost."""
-        return sum(one.value for one in self.costs if one.kind is kind)
-
-    @cached_property
-    def total(self) -> float:
-        """The sum of all costs."""
-        return sum(cost.value for cost in self.costs if cost.kind.is_additive)
-
-    @cached_property
-    def cpu(self) -> float:
-        """The CPU time."""
-        return self.part(CostKind.CPU)
-
-    @cached_property
-    def size(self) -> float:
-        """What makes the line worth listing. Work in parallel may add nothing to the duration."""
-        return max(abs(self.total), self.cpu)
-
-    @cached_property
-    def has_few_samples(self) -> bool:
-        """Whether :attr:`total` is as uncertain as a time with fewer than ``MIN_SAMPLES`` samples.
-
-        The number of samples is taken for a Poisson variable. Measured parts, such as SQL time, add no variance.
-        """
-        variance = sum(cost.value * cost.sample_value for cost in self.costs if cost.reason is not WaitReason.OUTGOING)
-        return self.site != NOT_SAMPLED and self.total**2 < (MIN_SAMPLES - 0.5) * variance
-
-    @property
-    def failure_rate(self) -> float | None:
-        """The fraction of the outgoing calls that failed, or None without such calls."""
-        calls = self.part(CostKind.OUTGOING_CALLS)
-        return self.part(CostKind.OUTGOING_ERRORS) / calls if calls else None
-
-    @cached_property
-    def main_kind(self) -> CostKind:
-        """The kind with the largest sum."""
-        return max((kind for kind in CostKind if kind.is_additive), key=self.part)
-
-    @cached_property
-    def text(self) -> str:
-        """The source text of the line, or an empty string."""
-        return self.sources.function_at(self.site).get(self.site.line, "").strip()
-
-    @cached_property
-    def stacks(self) -> list[WeightedStacks]:
-        """The stacks that make up :attr:`total`."""
-        return weighted_stacks(self.costs)
-
-    @cached_property
-    def _largest(self) -> StackCost:
-        return max(self.costs, key=lambda cost: (cost.kind.is_additive, cost.value))
-
-    @cached_property
-    def _stack(self) -> tuple[list[CallSite], list[CallSite]]:
-        """The frames inside and outside the line in its largest stack, nearest first."""
-        stack = self._largest.stack()
-        if self.site not in stack:
-            return [], []
-        at = stack.index(self.site)
-        return stack[:at][::-1], stack[at + 1 :]
-
-    @property
-    def callee(self) -> str:
-        """The library function that the line mainly calls, or an empty string."""
-        return next(
-            (one.function for one in self._stack[0] if one.file not in ("", STATEMENT_FILE, DESTINATION_FILE)), ""
-        )
-
-    @property
-    def callers(self) -> list[CallSite]:
-        """The application code that leads to the line in its largest stack, nearest first."""
-        profile = self._largest.profile
-        packages = own_packages(profile.symbols) if profile else ()
-        return [one for one in self._stack[1] if is_own_file(one.file, packages)]
-
-    def leaves(self) -> dict[FunctionKey, LineCosts]:
-        """Return the costs by innermost function or SQL statement."""
-        by_leaf: dict[FunctionKey, list[StackCost]] = defaultdict(list)
-        for cost in self.costs:
-            by_leaf[function_key(cost.leaf.function, cost.leaf.file)].append(cost)
-        return {key: LineCosts(costs[0].leaf._replace(line=0), costs, self.sources) for key, costs in by_leaf.items()}
-
-    def is_at(self, position: str) -> bool:
-        """Return whether ``FILE:LINE`` is this line or, for the row without application code, one of its leaves."""
-        sites = [one.leaf for one in self.costs] if self.site == NO_SITE else [self.site]
-        return any(f"{one.file}:{one.line}" == position for one in sites)
+def line_rows(now: Sequence[StackCost], before: Sequence[StackCost], own_only: bool, wanted: str = "") -> list[LineRow]:
+    """Return :func:`paired_rows` with the source text that the profiles contain."""
+    return paired_rows(now, before, own_only, SourceIndex, wanted)
 
 
-class LineRow(NamedTuple):
-    """A line and the same line in the baseline. A side without the line has no costs."""
+def own_callers(line: LineCosts) -> list[CallSite]:
+    """Return the application code that leads to a line in its largest stack, nearest first."""
+    origin = line.largest.origin
+    packages = own_packages(origin.profile.symbols) if isinstance(origin, ProfileStacks) else ()
+    return [caller for caller in line.neighbours[1] if is_own_file(caller.file, packages)]
 
-    now: LineCosts
-    before: LineCosts
 
-    @property
-    def shown(self) -> LineCosts:
-        """The side that describes the row."""
-        return self.now if self.now.costs else self.before
+def costs_by_caller(row: LineRow) -> list[SiteGrowth]:
+    """Return the costs of a helper's line by caller, the largest growth first; nothing if it has one caller."""
+    site = row.shown.site
+    is_of_function = any(cost.line != site for cost in row.shown.costs)
+    if is_of_function or site in (OTHER_LINES, PROFILER):
+        return []
+    return split_by_caller(weighted_stacks(row.before.costs), weighted_stacks(row.now.costs))
 
-    def leaves(self) -> list[LineRow]:
-        """Return the costs by innermost function or SQL statement, with the largest value of either side first."""
-        now, before = (side.leaves() for side in self)
-        rows = (
-            LineRow(*(side.get(key) or LineCosts(leaf.site, (), leaf.sources) for side in (now, before)))
-            for key, leaf in (before | now).items()
-        )
-        return sorted(rows, key=lambda row: (-max(abs(side.total) for side in row), row.shown.site))
 
-    def by_caller(self) -> list[SiteGrowth]:
-        """Return the costs of a helper's line by caller, the largest growth first; nothing if it has one caller."""
-        site = self.shown.site
-        is_of_function = any(cost.line != site for cost in self.shown.costs)
-        if is_of_function or site in (OTHER_LINES, PROFILER):
-            return []
-        return split_by_caller(self.before.stacks, self.now.stacks)
+def has_more_work(row: LineRow) -> bool:
+    """Return whether a row's growth is CPU time rather than waiting. Waits for a core only show the host's load."""
+    now, before = (sum(cost.value for cost in side.costs if cost.reason is WaitReason.CORE) for side in row)
+    added = (row.now.total - now) - (row.before.total - before)
+    return row.now.cpu - row.before.cpu > max(0.0, MIN_WORK_FRACTION * added)
 
-    @property
-    def has_more_work(self) -> bool:
-        """Whether the row's growth is CPU time rather than waiting. Waits for a core only show the host's load."""
-        now, before = (sum(cost.value for cost in side.costs if cost.reason is WaitReason.CORE) for side in self)
-        added = (self.now.total - now) - (self.before.total - before)
-        return self.now.cpu - self.before.cpu > max(0.0, MIN_WORK_FRACTION * added)
 
-    def growth_path(self) -> GrowthPath:
-        """Return the functions below the line in which it grew; in CPU time alone if it :attr:`has_more_work`."""
-        is_work = self.has_more_work
-        now, before = (
-            weighted_stacks(cost for cost in side.costs if cost.kind is CostKind.CPU or not is_work) for side in self
-        )
-        return GrowthPath.between(before, now)
+def _growth_path(row: LineRow) -> GrowthPath:
+    """Return the functions below a line in which it grew; in CPU time alone if it :func:`has_more_work`."""
+    is_work = has_more_work(row)
+    now, before = (
+        weighted_stacks(cost for cost in side.costs if cost.kind is CostKind.CPU or not is_work) for side in row
+    )
+    return GrowthPath.between(before, now)
 
 
 def explained_growth(
     row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]
 ) -> tuple[GrowthPath, Growth] | None:
     """Return where one of a table's rows grew, and in which upgrade; None unless its growth is notable."""
-    is_work = row.has_more_work
+    is_work = has_more_work(row)
 
     def value(line: LineCosts) -> float:
         return line.cpu if is_work else line.total
@@ -243,7 +99,7 @@ def explained_growth(
     # A line's value is sampled, but the total is measured. Both must have grown before an upgrade is blamed.
     is_clear = all_now - all_before >= least and value(row.now) >= _BLAMED_FACTOR * value(row.before)
     is_clear &= not row.now.has_few_samples
-    path = row.growth_path()
+    path = _growth_path(row)
     growth = path.explained(upgrades if is_clear else (), has_own_code(row.now.costs), is_work)
     return None if growth is None else (path, growth)
 
@@ -260,116 +116,3 @@ def landmarks(path: GrowthPath, growth: Growth, rows: Sequence[LineRow]) -> list
     steepest = min(path.functions, key=lambda function: ratios.get(function.site[:2], 1))
     shown = {growth.origin, growth.deepest, steepest, *entries[-_MAX_LIBRARIES:]}
     return [function for function in dict.fromkeys((*path.functions, growth.deepest)) if function in shown]
-
-
-def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:
-    """Return the kind, name and value of each part of a call's time, largest first. Only the overlap is negative."""
-    parts = dict.fromkeys(KIND_NAMES.items(), 0.0)
-    reasons, overlap = dict.fromkeys(WaitReason, 0.0), 0.0
-    for cost in costs:
-        if cost.kind is CostKind.WAIT:
-            reasons[cost.reason] += cost.value
-        elif cost.leaf == OVERLAP:
-            overlap += cost.value
-        elif cost.kind in KIND_NAMES:
-            parts[cost.kind, KIND_NAMES[cost.kind]] += cost.value
-    for reason, value in reasons.items():
-        is_named = reason in _WAIT_NAMES and value >= _MIN_REASON_FRACTION * sum(reasons.values())
-        key = CostKind.WAIT, _WAIT_NAMES[reason] if is_named else KIND_NAMES[CostKind.WAIT]
-        parts[key] = parts.get(key, 0.0) + value
-    ranked = sorted(parts.items(), key=lambda item: -item[1])
-    min_value = _MIN_PART_SHARE * sum(value for value in parts.values() if value > 0)
-    named = [(kind, name, value) for (kind, name), value in ranked if value > min_value]
-    return [*named, (CostKind.OTHER, "overlap", overlap)] if named and -overlap > min_value else named
-
-
-def has_own_code(costs: Iterable[StackCost]) -> bool:
-    """Return whether any stack has application code."""
-    return any(one.line != NO_SITE for one in costs)
-
-
-def line_rows(now: Sequence[StackCost], before: Sequence[StackCost], own_only: bool, wanted: str = "") -> list[LineRow]:
-    """Return the largest lines of either side, then the remainders. Each side's rows add up to its costs.
-
-    With ``own_only``, costs are charged to application code, otherwise to their leaves. The line ``wanted``, given as
-    ``FILE:LINE``, is listed even if it is small.
-    """
-    sides = [_lines(costs, own_only) for costs in (now, before)]
-    listed = {one for lines in sides for one in _largest(lines)} | {one for one in sides[0] if one.is_at(wanted)}
-    functions: dict[tuple[str, str], tuple[list[LineCosts], list[LineCosts]]] = defaultdict(lambda: ([], []))
-    for side, lines in enumerate(sides):
-        for line in lines:  # a release may be installed in a folder of its own
-            functions[line.site.function, line.site.file.rpartition("/")[2]][side].append(line)
-    rows = [
-        row
-        for new, old in functions.values()
-        if not listed.isdisjoint((*new, *old))
-        for row in _paired(new, old)
-        if not listed.isdisjoint(row)
-    ]
-    rows.sort(key=lambda row: (row.now.site in (NOT_SAMPLED, OVERLAP), -row.now.total, -row.before.total))
-    shown = {one for row in rows for one in row}
-    rest = [[cost for one in lines if one not in shown for cost in one.costs] for lines in sides]
-    return [*rows, LineRow(*(LineCosts(OTHER_LINES, costs, SourceIndex(())) for costs in rest))] if any(rest) else rows
-
-
-def _lines(costs: Sequence[StackCost], own_only: bool) -> list[LineCosts]:
-    def site_of(one: StackCost) -> CallSite:
-        # Frames such as "[not sampled]" and "[garbage collection]" are not the work of a library.
-        is_remainder = one.line == NO_SITE and not one.leaf.file and one.leaf.function.startswith("[")
-        site = one.line if own_only and not is_remainder else one.leaf
-        # A hook that blocks or awaits does so for the line that called it.
-        is_computing = one.kind is CostKind.CPU or one.reason in (WaitReason.CORE, WaitReason.GIL)
-        return PROFILER if (one.leaf if is_computing else site).is_in_profiler else site
-
-    noise = 1e-9 * max((one.value for one in costs), default=0)  # left by floating-point subtraction
-    real = (cost for cost in costs if not cost.kind.is_additive or abs(cost.value) > noise)
-    return _grouped(((site_of(one), one) for one in real), SourceIndex(costs))
-
-
-def _grouped(costs: Iterable[tuple[CallSite, StackCost]], sources: SourceIndex) -> list[LineCosts]:
-    found: dict[CallSite, list[StackCost]] = defaultdict(list)
-    for site, one in costs:
-        found[site].append(one)
-    return sorted((LineCosts(*item, sources) for item in found.items()), key=lambda one: (-one.size, one.site))
-
-
-def _largest(lines: Sequence[LineCosts]) -> list[LineCosts]:
-    least = _MIN_SHARE * sum(one.total for one in lines)
-    return [
-        line
-        for line in lines[:_MAX_ROWS]
-        if line.size >= least or max(map(line.part, (CostKind.QUERIES, CostKind.OUTGOING_CALLS))) >= 1
-    ]
-
-
-def _paired(new: Sequence[LineCosts], old: Sequence[LineCosts]) -> list[LineRow]:
-    """Pair the lines of two versions of a function, best match first."""
-    rows: list[LineRow] = []
-    used: set[LineCosts] = set()
-    candidates = [(_likeness(*pair), pair) for pair in product(new[:_MAX_PAIRED], old[:_MAX_PAIRED])]
-    for likeness, pair in sorted(candidates, key=lambda one: one[0], reverse=True):
-        if likeness and used.isdisjoint(pair):
-            rows.append(LineRow(*pair))
-            used.update(pair)
-    rows += [LineRow(one, LineCosts(one.site, (), one.sources)) for one in new if one not in used]
-    return rows + [LineRow(LineCosts(one.site, (), one.sources), one) for one in old if one not in used]
-
-
-def _likeness(new: LineCosts, old: LineCosts) -> tuple[float, ...]:
-    """Return a sort key for how likely two lines are the same, or an empty tuple if they are not.
-
-    Edits move lines, so their text and what they call count for more than their numbers.
-    """
-    same_text, same_site = bool(new.text) and new.text == old.text, new.site == old.site
-    same_work = new.callee == old.callee and (bool(new.callee) or new.main_kind is old.main_kind)
-    if new.text and old.text and not same_text:
-        # An edited line. If either text is still in the other version, one line was added or removed instead.
-        texts = ({text.strip() for text in one.sources.function_at(one.site).values()} for one in (old, new))
-        if any(one.text in other for one, other in zip((new, old), texts, strict=True)):
-            return ()
-        if SequenceMatcher(None, new.text[:_MAX_CHARS], old.text[:_MAX_CHARS]).ratio() < _SIMILAR:
-            return ()
-    elif not (same_text or same_work or same_site):
-        return ()
-    return same_text, same_work, same_site, new.site.file == old.site.file, -abs(new.total - old.total)

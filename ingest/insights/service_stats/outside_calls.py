@@ -7,11 +7,11 @@ from typing import Final, NamedTuple
 
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.outside import outside_calls
+from ingest.insights.line_costs.costs import StackCost
 from ingest.insights.service_stats.endpoints import baseline_handlers
 from ingest.insights.service_stats.line_queries import read_shares
 from ingest.insights.service_stats.reader import PageReader
 from ingest.insights.service_stats.scope import ComparedService
-from ingest.insights.service_stats.stack_costs import StackCost
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.querier.types import Selection
 

@@ -15,9 +15,10 @@ from ingest.insights.service_stats.scope import ComparedService
 from ingest.profiles.call_types import STALL_TIME, STALLS
 from ingest.profiles.calls import CALL_LABELS, Handler, handler_of
 from ingest.profiles.flamegraph.flamegraph import top_functions
-from ingest.profiles.stacks.call_sites import CallSite, call_sites
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.function_lines import nodes_with_function
+from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.types import Selection
 from ingest.time_units import NS_PER_MS

@@ -4,18 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
-from typing import Final
 
 import numpy as np
 
-from ingest.profiles.stacks.call_sites import CallSite, node_sites
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import StackProfile
-
-#: The thread runs, is queued for a core, or is throttled by its cgroup.
-RUNNABLE: Final = "[runnable]"
-GIL: Final = "[GIL]"
-LOCK: Final = "[lock]"
-SLEEP: Final = "[sleep]"
+from ingest.profiles.stacks.site_nodes import node_sites
 
 #: Nanoseconds by innermost frame and by state.
 StateTimes = Mapping[CallSite, Mapping[str, float]]

@@ -5,34 +5,20 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import Final, NamedTuple
 
 import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.stacks.call_sites import CallSite, nearest_boundaries, node_sites
+from ingest.profiles.stacks.call_sites import CallSite, FunctionKey, function_key
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
+from ingest.profiles.stacks.site_nodes import nearest_boundaries, node_sites
 
-#: The part of a path that differs between environments.
-_INSTALLATION: Final = re.compile(r"^.*/(?:(?:site|dist)-packages|python\d[\d.]*t?|node_modules)/")
 #: Markers, statements, generated code, the import machinery and the profiler explain nothing.
 _NO_FUNCTION_FILE: Final = re.compile(r"$|<(?!frozen (?!importlib))|.*/phlareweb/agent/")
 _MAX_CALLERS: Final = 8
-
-#: A function's name, and its file relative to the installation.
-FunctionKey = tuple[str, str]
-
-
-def function_key(name: str, file: str) -> FunctionKey:
-    """Return a function's name and its path without the installation prefix."""
-    return name, _relative_path(file)
-
-
-@lru_cache(maxsize=1024)
-def _relative_path(file: str) -> str:
-    return _INSTALLATION.sub("", file)
 
 
 class FunctionTotal(NamedTuple):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.insights.service_stats.stack_costs import CostKind, StackCost
+from ingest.insights.line_costs.costs import CostKind, StackCost
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.ui.figures import shown_duration
 from ingest.ui.line_table import LineTable

@@ -12,8 +12,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.profiles.stacks.call_sites import CallSite, node_sites
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.site_nodes import node_sites
 from ingest.text.chat_text import Escape
 
 #: The name under which the profiler lists itself, see :mod:`.profilers`.

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summary import CallSummary
+from ingest.insights.line_costs.wait_reasons import GIL, RUNNABLE
 from ingest.insights.releases.analysis.code_lines import CodePath, PathValues
 from ingest.insights.releases.analysis.thresholds import (
     BLOCKING_FACTOR,
@@ -32,7 +33,7 @@ from ingest.insights.releases.analysis.thresholds import (
     UNSAMPLED_STACKS,
 )
 from ingest.profiles.stacks.call_sites import NO_SITE
-from ingest.profiles.stacks.thread_states import GIL, RUNNABLE, StateTimes
+from ingest.profiles.stacks.thread_states import StateTimes
 
 
 class TimedCall(NamedTuple):

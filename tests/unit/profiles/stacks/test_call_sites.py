@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from ingest.profiles.stacks.call_sites import CallSite, call_sites, is_own_file
+from ingest.profiles.stacks.call_sites import CallSite, is_own_file
 from ingest.profiles.stacks.columns import empty_stack_profile
+from ingest.profiles.stacks.site_nodes import call_sites
 from tests.support.profiles.stack_model import Location, build_profile
 
 MAIN = CallSite("main", "/srv/main.py", 3)

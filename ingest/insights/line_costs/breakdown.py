@@ -15,9 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from msgspec.structs import replace
-
-from ingest.insights.service_stats.stack_costs import STATEMENT_FILE, CostKind, StackCost
+from ingest.insights.line_costs.costs import STATEMENT_FILE, CostKind, StackCost
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 
 #: Time for which there is no stack. The profiler uses the same frame.
@@ -126,8 +124,8 @@ def with_compiled_queries(
     for cost in cpu:
         if not cost.is_in_query and (inside := min(cost.value * shares.get(cost.leaf, 0), measured[cost.leaf])) > 0:
             measured[cost.leaf] -= inside
-            marked.append(replace(cost, value=inside, is_in_query=True))
-            cost = replace(cost, value=cost.value - inside)
+            marked.append(cost._replace(value=inside, is_in_query=True))
+            cost = cost._replace(value=cost.value - inside)
         marked.append(cost)
     return marked
 
@@ -146,7 +144,7 @@ def extrapolated(wall: Sequence[StackCost], calls: int) -> list[StackCost]:
 
 def sampled_sql(wall: Iterable[StackCost]) -> list[StackCost]:
     """Estimate SQL time from wall samples, for calls whose queries were not recorded separately."""
-    return [replace(one, kind=CostKind.SQL) for one in wall if one.is_in_query]
+    return [one._replace(kind=CostKind.SQL) for one in wall if one.is_in_query]
 
 
 def _waiting(wall: Sequence[StackCost], busy: Sequence[StackCost], has_sql: bool) -> list[StackCost]:
@@ -159,7 +157,7 @@ def _waiting(wall: Sequence[StackCost], busy: Sequence[StackCost], has_sql: bool
         if not (has_sql and one.is_in_query):
             used = min(one.value, left[one.leaf])
             left[one.leaf] -= used
-            found.append(replace(one, value=one.value - used))
+            found.append(one._replace(value=one.value - used))
     return _at_most(found, _total(wall) - _total(busy))
 
 

@@ -10,12 +10,14 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from msgspec.structs import replace
-
-from ingest.insights.service_stats.stack_costs import CostKind, StackCost, WaitReason
+from ingest.insights.line_costs.costs import CostKind, StackCost, WaitReason
 from ingest.profiles.stacks.call_sites import CallSite
-from ingest.profiles.stacks.columns import StackProfile
-from ingest.profiles.stacks.thread_states import GIL, LOCK, RUNNABLE, SLEEP, state_times
+
+#: The thread runs, is queued for a core, or is throttled by its cgroup.
+RUNNABLE: Final = "[runnable]"
+GIL: Final = "[GIL]"
+LOCK: Final = "[lock]"
+SLEEP: Final = "[sleep]"
 
 _REASONS: Final = {RUNNABLE: WaitReason.CORE, GIL: WaitReason.GIL, LOCK: WaitReason.LOCK, SLEEP: WaitReason.SLEEP}
 
@@ -23,10 +25,10 @@ _REASONS: Final = {RUNNABLE: WaitReason.CORE, GIL: WaitReason.GIL, LOCK: WaitRea
 StateFractions = Mapping[CallSite, Mapping[WaitReason, float]]
 
 
-def state_fractions(states: StackProfile) -> StateFractions:
-    """Read a profile of the type ``THREAD_STATES``."""
+def state_fractions(states: Mapping[CallSite, Mapping[str, float]]) -> StateFractions:
+    """Convert the times of a profile of the type ``THREAD_STATES``, by frame and state."""
     fractions: dict[CallSite, dict[WaitReason, float]] = defaultdict(lambda: defaultdict(float))
-    for frame, times in state_times(states).items():
+    for frame, times in states.items():
         for state, time_ns in times.items():
             fractions[frame][_REASONS.get(state, WaitReason.UNKNOWN)] += time_ns / sum(times.values())
     return dict(fractions)
@@ -53,7 +55,7 @@ def with_wait_reasons(
     split = []
     for cost in costs:
         if cost.kind is CostKind.WAIT and cost.line in shares:
-            split += [replace(cost, value=cost.value * share, reason=reason) for reason, share in shares[cost.line]]
+            split += [cost._replace(value=cost.value * share, reason=reason) for reason, share in shares[cost.line]]
         else:
             split.append(cost)
     return split
@@ -72,8 +74,8 @@ def with_outgoing_waits(costs: Sequence[StackCost], outgoing: Iterable[StackCost
         is_eligible = cost.kind is CostKind.WAIT and cost.reason not in (WaitReason.CORE, WaitReason.GIL)
         if is_eligible and (taken := min(cost.value, measured[cost.line])) > 0:
             measured[cost.line] -= taken
-            split.append(replace(cost, value=taken, reason=WaitReason.OUTGOING))
-            cost = replace(cost, value=cost.value - taken)
+            split.append(cost._replace(value=taken, reason=WaitReason.OUTGOING))
+            cost = cost._replace(value=cost.value - taken)
         split.append(cost)
     return split
 

@@ -7,15 +7,16 @@ from random import Random
 
 import pytest
 
-from ingest.insights.service_stats.breakdown import (
+from ingest.insights.line_costs.breakdown import (
     NOT_SAMPLED,
     OVERLAP,
     extrapolated,
     split_duration,
     with_compiled_queries,
 )
-from ingest.insights.service_stats.line_table import line_rows, time_parts
-from ingest.insights.service_stats.stack_costs import CostKind, StackCost
+from ingest.insights.line_costs.costs import CostKind, StackCost
+from ingest.insights.line_costs.rows import time_parts
+from ingest.insights.service_stats.line_table import line_rows
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 
 LINES = [NO_SITE, *(CallSite(f"f{number % 7}", "app.py", number) for number in range(1, 40))]

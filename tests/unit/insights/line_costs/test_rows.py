@@ -2,8 +2,9 @@
 
 import pytest
 
-from ingest.insights.service_stats.line_table import PROFILER, line_rows
-from ingest.insights.service_stats.stack_costs import CostKind, StackCost
+from ingest.insights.line_costs.costs import CostKind, StackCost
+from ingest.insights.line_costs.rows import PROFILER
+from ingest.insights.service_stats.line_table import line_rows
 from ingest.profiles.stacks.call_sites import CallSite
 
 LINE = CallSite("prices", "/app/views.py", 9)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.insights.service_stats.breakdown import split_duration
-from ingest.insights.service_stats.stack_costs import CostKind, StackCost, WaitReason
-from ingest.insights.service_stats.wait_reasons import with_wait_reasons
+from ingest.insights.line_costs.breakdown import split_duration
+from ingest.insights.line_costs.costs import CostKind, StackCost, WaitReason
+from ingest.insights.line_costs.wait_reasons import with_wait_reasons
 from ingest.profiles.stacks.call_sites import CallSite
 
 LINE = CallSite("view", "views.py", 3)

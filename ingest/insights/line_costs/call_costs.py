@@ -1,0 +1,41 @@
+"""Combines all that was measured and sampled of some calls into the costs of their mean."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from ingest.insights.line_costs.breakdown import split_duration, with_compiled_queries
+from ingest.insights.line_costs.costs import StackCost
+from ingest.insights.line_costs.wait_reasons import StateFractions, with_outgoing_waits, with_wait_reasons
+
+
+class CallBreakdown(NamedTuple):
+    """The costs of the mean of some calls, in nanoseconds."""
+
+    calls: int
+    costs: list[StackCost]
+    driver_cpu_ns: float = 0.0  #: CPU time inside queries, which ``costs`` has as SQL time
+
+
+class CallCosts(NamedTuple):
+    """The profiles of some calls, each divided by the number of calls."""
+
+    wall: Sequence[StackCost]
+    cpu: Sequence[StackCost]
+    sql: Sequence[StackCost]
+    queries: Sequence[StackCost]
+    outgoing: Sequence[StackCost]  #: the numbers, times and errors
+    states: StateFractions
+
+    def breakdown(self, calls: int, mean_ns: float) -> CallBreakdown:
+        """Split the mean duration into CPU time, SQL time and the kinds of waiting."""
+        wall, sql = self.wall, self.sql
+        cpu = with_compiled_queries(self.cpu, sql, wall)
+        driver_cpu_ns = sum(cost.value for cost in cpu if cost.is_in_query and sql)
+        costs = split_duration(mean_ns, wall, cpu, sql)
+        if self.states:
+            costs = with_wait_reasons(costs, (cost for cost in wall if not (sql and cost.is_in_query)), self.states)
+        if self.outgoing:
+            costs = [*with_outgoing_waits(costs, self.outgoing), *self.outgoing]
+        return CallBreakdown(calls, [*costs, *self.queries], driver_cpu_ns)
