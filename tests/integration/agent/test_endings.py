@@ -194,6 +194,15 @@ child.start(); ours.recv()
 AWAIT_END = "os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)"
 KILL_FROM_OUTSIDE = "subprocess.run(['sh', '-c', f'kill -9 {child.pid}'])"
 
+#: The uploader then finds the program's messages and the child's end together.
+STOP_UPLOADER = """
+def is_own_uploader(process):
+    has_script = any(part.endswith("uploader_main.py") for part in process.info["cmdline"] or ())
+    return has_script and (process.info["environ"] or {}).get("_PHLARE_UPLOADER") == os.environ["_PHLARE_UPLOADER"]
+[uploader] = filter(is_own_uploader, psutil.process_iter(["cmdline", "environ"]))
+uploader.suspend()
+"""
+
 
 @pytest.mark.parametrize(
     ("prepare", "end", "deaths"),
@@ -205,7 +214,12 @@ KILL_FROM_OUTSIDE = "subprocess.run(['sh', '-c', f'kill -9 {child.pid}'])"
         ("serve()", "child.kill()", ["signal SIGKILL"]),
         ("pass", KILL_FROM_OUTSIDE, ["signal SIGKILL"]),
         # A pool kills all its workers once one has died.
-        ("pass", f"{KILL_FROM_OUTSIDE}; {AWAIT_END}; child.kill()", ["signal SIGKILL"]),
+        (
+            "pass",
+            f"{STOP_UPLOADER}{KILL_FROM_OUTSIDE}; {AWAIT_END}; child.kill(); uploader.resume()",
+            ["signal SIGKILL"],
+        ),
+        ("pass", f"{STOP_UPLOADER}child.kill(); {AWAIT_END}; uploader.resume()", []),
         ("pass", "os.kill(child.pid, signal.SIGUSR1)", ["signal SIGUSR1"]),
     ],
 )
