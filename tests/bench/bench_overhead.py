@@ -158,9 +158,7 @@ def _report(comparison: str, phase: str, starts: list[_Measurement]) -> None:
     show(f"{title}: CPU time per request without a profiler", plain_ms, "ms")
     for name in [name for name in starts[0] if name != _PLAIN]:
         added = [100 * (start[name].total() / start[_PLAIN].total() - 1) for start in starts]
-        notes = ["starts: " + " ".join(f"{percent:.1f}" for percent in added)]
-        if len(added) > 1:
-            notes.append(f"standard error {statistics.stdev(added) / len(added) ** 0.5:.1f}")
+        notes = [_spread(added)]
         for part in (SAMPLERS, UPLOADER):
             if share := statistics.mean(start[name][part] / start[_PLAIN].total() for start in starts):
                 notes.append(f"{part} {100 * share:.2f}")
@@ -169,6 +167,17 @@ def _report(comparison: str, phase: str, starts: list[_Measurement]) -> None:
     if _BASELINE in means:
         current = "--memory" if comparison == "memory" else PHLARE
         show(f"{title}: overhead relative to the baseline", means[current] / means[_BASELINE], "x")
+        # The instances of one start share the machine's load, so their difference varies less than either.
+        points = [100 * (start[current].total() - start[_BASELINE].total()) / start[_PLAIN].total() for start in starts]
+        show(f"{title}: added beyond the baseline", statistics.mean(points), "points", note=_spread(points))
+
+
+def _spread(values: list[float]) -> str:
+    """Describe the values of all starts, and the standard error of their mean."""
+    listing = "starts: " + " ".join(f"{value:.1f}" for value in values)
+    if len(values) == 1:
+        return listing
+    return f"{listing}; standard error {statistics.stdev(values) / len(values) ** 0.5:.1f}"
 
 
 def main() -> None:
