@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import secrets
 import threading
 import time
 from collections.abc import Callable
@@ -20,7 +21,7 @@ from ingest.ingester.rate import Rate
 from ingest.ingester.store import IngesterStore
 from ingest.ingester.store_status import StoreOpenResult
 from ingest.profiles.record.acks import AckCode
-from ingest.query_executor.executor import execute_read_ahead
+from ingest.query_executor.executor import execute_on_ingester
 from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
 from ingest.scheduling.cancellation import check_wanted, reading_while
@@ -120,6 +121,7 @@ class Ingester:
         on_crash: Callable[[BaseException], None],
     ) -> None:
         self.instance = instance
+        self._process_id = secrets.randbits(63)  # unlike a pid, it differs after every restart
         self._lock_of_directory = lock
         self._store = store
         self._is_open = False
@@ -298,7 +300,7 @@ class Ingester:
             if request.op in OF_SAMPLES:
                 result = execute_sample_read(request, self._store.sample_parts(request.tenant), [])
             else:
-                result = execute_read_ahead(request, self._store.parts(request.tenant))
+                result = execute_on_ingester(request, self._store.parts(request.tenant), self._process_id)
             damaged = blocks.intersection(note.partition(" ")[0] for note in result.damaged)
             if all(map(self._store.blocks.has, damaged)):
                 return result

@@ -7,14 +7,16 @@ that is dropped between two requests is reported as *gone*, and the read starts 
 
 The cached ring only chooses the ingesters. Whether their replies are enough is decided by the authoritative ring, which
 is checked after the replies and before the catalogue: an ingester reports a lost disk before it replies, and a repair
-ends only after the catalogue lists its blocks.
+ends only after the catalogue lists its blocks. See :mod:`ingest.querier.catalogue_view` for when the queries of one
+response share these two steps.
 """
 
 from __future__ import annotations
 
 import itertools
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import msgspec
 import numpy as np
@@ -23,6 +25,7 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher, matchers_from_json, matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import U64
+from ingest.querier.catalogue_view import CatalogueView
 from ingest.querier.plan import PartDigest, PartIdentities, PartRead, ReadPlan, is_all_of, make_plan, settle
 from ingest.querier.ports import (
     BUCKET,
@@ -37,7 +40,7 @@ from ingest.querier.ports import (
 from ingest.querier.read_sources import ReadSources
 from ingest.querier.rollup_calls import BlockTotalsResult
 from ingest.querier.rollups import RollupQuerier, RollupResult, rows_of_blocks
-from ingest.querier.shared_reads import read_once
+from ingest.querier.shared_reads import is_sharing_reads, read_once
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import QueryRejectedError, SourceReport, UnavailableError
 from ingest.query_executor.messages import (
@@ -59,8 +62,9 @@ from ingest.time_units import NS_PER_HOUR
 #: A read is retried when a source fails or a part disappears between two requests, or the ring changes. Scaling
 #: changes one ingester in each zone, and each change can cost an attempt.
 MAX_ATTEMPTS = 6
-#: Operations that gain nothing from another replica: HELD reads no bucket blocks, and metric samples are sent in full.
-_QUORUM_ONLY = frozenset({ReadOp.HELD, *OF_SAMPLES})
+_RING_CHANGED = "The ring changed while the query was running. Try again."
+#: A shared view extends this far beyond the range of its first query, because later queries look a few hours back.
+_VIEW_MARGIN_NS = 6 * NS_PER_HOUR
 _NO_SERIES = matchers_to_json([Matcher(LABEL_PROFILE_TYPE, "=", "none")])
 
 
@@ -154,29 +158,11 @@ class QueryFanout:
 
         ``request.parts`` must not be set, because this method chooses the parts to read.
         """
-        reading = ReadSources(self._membership.read_set(request.tenant))
-        request = self._without_deleted(request)
-        for attempt in range(MAX_ATTEMPTS):
-            try:
-                return self._attempt(reading, request, rotation + attempt, from_rollups)
-            except _StalePlanError:
-                continue
-        raise UnavailableError("The stored blocks changed while the query was running. Try again.")
+        return self._read(request, partial(self._rows, rotation=rotation, from_rollups=from_rollups))
 
     def metadata(self, request: ReadRequest) -> FanoutResult:
         """Run a PROJECT, LABEL_NAMES or LABEL_VALUES request on all sources. These operations need no deduplication."""
-        reading = ReadSources(self._membership.read_set(request.tenant))
-        request = self._without_deleted(request)
-        # As in ``_inventory``, ingesters skip their copies of compacted blocks unless the bucket fails.
-        superseded = self._superseded(request)
-        current = msgspec.structs.replace(request, superseded=list(superseded))
-        replies = self._query_ingesters(reading, current.shared_by(len(reading.ingesters)))
-        if blocks := _not_in(replies, self._catalogue.blocks(request.tenant, request.start_ns, request.end_ns)):
-            self._check_blocks(len(blocks))
-            replies |= self._query_bucket(reading, request, blocks)
-        if superseded and reading.lacks_bucket:
-            replies |= self._send(reading, dict.fromkeys(reading.ingesters, request))
-        return FanoutResult(tuple(replies.values()), reading.report(), 0)
+        return self._read(request, self._metadata)
 
     def held(self, request: ReadRequest) -> tuple[FanoutResult, BlockTotals]:
         """Ask the ingesters how much data they have (a HELD request). Also return the catalogue's totals for the
@@ -190,7 +176,7 @@ class QueryFanout:
     def local_parts(self, tenant: str, start_ns: int, end_ns: int) -> FanoutResult:
         """List the ingesters' heads and blocks in a range, except those that compaction has replaced."""
         reading = ReadSources(self._membership.read_set(tenant))
-        superseded = list(self._catalogue.superseded(tenant, start_ns, end_ns))
+        superseded = [block.part_id for block in self._catalogue.superseded(tenant, start_ns, end_ns)]
         request = ReadRequest(ReadOp.HELD, tenant, _NO_SERIES, start_ns, end_ns, superseded=superseded)
         return FanoutResult(tuple(self._query_ingesters(reading, request).values()), reading.report(), 0)
 
@@ -205,28 +191,65 @@ class QueryFanout:
         """Return whether roll-ups have the labels that the request selects by."""
         return self._rollups is not None and self._rollups.has_labels_of(request)
 
-    def _without_deleted(self, request: ReadRequest) -> ReadRequest:
-        """Add the tenant's deletions to the request, so that sources skip the deleted rows."""
-        hours, (start_ns, end_ns) = _in_hours(request), request.scan_range
-        deletions = read_once((self, "deletions", hours), lambda: self._deletions(*hours))
-        deleted = [deletion for deletion in deletions if deletion.overlaps(start_ns, end_ns - 1)]
-        return msgspec.structs.replace(request, deleted=deleted)
+    def _read(
+        self, request: ReadRequest, read: Callable[[ReadSources, CatalogueView, ReadRequest], FanoutResult]
+    ) -> FanoutResult:
+        """Call ``read`` with the request and the tenant's deletions, so that sources skip the deleted rows."""
+        reading, view = ReadSources(self._membership.read_set(request.tenant)), self._view_for(request)
+        request = msgspec.structs.replace(request, deleted=view.deletions(request))
+        result = read(reading, view, request)
+        # A replaced block stays in the bucket for as long as one query may take, but a response may take longer.
+        if reading.has_reused_listing and reading.has_unreadable_blocks:
+            view.forget_listing()
+            return read(ReadSources(self._membership.read_set(request.tenant)), view, request)
+        return result
 
-    def _superseded(self, request: ReadRequest) -> Collection[str]:
-        """Unlike the list of visible blocks, this list may be older than the replies, so a page's queries share it."""
-        hours = _in_hours(request)
-        return read_once((self, "superseded", hours), lambda: self._catalogue.superseded(*hours))
+    def _view_for(self, request: ReadRequest) -> CatalogueView:
+        """Return a view that covers the request. Results about metrics outlive a response, so they share none."""
+        start_ns, end_ns = request.scan_range
+        if not is_sharing_reads() or request.op in OF_SAMPLES:
+            return CatalogueView(self._catalogue, self._deletions, request.tenant, start_ns, end_ns)
+        views = read_once((self, CatalogueView), list[CatalogueView])
+        view = next((view for view in views if view.covers(request)), None)
+        if view is None:
+            wider = max(start_ns - _VIEW_MARGIN_NS, -(2**63)), min(end_ns + _VIEW_MARGIN_NS, 2**63 - 1)
+            view = CatalogueView(self._catalogue, self._deletions, request.tenant, *wider)
+            views.append(view)
+        return view
 
-    def _attempt(self, reading: ReadSources, request: ReadRequest, rotation: int, from_rollups: bool) -> FanoutResult:
+    def _metadata(self, reading: ReadSources, view: CatalogueView, request: ReadRequest) -> FanoutResult:
+        # As in ``_inventory``, ingesters skip their copies of compacted blocks unless the bucket fails.
+        current = msgspec.structs.replace(request, superseded=view.superseded(request))
+        replies, listed = self._query_and_list(reading, view, current.shared_by(len(reading.ingesters)))
+        if blocks := _not_in(replies, listed):
+            self._check_blocks(len(blocks))
+            replies |= self._query_bucket(reading, request, blocks)
+        if current.superseded and reading.lacks_bucket:
+            replies |= self._send(reading, dict.fromkeys(reading.ingesters, request))
+        return FanoutResult(tuple(replies.values()), reading.report(), 0)
+
+    def _rows(
+        self, reading: ReadSources, view: CatalogueView, request: ReadRequest, rotation: int, from_rollups: bool
+    ) -> FanoutResult:
+        for attempt in range(MAX_ATTEMPTS):
+            try:
+                return self._attempt(reading, view, request, rotation + attempt, from_rollups)
+            except _StalePlanError:
+                view.forget_listing()
+        raise UnavailableError("The stored blocks changed while the query was running. Try again.")
+
+    def _attempt(
+        self, reading: ReadSources, view: CatalogueView, request: ReadRequest, rotation: int, from_rollups: bool
+    ) -> FanoutResult:
         """Plan and read once. Raises ``_StalePlanError`` if the sources change meanwhile."""
         reading.forget_damage()
 
         # 1. Fetch a digest per series from every source.
-        inventory = self._inventory(reading, request)
+        inventory = self._inventory(reading, view, request)
         if (wider := _without_sample_labels(request, inventory.replies.values())) is not None:
             # How long a gauge profile is valid also depends on the process's samples that do not match the selector.
             request = wider
-            inventory = self._inventory(reading, request).with_processes_of(inventory)
+            inventory = self._inventory(reading, view, request).with_processes_of(inventory)
 
         # 2. Assign each profile to one source. Where the replicas of a series differ, compare individual profiles.
         plan = make_plan(inventory.counted, rotation, inventory.read_ahead)
@@ -279,19 +302,16 @@ class QueryFanout:
         sources = [read.source for read in remaining]
         return self._query_parts(reading, request, zip(sources, selections, strict=True), blocks).values()
 
-    def _inventory(self, reading: ReadSources, request: ReadRequest) -> _Inventory:
+    def _inventory(self, reading: ReadSources, view: CatalogueView, request: ReadRequest) -> _Inventory:
         """Query the ingesters, then the catalogue, then the blocks that no ingester has."""
         digest_request = msgspec.structs.replace(request, op=ReadOp.DIGESTS)
-        tenant_and_range = request.tenant, *request.scan_range
-        # List superseded blocks first. A block that is compacted between the two calls is then seen twice, and the plan
-        # deduplicates it. In the opposite order, both the block and its replacement could be missed.
-        superseded = self._superseded(request)
-        current = msgspec.structs.replace(digest_request, superseded=list(superseded))
+        superseded = view.superseded(request)
+        current = msgspec.structs.replace(digest_request, superseded=superseded)
         # Weights depend on the rows of all sources, so weighted rows cannot be read ahead. If blocks have been
         # compacted, a worker reads too, and the ingesters should read at the same time instead of before it.
         reads_ahead = request.weighting is None and not superseded
-        replies = self._query_ingesters(reading, current, ahead=request.op if reads_ahead else None)
-        blocks = {block.part_id: block for block in self._catalogue.blocks(*tenant_and_range)}
+        replies, listed = self._query_and_list(reading, view, current, ahead=request.op if reads_ahead else None)
+        blocks = {block.part_id: block for block in listed}
         totals = self._totals_from_rollups(request, blocks.values())
         unknown = [block for block in _not_in(replies, blocks.values()) if block.part_id not in totals]
         self._check_blocks(len(unknown))
@@ -398,17 +418,27 @@ class QueryFanout:
         responses = self._sources.ask(requests, self._timeout_seconds, can_do_without or reading.can_do_without)
         return self._record_replies(reading, responses)
 
-    def _query_ingesters(
-        self, reading: ReadSources, request: ReadRequest, ahead: ReadOp | None = None
-    ) -> dict[str, ReadReply]:
+    def _query_ingesters(self, reading: ReadSources, request: ReadRequest) -> dict[str, ReadReply]:
         """Query enough ingesters to find every acknowledged write that is not in the catalogue afterwards."""
         for _ in range(MAX_ATTEMPTS):
-            replies = self._query_quorum(reading, request, ahead)
+            replies = self._query_quorum(reading, request)
             if reading.confirm_ring():
                 return replies
-        raise UnavailableError("The ring changed while the query was running. Try again.")
+        raise UnavailableError(_RING_CHANGED)
 
-    def _query_quorum(self, reading: ReadSources, request: ReadRequest, ahead: ReadOp | None) -> dict[str, ReadReply]:
+    def _query_and_list(
+        self, reading: ReadSources, view: CatalogueView, request: ReadRequest, ahead: ReadOp | None = None
+    ) -> tuple[dict[str, ReadReply], list[BlockRef]]:
+        """Return the replies of enough ingesters, and the blocks that have every other acknowledged write."""
+        for _ in range(MAX_ATTEMPTS):
+            replies = self._query_quorum(reading, request, view, ahead)
+            if (blocks := view.blocks_after(request, reading, replies)) is not None:
+                return replies, blocks
+        raise UnavailableError(_RING_CHANGED)
+
+    def _query_quorum(
+        self, reading: ReadSources, request: ReadRequest, view: CatalogueView | None = None, ahead: ReadOp | None = None
+    ) -> dict[str, ReadReply]:
         """Query the ingesters. With minimized reads, query only a quorum, unless replicas are being repaired.
 
         The preferred replicas also run the ``ahead`` operation, which saves a round trip if the replicas agree.
@@ -423,28 +453,13 @@ class QueryFanout:
         if ahead is not None:
             eager = msgspec.structs.replace(request, ahead=ahead)
             requests |= dict.fromkeys(tracker.first(reading.apart) & requests.keys(), eager)
-        if not reading.is_quorum_enough or self._has_block_outside(tracker.first(reading.needed), reading, request):
+        quorum = tracker.first(reading.needed)
+        if not reading.is_quorum_enough or (view is not None and _has_block_outside(quorum, reading, view, request)):
             reading.expect(requests)
             return self._send(reading, requests)
         responses = self._minimized.sources.query_quorum(requests, self._timeout_seconds, tracker)
         reading.expect(responses)
         return self._record_replies(reading, responses)
-
-    def _has_block_outside(self, quorum: Collection[str], reading: ReadSources, request: ReadRequest) -> bool:
-        """Return whether an available ingester outside ``quorum`` wrote a bucket block that the request needs.
-
-        If so, querying that ingester too is faster than reading the block from the bucket. The ingester usually still
-        has the block, which saves a request to a worker. The ingester also reports its heads. If only its block were
-        read, the digests would differ from the quorum's digests, and all rows would be compared one by one.
-
-        This lookup is only a hint, so it may run before the requests to the ingesters, and a page's queries share it.
-        """
-        others = set(reading.ingesters).difference(quorum)
-        if not others or request.op in _QUORUM_ONLY:
-            return False
-        tenant_and_range = request.tenant, *request.scan_range
-        blocks = read_once((self, "hint", tenant_and_range), lambda: self._catalogue.blocks(*tenant_and_range))
-        return any(block.owner in others for block in blocks)
 
     def _query_bucket(
         self, reading: ReadSources, request: ReadRequest, blocks: Sequence[BlockRef]
@@ -476,8 +491,24 @@ class QueryFanout:
                 raise TooManySeriesError(reply.excess)
             else:
                 replies[source] = reply
+                reading.note_version(source, reply.parts_version)
                 reading.note_damage(source, reply.damaged)
         return replies
+
+
+def _has_block_outside(
+    quorum: Collection[str], reading: ReadSources, view: CatalogueView, request: ReadRequest
+) -> bool:
+    """Return whether an available ingester outside ``quorum`` wrote a bucket block that the request needs.
+
+    If so, querying that ingester too is faster than reading the block from the bucket. The ingester usually still has
+    the block, which saves a request to a worker. The ingester also reports its heads. If only its block were read, the
+    digests would differ from the quorum's digests, and all rows would be compared one by one.
+    """
+    others = set(reading.ingesters).difference(quorum)
+    if not others or request.op in OF_SAMPLES:  # metric samples are sent in full, so another replica gains nothing
+        return False
+    return any(block.owner in others for block in view.recent_blocks(request))
 
 
 def _check_not_restarted(reading: ReadSources, plan: ReadPlan, reads: Sequence[PartRead]) -> None:
@@ -502,16 +533,6 @@ def _is_read_ahead(request: ReadRequest, blocks: Sequence[BlockRef]) -> bool:
     is_plain = request.op is ReadOp.POINTS or (request.op is ReadOp.MERGE and not request.by_name)
     is_one_slice = len(blocks) <= SLICE_BLOCKS and sum(block.size_bytes for block in blocks) <= LIGHT_BYTES
     return is_plain and request.weighting is None and is_one_slice and len({block.owner for block in blocks} - {""}) < 2
-
-
-def _in_hours(request: ReadRequest) -> tuple[str, int, int]:
-    """Return the tenant and the range in whole hours, which most queries of a page have in common."""
-    start_ns, end_ns = request.scan_range
-    return (
-        request.tenant,
-        max(start_ns - start_ns % NS_PER_HOUR, -(2**63)),
-        min(end_ns + -end_ns % NS_PER_HOUR, 2**63 - 1),
-    )
 
 
 def _not_in(replies: Mapping[str, ReadReply], blocks: Iterable[BlockRef]) -> list[BlockRef]:

@@ -151,8 +151,8 @@ class Catalogue(Protocol):
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         """Return the tenant's blocks that overlap ``start_ns <= time < end_ns``."""
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        """Return the ULIDs of the tenant's blocks that overlap the range and have been replaced by compaction.
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
+        """Return the tenant's blocks that overlap the range and have been replaced by compaction.
 
         An ingester may still have local copies of these blocks.
         """

@@ -21,6 +21,12 @@ class ReadSources:
         self._damaged: dict[tuple[str, str], str] = {}
         self._only_in_bucket: dict[str, str] = {}  # part id -> owner, for parts that no ingester is known to have
         self._unreadable: dict[str, str] = {}  # corrupt bucket parts, skipped for the rest of this read
+        self._parts_versions: dict[str, int] = {}  # by source; 0 if unknown, or if its replies differ
+        self.has_reused_listing = False  #: whether the blocks were listed by an earlier query
+
+    @property
+    def read_set(self) -> ReadSet:
+        return self._read_set
 
     @property
     def ingesters(self) -> list[str]:
@@ -50,7 +56,9 @@ class ReadSources:
 
     def has_restarted(self, sources: Collection[str]) -> bool:
         """Return whether one of the sources has restarted since the ring was confirmed."""
-        ingesters = self._read_set.incarnations.keys() & sources
+        # Replies with one version come from one process, so the ring need not be read.
+        uncertain = {source for source in sources if not self._parts_versions.get(source)}
+        ingesters = self._read_set.incarnations.keys() & uncertain
         current = self._read_set.newer() if ingesters else None
         return current is not None and current.has_restarted(ingesters, since=self._read_set)
 
@@ -73,6 +81,11 @@ class ReadSources:
         """Record which ingesters this attempt queried. The result has no data from other ingesters."""
         self._queried.update(queried)
         self._expected = set(queried)
+
+    @property
+    def expected(self) -> set[str]:
+        """The ingesters that this attempt has queried."""
+        return self._expected
 
     @property
     def not_queried(self) -> list[str]:
@@ -98,7 +111,12 @@ class ReadSources:
     @property
     def lacks_bucket(self) -> bool:
         """Whether the bucket was unavailable or any block in the bucket could not be read."""
-        return BUCKET in self._lost or any(source == BUCKET for source, _ in self._damaged)
+        return BUCKET in self._lost or self.has_unreadable_blocks
+
+    @property
+    def has_unreadable_blocks(self) -> bool:
+        """Whether any block in the bucket could not be read."""
+        return any(source == BUCKET for source, _ in self._damaged)
 
     def want_from_bucket(self, blocks: Sequence[BlockRef]) -> Sequence[BlockRef]:
         """Record the blocks that this attempt needs from the bucket. Return these blocks, except any known to be
@@ -118,6 +136,11 @@ class ReadSources:
         """Mark a source as failed."""
         self._queried.add(source)
         self._lost[source] = reason
+
+    def note_version(self, source: str, parts_version: int) -> None:
+        """Record the version of the parts that one of a source's replies is about."""
+        if self._parts_versions.setdefault(source, parts_version) != parts_version:
+            self._parts_versions[source] = 0
 
     def note_damage(self, source: str, damaged: Sequence[str]) -> None:
         """Record the parts that a source could not read. Each entry has the form ``<part id> <reason>``."""

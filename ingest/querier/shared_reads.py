@@ -25,6 +25,10 @@ def sharing_reads() -> Iterator[None]:
         _results.reset(token)
 
 
+def is_sharing_reads() -> bool:
+    return _results.get() is not None
+
+
 def read_once(key: Hashable, read: Callable[[], T]) -> T:
     """Return the result of ``read``, or the earlier result for ``key`` while reads are shared."""
     if (results := _results.get()) is None:

@@ -59,6 +59,8 @@ class BlockRef(msgspec.Struct, array_like=True, frozen=True):
     series: int = 0  #: 0 if unknown
     samples: int = 0  #: 0 if unknown
     has_sums: bool = False  #: it is a sum block
+    min_time_ns: int = -(2**63)  #: this and the next are for the querier; the defaults mean unknown
+    max_time_ns: int = 2**63 - 1  #: inclusive
 
 
 class PartSelection(msgspec.Struct, array_like=True, frozen=True):
@@ -362,6 +364,8 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     #: ``profile`` and ``functions``. For POINTS, they are ``totals``; see :mod:`ingest.query_executor.sampled_rows`.
     sampled: list[ReadReply] = []
     is_estimable: bool = False  #: the source has understood ``estimates``
+    #: From an ingester, about profiles: see :func:`parts_version`. Older versions send 0.
+    parts_version: int = 0
 
     @property
     def prevents_estimate(self) -> bool:
@@ -372,6 +376,15 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)
 _reply_decoder = msgspec.msgpack.Decoder(ReadReply)
 _labels_decoder = msgspec.msgpack.Decoder(Labels)
+
+
+def parts_version(process_id: int, part_ids: Iterable[str]) -> int:
+    """Return a number that changes when an ingester restarts, or gains or loses a head or block of the tenant.
+
+    Within one process, a part never loses rows. So of two replies with the same number, the later has seen all the rows
+    that the earlier has.
+    """
+    return hash((process_id, frozenset(part_ids)))
 
 
 def encode_request(request: ReadRequest) -> bytes:

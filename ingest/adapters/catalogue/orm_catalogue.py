@@ -7,7 +7,7 @@ which would be half the CPU time of a small query.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any
@@ -31,8 +31,9 @@ from ingest.storage.parts.deletions import Deletion
 
 _IN_RANGE = f"FROM {BlockRecord._meta.db_table} WHERE tenant = %s AND max_time_ns >= %s AND min_time_ns < %s"
 _IS_VISIBLE = f"state = '{BlockState.KEPT}'"
-_BLOCKS = f"SELECT ulid, prefix, size_bytes, owner, level, series, samples {_IN_RANGE} AND {_IS_VISIBLE} ORDER BY ulid"
-_SUPERSEDED = f"SELECT ulid {_IN_RANGE} AND NOT ({_IS_VISIBLE}) AND is_superseded AND level = 1"
+_COLUMNS = "ulid, prefix, size_bytes, owner, level, series, samples, min_time_ns, max_time_ns"
+_BLOCKS = f"SELECT {_COLUMNS} {_IN_RANGE} AND {_IS_VISIBLE} ORDER BY ulid"
+_SUPERSEDED = f"SELECT {_COLUMNS} {_IN_RANGE} AND NOT ({_IS_VISIBLE}) AND is_superseded AND level = 1"
 
 
 class CatalogueUnavailableError(StorageError):
@@ -106,20 +107,17 @@ class OrmCatalogue(GuardedReader, Catalogue):
             self._guard.check()
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
         release_connection()  # this is a read's last statement, and a long computation may follow
-        return [
-            BlockRef(ulid, tenant, prefix, size_bytes, owner if level == 1 else "", series, samples)
-            for ulid, prefix, size_bytes, owner, level, series, samples in rows
-        ]
+        return _block_refs(tenant, rows)
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        """Return the ULIDs of the level-1 blocks in the range that compaction has replaced.
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
+        """Return the level-1 blocks in the range that compaction has replaced.
 
         A block is listed for as long as an ingester may still have a copy. Call this method before :meth:`blocks`. A
         block that is replaced between the two calls is then read twice. With the opposite order, the block's data would
         be missed. Raises UnavailableError if the catalogue cannot be read.
         """
         with _reading():
-            return {ulid for (ulid,) in rows_of(_SUPERSEDED, tenant, start_ns, end_ns)}
+            return _block_refs(tenant, rows_of(_SUPERSEDED, tenant, start_ns, end_ns))
 
     def deletions(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[Deletion]:
         """Return the tenant's deletions in the range. Raises UnavailableError if the catalogue cannot be read."""
@@ -150,6 +148,13 @@ class OrmCatalogue(GuardedReader, Catalogue):
             found["samples"],
             found["size_bytes"],
         )
+
+
+def _block_refs(tenant: str, rows: Sequence[tuple[Any, ...]]) -> list[BlockRef]:
+    return [
+        BlockRef(ulid, tenant, prefix, size_bytes, owner if level == 1 else "", series, samples, False, *times_ns)
+        for ulid, prefix, size_bytes, owner, level, series, samples, *times_ns in rows
+    ]
 
 
 @contextmanager

@@ -44,8 +44,8 @@ class OrmMetrics(GuardedReader, Catalogue):
             rows = rows_of(_BLOCKS, tenant, start_ns, end_ns)
         return [BlockRef(ulid, tenant, prefix, size_bytes) for ulid, prefix, size_bytes in rows]
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        """Return an empty collection.
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
+        """Return no blocks.
 
         Queries do not need to know which metric blocks were replaced, because duplicate samples are merged anyway.
         """

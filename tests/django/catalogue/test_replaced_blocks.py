@@ -25,5 +25,5 @@ def test_superseded_returns_only_the_replaced_blocks_of_the_tenant() -> None:
     live, replaced, _ = block(1, "kept"), block(2, "superseded"), block(3, "superseded")
     block(4, "superseded", "bob")
     catalogue = OrmCatalogue()
-    assert set(catalogue.superseded("alice", 0, 30)) == {replaced}
+    assert [block.part_id for block in catalogue.superseded("alice", 0, 30)] == [replaced]
     assert [ref.part_id for ref in catalogue.blocks("alice", 0, 100)] == [live]

@@ -68,23 +68,26 @@ def test_three_replicas_become_hourly_blocks_and_then_daily_blocks(scene: Scene,
     assert scene.compact() == []
 
 
+def superseded(tenant: str, start_ns: int, end_ns: int) -> set[str]:
+    return {block.part_id for block in OrmCatalogue().superseded(tenant, start_ns, end_ns)}
+
+
 def test_replaced_blocks_are_listed_until_no_ingester_can_have_them(scene: Scene, replicas: list[str]) -> None:
-    catalogue = OrmCatalogue()
-    assert catalogue.superseded("ours", 0, 2**62) == set()
+    assert superseded("ours", 0, 2**62) == set()
     scene.compact()
-    assert catalogue.superseded("ours", 0, 2**62) == set(replicas)
-    assert catalogue.superseded("theirs", 0, 2**62) == set()
-    assert catalogue.superseded("ours", 0, START_NS) == set()
+    assert superseded("ours", 0, 2**62) == set(replicas)
+    assert superseded("theirs", 0, 2**62) == set()
+    assert superseded("ours", 0, START_NS) == set()
     BlockRecord.objects.filter(ulid=replicas[0]).update(state="deleting")
     BlockRecord.objects.filter(ulid=replicas[1]).update(state="gone")
-    assert catalogue.superseded("ours", 0, 2**62) == set(replicas)
+    assert superseded("ours", 0, 2**62) == set(replicas)
     scene.retain()
-    assert catalogue.superseded("ours", 0, 2**62) == set()
+    assert superseded("ours", 0, 2**62) == set()
 
 
 def test_blocks_that_retention_deleted_do_not_count_as_replaced(scene: Scene) -> None:
     BlockRecord.objects.filter(ulid=scene.upload([1])).update(state="deleting")
-    assert OrmCatalogue().superseded("ours", 0, 2**62) == set()
+    assert superseded("ours", 0, 2**62) == set()
 
 
 def test_only_replaced_blocks_are_deleted_after_the_grace_period(scene: Scene, replicas: list[str]) -> None:

@@ -48,7 +48,7 @@ from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.query_executor.blocks import execute_on_blocks
-from ingest.query_executor.executor import execute_read_ahead
+from ingest.query_executor.executor import execute_on_ingester
 from ingest.query_executor.messages import (
     ReadReply,
     ReadRequest,
@@ -84,6 +84,7 @@ class _Network:
 
     def __init__(self, blocks: BlockCache) -> None:
         self.stores: dict[str, IngesterStore] = {}
+        self.process_ids: Counter[str] = Counter()  #: how often each ingester has started
         self.backlog: dict[str, list[bytes]] = {}  #: payloads queued for each ingester that is unreachable
         self.reads: Counter[str] = Counter()  #: how many blocks of profiles and of sums the workers have read
         self._blocks = blocks
@@ -134,7 +135,8 @@ class _Network:
         if source == BUCKET:
             return joined([self._read_blocks(decode_request(encode_request(one))) for one in sliced(request)])
         request = decode_request(encode_request(request))
-        return decode_reply(encode_reply(execute_read_ahead(request, self.stores[source].parts(request.tenant))))
+        parts = self.stores[source].parts(request.tenant)
+        return decode_reply(encode_reply(execute_on_ingester(request, parts, self.process_ids[source])))
 
     def _read_blocks(self, request: ReadRequest) -> ReadReply:
         damaged: list[str] = []
@@ -276,6 +278,7 @@ class InProcessDeployment:
         )
         store.open()
         self.network.stores[ingester] = store
+        self.network.process_ids[ingester] += 1
 
 
 def merger_by_service() -> BlockMerger:

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, BlockTotals, CanDoWithout, ReadSet
-from ingest.query_executor.executor import execute_read
+from ingest.query_executor.executor import execute_on_ingester, execute_read
 from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.query_executor.slices import joined, sliced
 from ingest.storage.block.meta import COMPACTED
@@ -59,6 +60,10 @@ class CompactingCluster:
     between: Callable[[], None] = lambda: None
     requests: list[tuple[str, ReadOp]] = field(default_factory=list)
     made: int = 0
+    listings: int = 0  #: of the visible blocks
+    ring: ReadSet = field(default_factory=lambda: ReadSet(OWNERS, (), {}, 3))
+    #: An ingester that is not in here runs an earlier version, whose replies have no ``parts_version``.
+    process_ids: dict[str, int] = field(default_factory=lambda: dict.fromkeys(OWNERS, 1))
 
     def new_part(self, owner: str, groups: Iterable[Group] = ()) -> HeldPart:
         self.made += 1
@@ -99,24 +104,28 @@ class CompactingCluster:
         self.replaced.update(sources)
 
     def read_set(self, tenant: str) -> ReadSet:
-        return ReadSet(OWNERS, (), {}, 3)
+        return self.ring
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
-        found = [BlockRef(name, tenant, tenant, 1) for name in sorted(self.kept) if self._is_in(name, start_ns, end_ns)]
+        found = self._blocks_in(self.kept, start_ns, end_ns)
+        self.listings += 1
         self.between()
         return found
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        found = {name for name in self.replaced if self._is_in(name, start_ns, end_ns)}
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
+        found = self._blocks_in(self.replaced, start_ns, end_ns)
         self.between()
         return found
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:
         return BlockTotals()
 
-    def _is_in(self, name: str, start_ns: int, end_ns: int) -> bool:
-        part = self.bucket[name].part.snapshot()
-        return part.min_time_ns < end_ns and part.max_time_ns >= start_ns
+    def _blocks_in(self, names: Collection[str], start_ns: int, end_ns: int) -> list[BlockRef]:
+        return [
+            BlockRef(part.part_id, TENANT, TENANT, 1, min_time_ns=part.min_time_ns, max_time_ns=part.max_time_ns)
+            for part in (self.bucket[name].part.snapshot() for name in sorted(names))
+            if part.min_time_ns < end_ns and part.max_time_ns >= start_ns
+        ]
 
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
@@ -129,17 +138,26 @@ class CompactingCluster:
             elif source == BUCKET:
                 replies[source] = joined([self.read_slice(one) for one in sliced(request)])
             else:
-                replies[source] = execute_read(request, [held.part.snapshot() for held in self.parts[source]])
+                replies[source] = self._read_ingester(source, request)
         self.between()
         return replies
+
+    def _read_ingester(self, owner: str, request: ReadRequest) -> ReadReply:
+        parts = [held.part.snapshot() for held in self.parts[owner]]
+        if owner not in self.process_ids:
+            return execute_read(request, parts)
+        return execute_on_ingester(request, parts, self.process_ids[owner])
 
     def read_slice(self, request: ReadRequest) -> ReadReply:
         return execute_read(request, [self.bucket[ref.part_id].part.snapshot() for ref in request.blocks])
 
+    @cached_property
+    def fanout(self) -> QueryFanout:
+        return QueryFanout(self, self, self, 1.0, max_blocks=1000, deletions=lambda *_: self.deletions)
+
     def read(self, start_ns: int, end_ns: int, rotation: int = 0) -> tuple[dict[str, int], FanoutResult]:
         """Query a range. Returns each profile's count, keyed by its stack name, and the fan-out result."""
-        fanout = QueryFanout(self, self, self, 1.0, max_blocks=1000, deletions=lambda *_: self.deletions)
-        gathered = fanout.rows(ReadRequest(ReadOp.MERGE, TENANT, "[]", start_ns, end_ns), rotation)
+        gathered = self.fanout.rows(ReadRequest(ReadOp.MERGE, TENANT, "[]", start_ns, end_ns), rotation)
         profiles = [decode_stack_profile(reply.profile) for reply in gathered.replies if reply.profile]
         merged = read_profile(merge_profiles(profiles)) if profiles else {}
         return {stack[-1].functions[0][0]: value for stack, value in merged.items()}, gathered

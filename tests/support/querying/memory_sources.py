@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from ingest.insights.releases.function_comparer import FunctionComparer
@@ -47,7 +47,7 @@ class MemorySources:
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return []
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return ()
 
     def totals(self, tenant: str, start_ns: int, end_ns: int) -> BlockTotals:

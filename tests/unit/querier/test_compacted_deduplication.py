@@ -10,6 +10,7 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BUCKET
+from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import MissingSource
 from ingest.query_executor.messages import ReadOp, ReadRequest
 from ingest.storage.parts.deletions import Deletion
@@ -88,6 +89,7 @@ class Chance:
         self.random = random.Random(seed)
         self.cluster = CompactingCluster()
         self.stored: list[int] = []
+        self.times_ns: dict[int, int] = {}
 
     def push(self) -> None:
         """Store a new profile or an old one again, mostly in order of time, on all ingesters or on two."""
@@ -98,6 +100,7 @@ class Chance:
         time_ns = number * HOUR // 7 - (late.randrange(5 * HOUR) if late.random() < 0.1 else 0)
         for owner in chance.sample(OWNERS, chance.choice((2, 3, 3))):
             self.cluster.store(owner, profile(number, max(time_ns, 0), service=number % 3))
+        self.times_ns[number] = max(time_ns, 0)
         if not again:
             self.stored.append(number)
 
@@ -127,6 +130,21 @@ def test_profiles_count_once_under_any_uploads_evictions_and_compactions(seed: i
     counted, gathered = chance.cluster.read(0, DAY, rotation=seed)
     assert counted == {f"p{number}": 1 for number in chance.stored}
     assert gathered.sources.complete
+
+
+@pytest.mark.generated
+@pytest.mark.parametrize("seed", range(30))
+def test_the_queries_of_one_response_have_all_profiles_of_their_ranges_while_blocks_move(seed: int) -> None:
+    chance = Chance(seed)
+    for _ in range(60):
+        chance.random.choice((chance.push, chance.push, chance.push, chance.move))()
+    chance.cluster.between = lambda: chance.move() if chance.random.random() < 0.3 else None
+    with sharing_reads():
+        for rotation in range(8):
+            start_ns, end_ns = sorted(chance.random.sample(range(7 * HOUR), 2))
+            counted, gathered = chance.cluster.read(start_ns, end_ns, rotation)
+            assert counted == {f"p{number}": 1 for number, at in chance.times_ns.items() if start_ns <= at < end_ns}
+            assert gathered.sources.complete
 
 
 @pytest.mark.parametrize("unavailable", [(), (BUCKET,)])

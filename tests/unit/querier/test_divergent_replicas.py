@@ -6,7 +6,7 @@ The tests use a real querier and the real stores of three ingesters.
 from __future__ import annotations
 
 import random
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -37,7 +37,7 @@ class StoreSources:
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return []
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return ()
 
     def ask(

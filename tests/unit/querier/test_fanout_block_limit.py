@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import pytest
 
@@ -41,7 +41,7 @@ class BlocksInABucket:
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return [BlockRef(part.part_id, tenant, "team-a", 1) for part in self.everything]
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return ()
 
     def ask(

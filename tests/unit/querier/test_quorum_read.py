@@ -179,7 +179,7 @@ class Cluster:
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return self.blocks_in_bucket
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return ()
 
     def reply(self, source: str, request: ReadRequest) -> ReadReply:

@@ -58,6 +58,11 @@ BUGS = {
         "ingest.querier.plan._first_claims",
         lambda parts: [np.ones(len(part.fingerprint), np.bool_) for part in parts],
     ),
+    "a page misses an upload": ("tests.support.ring.simulation.ingester.parts_version", lambda process, _: process),
+    "a page lists replaced blocks after the visible ones": (
+        "ingest.querier.catalogue_view.CatalogueView.superseded",
+        lambda view, _: [block.part_id for block in view._catalogue.superseded(*view._scope)],
+    ),
 }
 
 
@@ -81,6 +86,7 @@ def play(seeds: range) -> Counter[str]:
 def test_the_invariants_hold_and_most_queries_succeed(first_seed: int) -> None:
     counts = play(range(first_seed, first_seed + HISTORIES_PER_TEST))
     assert counts["complete queries"] > counts["failed queries"] > 0
+    assert counts["queries that list no blocks"] > 0
 
 
 def test_a_web_process_that_starts_on_an_outdated_redis_revives_no_repair(monkeypatch: pytest.MonkeyPatch) -> None:

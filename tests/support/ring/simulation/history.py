@@ -28,7 +28,7 @@ from ring.core.quorum import QuorumOutcome
 from ring.core.shard_sizes import SizeChange
 from ring.errors import NameInUseError
 from tests.support.ring.simulation.ingester import PUSH_DEADLINE_SECONDS, Machine, SimulatedIngester
-from tests.support.ring.simulation.storage import Archive, Bucket, Disk, execute
+from tests.support.ring.simulation.storage import Archive, Bucket, Disk
 from tests.support.ring.simulation.store import MemoryRingStore, SimulatedRedis
 from tests.support.ring.simulation.web import LOOKBACK_SECONDS, SimulatedWeb
 
@@ -109,10 +109,13 @@ class RingSimulation:
 
     def query(self, is_disturbed: bool = True) -> bool:
         """Check the first invariant, and return whether the query succeeded."""
-        op, expected = self.rng.choice((ReadOp.MERGE, ReadOp.SAMPLES)), self._surviving()
+        op = self.rng.choice((ReadOp.MERGE, ReadOp.SAMPLES))
+        return self._query(self.rng.choice(self.webs), op, self._surviving(), is_disturbed)
+
+    def _query(self, web: SimulatedWeb, op: ReadOp, expected: set[int], is_disturbed: bool) -> bool:
         self._log(f"query {op}")
         self._expected, self._is_querying, self._is_disturbed = expected, True, is_disturbed
-        result = self.rng.choice(self.webs).query(op, self.rng.randrange(6))
+        result = web.query(op, self.rng.randrange(6))
         self._is_querying = False
         self.counts["failed queries" if result is None else "complete queries"] += 1
         if result is None:
@@ -381,12 +384,12 @@ class RingSimulation:
             self.wait()
             self._expected &= self._surviving()
         if source == BUCKET:
-            return execute(request, {block.part_id: self.bucket.parts[block.part_id] for block in request.blocks})
+            return self.bucket.read(request)
         consumers = [process for process in self._processes() if process.name == source and process.is_reachable]
         if not consumers:
             return "no response"
         process = self.rng.choice(consumers)
-        return process.replica.why_not_reading() or execute(request, process.machine.disk.parts)
+        return process.replica.why_not_reading() or process.read(request)
 
     def _replace_disk(self, machine: Machine, disk: Disk) -> None:
         risk = stop_risks(self._new_web().health_facts()).get(machine.name)

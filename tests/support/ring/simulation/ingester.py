@@ -8,16 +8,19 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+import msgspec
+
 from ingest.adapters.cluster.ingester_process import NOTICE_SECONDS
 from ingest.adapters.write_path.guarded_committer import GuardedCommitter
 from ingest.ingester.committer import AddressedAck, Committer
 from ingest.profiles.record.acks import AckCode
+from ingest.query_executor.messages import ReadReply, ReadRequest, parts_version
 from ring.config import RingConfig
 from ring.errors import NameInUseError
 from ring.lease import LeaseHolder, NameLease
 from ring.lifecycler import Lifecycler, _ConflictError
 from ring.replica import SYNC_ERRORS, Replica
-from tests.support.ring.simulation.storage import Archive, Bucket, Disk, Part
+from tests.support.ring.simulation.storage import Archive, Bucket, Disk, Part, execute
 from tests.support.ring.simulation.store import MemoryRingStore, SimulatedRedis
 
 PUSH_DEADLINE_SECONDS = 5.0
@@ -52,7 +55,9 @@ class SimulatedIngester:
         self.machine, self.name, self.config = machine, machine.name, config
         self._disk, self._bucket, self._rng = machine.disk, bucket, rng
         self.store = MemoryRingStore(server)
-        holder = LeaseHolder(self._new_id(), machine.host, 1, "", directory_lock=f"{machine.host} {machine.boots}")
+        incarnation = self._new_id()
+        self._process_id = int(incarnation, 16)
+        holder = LeaseHolder(incarnation, machine.host, 1, "", directory_lock=f"{machine.host} {machine.boots}")
         lease = NameLease(self.store, self.name, holder, server.seconds)
         self.replica = Replica(
             self.store, config, lease, self._disk, archive, self, PUSH_DEADLINE_SECONDS, server.seconds
@@ -141,6 +146,10 @@ class SimulatedIngester:
         if acks:
             self.store.record_commits(self.name, self.replica.commits)
         return acks
+
+    def read(self, request: ReadRequest) -> ReadReply:
+        version = parts_version(self._process_id, self._disk.parts)
+        return msgspec.structs.replace(execute(request, self._disk.parts), parts_version=version)
 
     def commit(self, payloads: Sequence[bytes]) -> list[bytes]:
         disk = self._disk

@@ -14,6 +14,7 @@ from ring.core.shard_sizes import SizeChange
 from ring.core.states import InstanceState
 from tests.support.ring.simulation.history import ZONES, RingSimulation
 from tests.support.ring.simulation.ingester import Machine
+from tests.support.ring.simulation.pages import PageSimulation
 
 OPERATIONS = 4
 FAILOVER_SECONDS = 15
@@ -118,5 +119,5 @@ class OperationsSimulation(RingSimulation):
 
 
 def simulation_of(seed: int) -> RingSimulation:
-    """Return the history of a seed. Every fifth has only operations, and the others have all kinds of faults."""
-    return (OperationsSimulation if seed % 5 == 4 else RingSimulation)(seed)
+    """Return the history of a seed. Of every five, one has only operations, and one has pages instead of queries."""
+    return {3: PageSimulation, 4: OperationsSimulation}.get(seed % 5, RingSimulation)(seed)

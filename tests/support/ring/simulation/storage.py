@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+import msgspec
+
 from ingest.operations.identity import BucketIdentity, DatabaseIdentity, Pairing
 from ingest.query_executor.messages import PartDigestReply, PartIdentitiesReply, ReadOp, ReadReply, ReadRequest
+from ingest.storage.block.meta import COMPACTED
 from ring.core.roster import NO_ROSTER, Roster
 from ring.errors import RingStoreError
 
@@ -69,6 +72,7 @@ class Catalogue(NamedTuple):
 
     listed: frozenset[str] = frozenset()
     sequence: int = 0
+    superseded: frozenset[str] = frozenset()
 
 
 @dataclass
@@ -81,6 +85,8 @@ class Bucket:
     forks: dict[str, frozenset[int]] = field(default_factory=dict)
     catalogue: Catalogue = field(default_factory=Catalogue)
     sequence: int = 0
+    replaced: frozenset[str] = frozenset()  #: by compaction
+    deleted: frozenset[str] = frozenset()  #: they stay in ``parts``, so that their rows in the catalogue have an owner
 
     @property
     def pairing(self) -> Pairing:
@@ -88,14 +94,35 @@ class Bucket:
 
     def upload(self, part_id: str, part: Part) -> None:
         self.parts.setdefault(part_id, part)
-        sequence = self.catalogue.sequence
-        if self.pairing.may_advance:
-            self.sequence = sequence = sequence + 1
-        self.catalogue = Catalogue(self.catalogue.listed | {part_id}, sequence)
+        self._change_catalogue(added=part_id, replaced=frozenset())
+
+    def compact(self, part_ids: Collection[str]) -> None:
+        if not self.pairing.is_behind:
+            compacted_id = f"compacted {len(self.parts)}"
+            profiles = frozenset().union(*(self.parts[part_id].profiles for part_id in part_ids))
+            self.parts[compacted_id] = Part(COMPACTED, profiles)
+            self.replaced = self.replaced.union(part_ids)
+            self._change_catalogue(added=compacted_id, replaced=frozenset(part_ids))
+
+    def delete_replaced(self) -> None:
+        self.deleted = self.replaced
+
+    def read(self, request: ReadRequest) -> ReadReply:
+        """Run a request as a worker does."""
+        part_ids = [block.part_id for block in request.blocks]
+        reply = execute(request, {part_id: self.parts[part_id] for part_id in part_ids if part_id not in self.deleted})
+        damaged = [f"{part_id} is missing" for part_id in part_ids if part_id in self.deleted]
+        return msgspec.structs.replace(reply, damaged=damaged)
 
     def recover_if_behind(self) -> None:
         if self.pairing.is_behind:
-            self.catalogue = Catalogue(frozenset(self.parts), self.sequence)
+            self.catalogue = Catalogue(frozenset(self.parts) - self.replaced, self.sequence, self.replaced)
+
+    def _change_catalogue(self, added: str, replaced: frozenset[str]) -> None:
+        sequence, superseded = self.catalogue.sequence, self.catalogue.superseded | replaced
+        if self.pairing.may_advance:
+            self.sequence = sequence = sequence + 1
+        self.catalogue = Catalogue((self.catalogue.listed | {added}) - superseded, sequence, superseded)
 
 
 def series_of(profile: int) -> int:
@@ -104,8 +131,9 @@ def series_of(profile: int) -> int:
 
 def execute(request: ReadRequest, parts: Mapping[str, Part]) -> ReadReply:
     """Run a read request. The result lists the selected profiles in ``strings``, so that duplicates show."""
-    if request.op in (ReadOp.DIGESTS, ReadOp.SAMPLES):
-        has_result = request.ahead is not None or request.op is ReadOp.SAMPLES
+    if request.op in (ReadOp.DIGESTS, ReadOp.SAMPLES, ReadOp.LABEL_VALUES):
+        parts = {part_id: part for part_id, part in parts.items() if part_id not in request.superseded}
+        has_result = request.ahead is not None or request.op is not ReadOp.DIGESTS
         result = [str(profile) for part in parts.values() for profile in part.profiles] if has_result else []
         digests = [_digest(*item) for item in parts.items()] if request.op is ReadOp.DIGESTS else []
         return ReadReply(rows=len(result), digests=digests, strings=result, whole=list(parts))

@@ -48,6 +48,7 @@ class SimulatedWeb:
         self._ring = RingClient(server, config, poll_seconds=sys.maxsize, clock_seconds=server.seconds)
         self._ring.store = MemoryRingStore(server)
         self.guard = RollbackGuard(lambda: bucket.catalogue.sequence)
+        self.listings = 0  #: how often it has listed the visible blocks
         self.refresh()
         self._placement = RingPlacement(self._ring, lambda _: size_at(shard_sizes, (), server.now_ms))
         batch_ids = (f"{name}/{number}{config.rules.replication.batch_suffix}" for number in itertools.count())
@@ -119,11 +120,15 @@ class SimulatedWeb:
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         self.guard.check()
-        parts, listed = self._bucket.parts, self._bucket.catalogue.listed
-        return [BlockRef(part_id, tenant, "", 0, part.owner) for part_id, part in parts.items() if part_id in listed]
+        self.listings += 1
+        return self._block_refs(self._bucket.catalogue.listed)
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
-        return ()
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
+        return self._block_refs(self._bucket.catalogue.superseded)
+
+    def _block_refs(self, ids: Collection[str]) -> list[BlockRef]:
+        parts = self._bucket.parts.items()
+        return [BlockRef(part_id, TENANT, "", 0, part.owner) for part_id, part in parts if part_id in ids]
 
     def read_size(self, tenant: str, lookback_ms: int) -> int:
         return covering_size(self._shard_sizes, (), self._server.now_ms - lookback_ms)

@@ -63,7 +63,7 @@ class Cluster:
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return []
 
-    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Collection[str]:
+    def superseded(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:
         return ()
 
     def ask(
