@@ -34,7 +34,7 @@ from phlareweb.agent.delivery.validation import format_labels, is_server_url, pa
 SUMMARY = "Run a Python program and profile it, including its child processes: phlare run -- python app.py"
 _DETAILS = (
     "COMMAND may be a script, a server, a worker, a test or a notebook: phlare run -- gunicorn shop.wsgi. At exit, a "
-    "terminal shows the top functions and a link to this run. Without a server the profile is saved to a file."
+    "terminal shows the time by line of your code. No server is needed; with one, a link to this run follows."
 )
 
 
@@ -47,8 +47,10 @@ def run(arguments: Sequence[str]) -> NoReturn:
         parser.error("COMMAND is missing")
     service = options.service or _default_service(command)
     try:
-        settings = _settings(options, service)
-        output = _writable_path(options.output) if options.output else ""
+        url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL")
+        url, has_server = (url, True) if url else _local_url()
+        settings = _settings(options, service, url)
+        files = {name: _writable_path(path) for name in ("output", "html") if (path := getattr(options, name))}
     except ValueError as error:
         parser.error(str(error))
     if (executable := _find_executable(command[0])) is None:
@@ -61,7 +63,13 @@ def run(arguments: Sequence[str]) -> NoReturn:
         # Workers that a server spawns have another command line.
         if not _variable("PHLARE_AGENT_PACKAGES") and (package := application_package(command)).isidentifier():
             settings["PHLARE_AGENT_PACKAGES"] = package
-        run_options = {"service": service, "output": output, "is_wrapper": unwrap(command) != command}
+        run_options = {
+            "service": service,
+            "output": "",
+            **files,
+            "has_server": has_server,
+            "is_wrapper": unwrap(command) != command,
+        }
         tenant = settings.get("PHLARE_AGENT_TENANT", "")
         address = _start_profiling(settings, run_options | {"ends_container": ends_container, "tenant": tenant})
         if init is not None and address:
@@ -98,6 +106,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--source", action="store_true", help="Also send the source text of hot functions to the server.")
     add("--sql", action="store_true", help="Also send SQL statements, with all literals removed.")
     add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
+    add("--html", metavar="FILE", help="Also save the tables of lines and a flame graph, as one HTML file.")
     add(
         "--init",
         action="store_true",
@@ -120,11 +129,10 @@ def _default_service(command: Sequence[str]) -> str:
     return _variable("OTEL_SERVICE_NAME") or program_name(command, os.path.abspath(os.curdir))
 
 
-def _settings(options: argparse.Namespace, service: str) -> dict[str, str]:
+def _settings(options: argparse.Namespace, service: str, url: str) -> dict[str, str]:
     """Return the environment variables that configure the profiler. Raises ValueError, whose message contains no
     secrets.
     """
-    url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL") or _local_url()
     if not is_server_url(url):
         raise ValueError("--url is not valid. Write http://host:4040, and percent-encode / ? # in a password.")
     token = clean_token(options.token or _variable("PHLARE_TOKEN"))
@@ -157,11 +165,12 @@ def _labels(options: argparse.Namespace) -> dict[str, str]:
     return labels
 
 
-def _local_url() -> str:
+def _local_url() -> tuple[str, bool]:
+    """Return the default URL, and whether this user runs a server. Raises ValueError."""
     from phlareweb.host import local_servers  # its imports are slow, and not needed with a URL
 
     try:
-        return local_servers.server_url()
+        return local_servers.server_url(), bool(local_servers.running())
     except local_servers.AmbiguousServerError as error:
         raise ValueError(str(error)) from error
 

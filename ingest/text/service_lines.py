@@ -1,4 +1,4 @@
-"""Words the documents of findings, endpoints and lines. ``phlare`` and MCP print the same lines.
+"""Words the documents of findings, endpoints and lines, for ``phlare``, MCP and the summary of ``phlare run``.
 
 The lines contain names from profiles, which the caller must escape.
 """
@@ -6,7 +6,7 @@ The lines contain names from profiles, which the caller must escape.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from ingest.text.units import counted, quantity, share, shown_ns
 from ingest.time_units import NS_PER_MS
@@ -22,6 +22,23 @@ _SHARE_MARKS = {"has_few_samples": "share", "baseline_has_few_samples": "baselin
 _UNKNOWN: Final = "\N{EN DASH}"
 #: A line's caller, callee, statement or destination is listed if it has this fraction of the endpoint's duration.
 _MIN_CALLEE_FRACTION: Final = 0.05
+
+
+class RowText(NamedTuple):
+    """The wording of one row of a table of lines."""
+
+    figure: str
+    place: str
+    parts: str
+    source: str
+    details: list[str]
+
+    def lines(self) -> Iterator[str]:
+        """Yield the row as plain text."""
+        yield f"  {self.figure} {self.place}{': ' * bool(self.parts)}{self.parts}"
+        if self.source:
+            yield f"      | {self.source}"
+        yield from (f"      {detail}" for detail in self.details)
 
 
 def finding_lines(document: _Document, service: str) -> Iterator[str]:
@@ -61,7 +78,7 @@ def endpoint_lines(document: _Document) -> Iterator[str]:
     yield from _heading(document)
     for endpoint in document["endpoints"]:
         kind = f" ({endpoint['kind'].replace('_', ' ')})" if endpoint["kind"] else ""
-        yield f"{endpoint['title']}{kind}: {_figures(endpoint['calls'], endpoint['baseline_calls'])}"
+        yield f"{endpoint['title']}{kind}: {call_figures(endpoint['calls'], endpoint['baseline_calls'])}"
     if not document["endpoints"]:
         yield "No calls were counted."
     if outside := document.get("outside_calls"):  # a server before version 0.14 has none
@@ -74,41 +91,65 @@ def line_table_lines(document: _Document) -> Iterator[str]:
     if outside := document.get("outside_calls"):
         yield from _outside_lines(outside)
         return
-    yield f"{document['title']}: {_figures(document['calls'], document['baseline_calls'])}"
+    yield f"{document['title']}: {call_figures(document['calls'], document['baseline_calls'])}"
     if outlier := document["outlier"]:
         means = f"{_duration(outlier['mean_ns'])}, and all others {_duration(outlier['others_ns'])}"
         yield f"The {outlier['label']} {outlier['value']} is slower: its calls last {means}."
-    has_baseline, min_ns = bool(document["baseline_calls"]), _MIN_CALLEE_FRACTION * document["calls"]["duration_ns"]
     for line in document["lines"]:
-        parts = [f"{part['name']} {_duration(part['mean_ns'])}" for part in line["parts"]]
-        parts += [_operations(line["queries"], "query", "queries")] if line["queries"] else []
-        if outgoing := line["outgoing_calls"]:
-            parts.append(_operations(outgoing, "outgoing call", "outgoing calls"))
-        yield f"  {_compared(line, has_baseline)} {_place(line)}{': ' * bool(parts)}{', '.join(parts)}"
-        yield from [f"      | {line['text']}"] if line["text"] else []
-        yield from [f"      grew in the upgrade {line['upgrade']}"] if line["upgrade"] else []
-        for prefix, neighbors in (("", line["callees"]), ("called from ", line["callers"])):
-            for neighbor in neighbors:
-                # Calls that fail at once take no time, but matter.
-                if (
-                    neighbor.get("failure_rate")
-                    or max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= min_ns
-                ):
-                    yield f"      {_compared(neighbor, has_baseline)} {prefix}{neighbor['name']}{_usage(neighbor)}"
+        yield from time_row(line, document["calls"]["duration_ns"], bool(document["baseline_calls"])).lines()
     yield from _few_samples_note(document["lines"])
+
+
+def time_row(line: _Document, duration_ns: float, has_baseline: bool = False) -> RowText:
+    """Word a line's part of a call that lasts ``duration_ns``."""
+    parts = [f"{part['name']} {_duration(part['mean_ns'])}" for part in line["parts"]]
+    parts += [_operations(line["queries"], "query", "queries")] if line["queries"] else []
+    if outgoing := line["outgoing_calls"]:
+        parts.append(_operations(outgoing, "outgoing call", "outgoing calls"))
+    details = [f"grew in the upgrade {line['upgrade']}"] if line.get("upgrade") else []
+    details += _library_call(line)
+    callees = [
+        callee for callee in line["callees"] if callee.get("count") or _adds_to(line.get("library_call", ""), callee)
+    ]
+    for prefix, neighbors in (("", callees), ("called from ", line.get("callers", ()))):
+        for neighbor in neighbors:
+            is_large = max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= _MIN_CALLEE_FRACTION * duration_ns
+            if is_large or neighbor.get("failure_rate"):  # calls that fail at once take no time, but matter
+                name = neighbor.get("title", neighbor["name"])
+                details.append(f"{_compared(neighbor, has_baseline)} {prefix}{name}{_usage(neighbor)}")
+    return RowText(_compared(line, has_baseline), _place(line), ", ".join(parts), line["text"], details)
+
+
+def _library_call(line: _Document) -> list[str]:
+    """A server before version 0.15 sends neither this field nor the titles of callees."""
+    return [f"in {line['library_call']}"] if line.get("library_call") else []
+
+
+def _adds_to(library_call: str, callee: _Document) -> bool:
+    """Return whether an innermost function says more than the library call. Those of an import do not."""
+    return callee.get("title") != library_call and not library_call.startswith("import ")
+
+
+def share_row(line: _Document, has_baseline: bool = False) -> RowText:
+    """Word a line's share of some CPU time."""
+    now, before = (
+        _UNKNOWN if line[field] is None else "~" * line[mark] + _percent(line[field])
+        for mark, field in _SHARE_MARKS.items()
+    )
+    return RowText(
+        f"{now} (was {before})" if has_baseline else now, _place(line), "", line["text"], _library_call(line)
+    )
+
+
+def size_row(line: _Document) -> RowText:
+    """Word the memory that a line holds."""
+    return RowText(quantity(round(line["bytes"]), "bytes"), _place(line), "", line["text"], _library_call(line))
 
 
 def _outside_lines(outside: _Document) -> Iterator[str]:
     yield f"{_outside_figures(outside)}. Its lines, by share of that time:"
     for line in outside["lines"]:
-        now, before = (
-            _UNKNOWN if line[field] is None else "~" * line[mark] + _percent(line[field])
-            for mark, field in _SHARE_MARKS.items()
-        )
-        was = "" if outside["baseline_share"] is None else f" (was {before})"
-        yield f"  {now}{was} {_place(line)}"
-        if line["text"]:
-            yield f"      | {line['text']}"
+        yield from share_row(line, outside["baseline_share"] is not None).lines()
     yield from _few_samples_note(outside["lines"])
 
 
@@ -118,8 +159,14 @@ def _outside_figures(outside: _Document) -> str:
 
 
 def _place(line: _Document) -> str:
-    position = f" ({line['file'].rpartition('/')[2]}:{line['line']})" if line["line"] else ""
+    position = f" ({file_name(line['file'])}:{line['line']})" if line["line"] else ""
     return f"{line['function']}{position}"
+
+
+def file_name(path: str) -> str:
+    """Return the base name of a file, with its package if that alone says which module it is."""
+    parts = path.split("/")
+    return "/".join(parts[-2:] if parts[-1] in ("__init__.py", "__main__.py") else parts[-1:])
 
 
 def _few_samples_note(lines: Sequence[_Document]) -> Iterator[str]:
@@ -163,7 +210,9 @@ def _percent(fraction: float) -> str:
     return share(round(fraction * 10**9), 10**9)
 
 
-def _figures(calls: _Document, baseline: _Document | None) -> str:
+def call_figures(calls: _Document, baseline: _Document | None) -> str:
+    """Word the number of calls, their durations, failures and queries."""
+
     def texts(side: _Document) -> dict[str, str]:
         rate, queries = side["failure_rate"], side["queries"]
         return {

@@ -17,6 +17,7 @@ from ingest.insights.line_costs.rows import (
     LineCosts,
     LineRow,
     has_own_code,
+    is_own_work,
     time_parts,
 )
 from ingest.insights.releases.analysis.growth import SiteGrowth, library_name
@@ -150,7 +151,9 @@ class LineTable:
         unsampled = sum(abs(row.now.total - row.before.total) for row in rows if row.now.site == NOT_SAMPLED)
         least = NOTABLE_SHARE * max(totals) + unsampled if before and not self.changes.warning else math.inf
         named = [row for row in rows if row.now.is_at(wanted)]
-        named = named or [row for row in rows if row.now.site.function == page.given.get("fn")]
+        named = named or [
+            row for row in rows if page.given.get("fn") in (row.now.site.function, row.now.frame.function)
+        ]
         opened = max(named or rows, key=lambda row: (row.shown.site != PROFILER, max(0, _notable_change(row, least))))
         most = max(row.now.total for row in rows)
         return {
@@ -171,7 +174,7 @@ class LineTable:
         parts = {kind: row.now.part(kind) for kind in KIND_NAMES}
         leaves, change = row.leaves(), _notable_change(row, least)
         callees = [leaf for leaf in leaves if leaf.shown.site.file not in _OPERATIONS and leaf.shown.site.function]
-        has_callees = any(leaf.shown.site[:2] != site[:2] for leaf in callees)
+        has_callees = not all(is_own_work(leaf, row) for leaf in callees)
         is_line = bool(row.now.costs) and not title and site.file not in _OPERATIONS
         by_caller = costs_by_caller(row)[:_MAX_CALLERS]
         return {
@@ -195,7 +198,7 @@ class LineTable:
             "callers": [] if by_caller else own_callers(line)[:_MAX_CALLERS],
             "source": excerpt(line),
             "may_have_source": site.file.endswith(".py"),
-            "address": self.scope.explore(self.sel, self.kind, fn=site.function) if is_line else "",
+            "address": self.scope.explore(self.sel, self.kind, fn=line.frame.function) if is_line else "",
             "is_open": is_open,
         }
 
@@ -275,7 +278,7 @@ def stacked_bar(parts: Mapping[CostKind, float], most: float) -> Iterator[tuple[
 
 def excerpt(line: LineCosts) -> list[tuple[int, str]]:
     """Return the numbered source text around a line, without its common indentation."""
-    text = line.sources.function_at(line.site)
+    text = line.sources.function_at(line.frame)
     numbers = [number for number in sorted(text) if abs(number - line.site.line) <= _CONTEXT_LINES]
     return list(zip(numbers, dedent("\n".join(text[number] for number in numbers)).split("\n"), strict=False))
 

@@ -142,6 +142,11 @@ class ProcessProfiler:
         if self.is_running:
             self._channel.report_pool(name, workers)
 
+    def report_cell(self, path: str, text: str) -> None:
+        """See :meth:`Channel.report_cell`."""
+        if self.is_running:
+            self._channel.report_cell(path, text)
+
     def report_stopping(self, waits: bool) -> None:
         """See :meth:`Channel.report_stopping`. Without ``waits``, this is safe in a signal handler."""
         if self._recorder is not None and self.is_running:

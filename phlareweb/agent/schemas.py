@@ -104,12 +104,18 @@ IMPORTS = ProfileSchema("imports", (("imports", _COUNT),))
 RUN_PATH = ProfileSchema("run_path", (("wall", _NS),))
 #: The wall time of main threads that wait for worker processes or are such workers, labelled with a time slot.
 PROCESS_TIMELINE = ProfileSchema("process_timeline", (("wall", _NS),))
-NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, PROCESS_TIMELINE)
+#: Like ``THREAD_STATES``, for the samples outside calls. A run sends them as that when it ends.
+RUN_STATES = THREAD_STATES._replace(name="run_states")
+#: The only frame has the text of a notebook's cell as its name, and the path that the cell's frames have.
+CELLS = ProfileSchema("cells", (("cells", _COUNT),))
+NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, PROCESS_TIMELINE, RUN_STATES, CELLS)
 
 #: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
 STILL_RUNNING: LabelPairs = (("call_state", "running"),)
 #: The route of a request that no known framework has routed.
 NO_ROUTE = ("route", "[no route]")
+#: The task of all cells that a notebook runs.
+NOTEBOOK_TASK = "notebook cell"
 STREAM_KIND, RUN_KIND = ("call_kind", "stream"), ("call_kind", "run")
 
 #: These separate a stack from the one that started it, see ``stack_links.py``.

@@ -11,9 +11,14 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
+from ingest.cli.run_summary.report import RunReport
 from ingest.profiles.exports.flame_page import flame_page
 from ingest.profiles.exports.flame_svg import flame_svg
 from ingest.profiles.flamegraph.flamegraph import build_flamegraph
+from phlareweb.agent import schemas
+from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.delivery.source_files import SourceRequest
+from tests.support.agent.run_reports import finished_run
 from tests.support.browser.screens import picture
 from tests.support.profiles.export_cases import CAPTION, HOSTILE, STACKS
 from tests.support.profiles.stack_model import build_profile, plain
@@ -22,7 +27,7 @@ from tests.support.profiles.stack_model import build_profile, plain
 @pytest.fixture(scope="module")
 def page(browser: Browser) -> Iterator[Page]:
     """A page that must not log errors, send requests or open a dialog."""
-    opened = browser.new_page(viewport={"width": 1100, "height": 500})
+    opened = browser.new_page(viewport={"width": 1100, "height": 500}, offline=True)
     wrong: list[str] = []
     opened.on("console", lambda message: wrong.append(message.text) if message.type == "error" else None)
     opened.on("pageerror", lambda error: wrong.append(str(error)))
@@ -64,6 +69,24 @@ def test_the_page_works_by_keyboard(page: Page, tmp_path: Path) -> None:
     for key in ("ArrowDown", "ArrowDown", "ArrowRight"):
         page.keyboard.press(key)
     expect(page.locator("#told")).to_contain_text("net/http.serve: 2.5 s")
+
+
+def test_the_report_of_a_run_has_its_table_and_graphs_and_executes_no_name(page: Page, tmp_path: Path) -> None:
+    tag, report = "</script><script>alert(1)</script>", RunReport(0, has_page=True)
+    report.cells.add("/app/job.py", f"wait('{tag}')")
+    wall = {((tag, "/app/job.py", 1),): 3 * 10**9} | {((name, "/app/b.py", 2),): 10**8 for name in HOSTILE}
+    report.add(finished_run(wall), SourceRequest(0, 0, 0))
+    cpu = ProcessProfile(schemas.CPU, 0, 1, {((("crunch", "/app/job.py", 9),), ()): [10**9, 100]})
+
+    show(page, tmp_path, "run.html", report.page(tag, cpu, 0))
+
+    expect(page.locator("h1")).to_have_text(tag)
+    expect(page.locator("tr").first).to_have_text(f"3 swait('{tag}'){tag} (job.py:1)waiting 3 s")
+    page.get_by_role("searchbox").fill("(job.py:1)")
+    expect(page.locator("#found")).to_contain_text("1 function")
+    page.get_by_role("combobox").select_option("CPU time")
+    page.locator("#canvas").hover(position={"x": 500, "y": 30})
+    expect(page.locator("#told")).to_contain_text("crunch (job.py:9): 1 s (100.0 %)")
 
 
 def test_no_name_is_executed_in_the_html_or_svg_export(page: Page, tmp_path: Path) -> None:

@@ -136,6 +136,7 @@ class ComparedTimeResponse(NamedTimeResponse):
 class LineCalleeResponse(ComparedTimeResponse):
     """A function, SQL statement or destination below a line."""
 
+    title = serializers.CharField(help_text="The name, for a Python function with its module.")
     count = serializers.FloatField(allow_null=True, help_text="Per call. Null for a function.")
     failure_rate = serializers.FloatField(allow_null=True, help_text="Of the calls to a destination.")
 
@@ -147,6 +148,7 @@ class SampledLineResponse(serializers.Serializer):
     file = serializers.CharField(allow_blank=True)
     line = serializers.IntegerField()
     text = serializers.CharField(allow_blank=True)
+    library_call = serializers.CharField(allow_blank=True, help_text="The function or import in which it spends most.")
     has_few_samples = serializers.BooleanField(help_text="Its figure rests on fewer than ten samples.")
     baseline_has_few_samples = serializers.BooleanField(help_text="The same for that of the baseline.")
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from functools import cached_property
 from typing import Final, NamedTuple, Protocol
@@ -71,7 +72,7 @@ class StackCost(NamedTuple):
     A page creates and copies thousands of these, which is much slower with a frozen dataclass.
     """
 
-    line: CallSite  #: ``NO_SITE`` if the stacks have no application code
+    line: CallSite  #: a ``CallSite.statement``, or ``NO_SITE`` if the stacks have no application code
     leaf: CallSite
     kind: CostKind
     value: float
@@ -91,21 +92,24 @@ class StackCost(NamedTuple):
 
 
 def with_sample_counts(
-    costs: Iterable[StackCost], counts: Iterable[StackCost], kind: CostKind, divisor: float
+    costs: Sequence[StackCost], counts: Iterable[StackCost], kind: CostKind, divisor: float
 ) -> list[StackCost]:
     """Set the ``sample_value`` of CPU or wall samples that have been divided by ``divisor``, from their numbers.
 
     Runs of scripts and exemplar calls have no counts. They are sampled at the full rate.
     """
-    numbers = {(count.line, count.leaf, count.is_in_query): count.value for count in counts}
+    numbers, values = _sums_by_place(counts), _sums_by_place(costs)
     # This applies where the samples were counted before the range.
     max_value = (MAX_SAMPLE_NS if numbers else FULL_RATE_SAMPLE_NS)[kind] / divisor
-    return [
-        cost._replace(
-            sample_value=min(cost.value / numbers.get((cost.line, cost.leaf, cost.is_in_query), 1), max_value)
-        )
-        for cost in costs
-    ]
+    means = {place: min(value / (numbers[place] or 1), max_value) for place, value in values.items()}
+    return [cost._replace(sample_value=means[cost.line, cost.leaf, cost.is_in_query]) for cost in costs]
+
+
+def _sums_by_place(costs: Iterable[StackCost]) -> defaultdict[tuple[CallSite, CallSite, bool], float]:
+    sums: defaultdict[tuple[CallSite, CallSite, bool], float] = defaultdict(float)
+    for cost in costs:
+        sums[cost.line, cost.leaf, cost.is_in_query] += cost.value
+    return sums
 
 
 def runs_query(file: str, function: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from ingest.insights.line_costs.costs import DESTINATION_FILE, STATEMENT_FILE, CostKind
-from ingest.insights.line_costs.rows import NAMED_ROWS, LineCosts, LineRow, time_parts
+from ingest.insights.line_costs.rows import NAMED_ROWS, LineCosts, LineRow, is_own_work, time_parts
 
 _Document = dict[str, Any]
 
@@ -14,8 +14,7 @@ _MAX_LEAVES: Final = 4
 
 def time_document(row: LineRow) -> _Document:
     """Describe a line's part of a call's duration."""
-    site = row.shown.site
-    leaves = [leaf for leaf in row.leaves() if leaf.shown.site.function and leaf.shown.site[:2] != site[:2]]
+    leaves = [leaf for leaf in row.leaves() if leaf.shown.site.function and not is_own_work(leaf, row)]
     leaves.sort(key=lambda leaf: -max(map(_time_ns, leaf)))
     return {
         **_sampled_line(row),
@@ -25,6 +24,11 @@ def time_document(row: LineRow) -> _Document:
         "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,
         "callees": [_callee(leaf) for leaf in leaves[:_MAX_LEAVES]],
     }
+
+
+def size_document(row: LineRow) -> _Document:
+    """Describe a line whose costs are bytes."""
+    return {**_sampled_line(row), "bytes": row.now.total}
 
 
 def share_document(row: LineRow) -> _Document:
@@ -38,6 +42,7 @@ def _sampled_line(row: LineRow) -> _Document:
     return {
         **site._replace(function=NAMED_ROWS.get(site, (site.function,))[0])._asdict(),
         "text": row.shown.text,
+        "library_call": row.shown.library_call,
         "has_few_samples": row.now.has_few_samples,
         "baseline_has_few_samples": row.before.has_few_samples,
     }
@@ -47,7 +52,7 @@ def _callee(leaf: LineRow) -> _Document:
     count = leaf.now.part(CostKind.OUTGOING_CALLS) or leaf.now.part(CostKind.QUERIES)
     is_operation = leaf.shown.site.file in (DESTINATION_FILE, STATEMENT_FILE)
     figures = {"count": count if is_operation else None, "failure_rate": leaf.now.failure_rate}
-    return {"name": leaf.shown.site.function, **_times(leaf), **figures}
+    return {"name": leaf.shown.site.function, "title": leaf.shown.site.qualified_name, **_times(leaf), **figures}
 
 
 def _time_ns(costs: LineCosts) -> float:

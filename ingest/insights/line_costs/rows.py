@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 from functools import cached_property
-from itertools import product
+from heapq import nlargest
+from itertools import product, takewhile
 from typing import Final, NamedTuple, Protocol
 
 from ingest.insights.line_costs.breakdown import NOT_SAMPLED, OVERLAP
@@ -19,7 +20,7 @@ from ingest.insights.line_costs.costs import (
     StackCost,
     WaitReason,
 )
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, FunctionKey, function_key
+from ingest.profiles.stacks.call_sites import IMPORTER_FILES, MODULE, NO_SITE, CallSite, FunctionKey, function_key
 
 #: The row that sums the lines which are too small to list.
 OTHER_LINES: Final = CallSite("[other lines]", "", 0)
@@ -45,6 +46,8 @@ _MIN_REASON_FRACTION: Final = 0.05
 #: A smaller part of a duration is not named: it is what subtracting sampled from measured time happens to leave.
 _MIN_PART_SHARE: Final = 0.001
 _MAX_ROWS: Final = 20
+#: Only this many of a line's costs decide its library call, because each needs a stack.
+_MAX_FOLLOWED_COSTS: Final = 16
 #: A line is listed if it has this share of either column.
 _MIN_SHARE: Final = 0.005
 #: Only the largest lines of a function are paired, because the effort is quadratic.
@@ -110,7 +113,7 @@ class LineCosts:
     @cached_property
     def text(self) -> str:
         """The source text of the line, or an empty string."""
-        return self.sources.function_at(self.site).get(self.site.line, "").strip()
+        return self.sources.function_at(self.frame).get(self.site.line, "").strip()
 
     @cached_property
     def largest(self) -> StackCost:
@@ -118,13 +121,33 @@ class LineCosts:
         return max(self.costs, key=lambda cost: (cost.kind.is_additive, cost.value))
 
     @cached_property
+    def _stack(self) -> list[CallSite]:
+        return self.largest.stack() if self.costs else []
+
+    @cached_property
+    def frame(self) -> CallSite:
+        """The line as its largest stack has it. That may be a comprehension or a lambda on the line."""
+        return next((frame for frame in self._stack if self.site in (frame, frame.statement)), self.site)
+
+    @cached_property
     def neighbours(self) -> tuple[list[CallSite], list[CallSite]]:
         """The frames inside and outside the line in its largest stack, nearest first."""
-        stack = self.largest.stack()
-        if self.site not in stack:
+        if self.frame not in self._stack:
             return [], []
-        at = stack.index(self.site)
-        return stack[:at][::-1], stack[at + 1 :]
+        at = self._stack.index(self.frame)
+        outside = self._stack[at + 1 :]
+        return self._stack[:at][::-1], outside if self.frame == self.site else [
+            site for site in outside if site != self.site
+        ]
+
+    @cached_property
+    def library_call(self) -> str:
+        """The library function or the import in which the line spends most. Empty if that is the line itself."""
+        totals: dict[str, float] = defaultdict(float)
+        spent = (cost for cost in self.costs if cost.kind.is_additive and cost.line == self.site != NO_SITE)
+        for cost in nlargest(_MAX_FOLLOWED_COSTS, spent, key=lambda cost: cost.value):
+            totals[_library_call(cost)] += max(cost.value, 0.0)
+        return max(totals, key=totals.__getitem__, default="")
 
     @property
     def callee(self) -> str:
@@ -167,6 +190,21 @@ class LineRow(NamedTuple):
         return sorted(rows, key=lambda row: (-max(abs(side.total) for side in row), row.shown.site))
 
 
+def is_own_work(leaf: LineRow, row: LineRow) -> bool:
+    """Return whether one of a row's leaves is the row's own function, or a comprehension or lambda in it."""
+    return leaf.shown.site.statement[:2] == row.shown.site.statement[:2]
+
+
+def _library_call(cost: StackCost) -> str:
+    """Return the outermost function that a cost's line has called. The wrappers of decorators are skipped."""
+    inside = list(takewhile(lambda frame: frame.statement != cost.line, cost.stack()))[::-1]
+    called = [frame for frame in inside if frame.line and not frame.is_in_profiler]
+    if called and called[0].file.startswith(IMPORTER_FILES):
+        return next((frame.qualified_name for frame in called if frame.function == MODULE), "import ...")
+    named = [frame for frame in called if "<" not in frame.function] or called
+    return named[0].qualified_name if named else ""
+
+
 def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:
     """Return the kind, name and value of each part of a call's time, largest first. Only the overlap is negative."""
     parts = dict.fromkeys(KIND_NAMES.items(), 0.0)
@@ -199,6 +237,7 @@ def paired_rows(
     own_only: bool,
     sources_of: Callable[[Sequence[StackCost]], SourceTexts],
     wanted: str = "",
+    max_rows: int = _MAX_ROWS,
 ) -> list[LineRow]:
     """Return the largest lines of either side, then the remainders. Each side's rows add up to its costs.
 
@@ -206,7 +245,9 @@ def paired_rows(
     ``FILE:LINE``, is listed even if it is small.
     """
     sides = [_lines(costs, own_only, sources_of(costs)) for costs in (now, before)]
-    listed = {one for lines in sides for one in _largest(lines)} | {one for one in sides[0] if one.is_at(wanted)}
+    listed = {one for lines in sides for one in _largest(lines, max_rows)} | {
+        one for one in sides[0] if one.is_at(wanted)
+    }
     functions: dict[tuple[str, str], tuple[list[LineCosts], list[LineCosts]]] = defaultdict(lambda: ([], []))
     for side, lines in enumerate(sides):
         for line in lines:  # a release may be installed in a folder of its own
@@ -245,11 +286,11 @@ def _grouped(costs: Iterable[tuple[CallSite, StackCost]], sources: SourceTexts) 
     return sorted((LineCosts(*item, sources) for item in found.items()), key=lambda one: (-one.size, one.site))
 
 
-def _largest(lines: Sequence[LineCosts]) -> list[LineCosts]:
+def _largest(lines: Sequence[LineCosts], max_rows: int) -> list[LineCosts]:
     least = _MIN_SHARE * sum(one.total for one in lines)
     return [
         line
-        for line in lines[:_MAX_ROWS]
+        for line in lines[:max_rows]
         if line.size >= least or max(map(line.part, (CostKind.QUERIES, CostKind.OUTGOING_CALLS))) >= 1
     ]
 
@@ -276,7 +317,7 @@ def _likeness(new: LineCosts, old: LineCosts) -> tuple[float, ...]:
     same_work = new.callee == old.callee and (bool(new.callee) or new.main_kind is old.main_kind)
     if new.text and old.text and not same_text:
         # An edited line. If either text is still in the other version, one line was added or removed instead.
-        texts = ({text.strip() for text in one.sources.function_at(one.site).values()} for one in (old, new))
+        texts = ({text.strip() for text in one.sources.function_at(one.frame).values()} for one in (old, new))
         if any(one.text in other for one, other in zip((new, old), texts, strict=True)):
             return ()
         if SequenceMatcher(None, new.text[:_MAX_CHARS], old.text[:_MAX_CHARS]).ratio() < _SIMILAR:

@@ -70,7 +70,7 @@ def with_outgoing_waits(costs: Sequence[StackCost], outgoing: Iterable[StackCost
     for cost in outgoing:
         measured[cost.line] += cost.value * (cost.kind is CostKind.OUTGOING_TIME)
     split = []
-    for cost in sorted(costs, key=lambda cost: cost.reason is not WaitReason.UNKNOWN):
+    for cost in sorted(costs, key=lambda cost: (cost.reason is not WaitReason.UNKNOWN, cost.reason)):
         is_eligible = cost.kind is CostKind.WAIT and cost.reason not in (WaitReason.CORE, WaitReason.GIL)
         if is_eligible and (taken := min(cost.value, measured[cost.line])) > 0:
             measured[cost.line] -= taken

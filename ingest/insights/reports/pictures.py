@@ -10,7 +10,8 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.insights.service_stats.usage import Steps
-from ingest.profiles.exports.frames import colour, frames
+from ingest.profiles.exports.colours import colour
+from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.text.units import share
 

@@ -62,7 +62,7 @@ def stack_costs(profile: StackProfile, kind: CostKind, divisor: float = 1.0) -> 
         [WeightedStacks(index, members[start:end], values[start:end]) for start, end in pairwise([0, *ends])],
     )
     return [
-        StackCost(line, leaf, kind, value, is_in_query, ProfileStacks(profile, stacks))
+        StackCost(line.statement, leaf, kind, value, is_in_query, ProfileStacks(profile, stacks))
         for line, leaf, value, is_in_query, stacks in zip(*columns, strict=True)
     ]
 

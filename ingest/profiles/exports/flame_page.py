@@ -1,22 +1,11 @@
-"""Exports a flame graph as a self-contained HTML file with zoom, search and tooltips.
-
-The template is ``flame_page.html`` next to this file. The data is JSON in a non-executable script element, with every
-``<`` escaped so that no name can close the element. The script inserts names only as text, and a Content Security
-Policy blocks all requests.
-"""
+"""Exports a flame graph as a self-contained HTML file with zoom, search and tooltips."""
 
 from __future__ import annotations
 
-from functools import cache
-from pathlib import Path
-
-import msgspec
-
 from ingest.profiles.exports.caption import Caption
-from ingest.profiles.exports.frames import colour
+from ingest.profiles.exports.colours import colour
+from ingest.profiles.exports.page_template import filled_page
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
-
-_PLACEHOLDER = "@DATA@"
 
 
 def flame_page(graph: FlameGraph, caption: Caption) -> str:
@@ -30,11 +19,4 @@ def flame_page(graph: FlameGraph, caption: Caption) -> str:
         "colours": [colour(name) for name in graph.names],
         "levels": [level.tolist() for level in graph.levels],
     }
-    data = msgspec.json.encode(document).decode().replace("<", "\\u003c").replace("\u2028", "\\u2028")
-    before, after = _template().split(_PLACEHOLDER)
-    return before + data + after
-
-
-@cache
-def _template() -> str:
-    return Path(__file__).with_name("flame_page.html").read_text("utf-8")
+    return filled_page(document)

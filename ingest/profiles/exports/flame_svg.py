@@ -9,7 +9,8 @@ import re
 from datetime import UTC, datetime
 
 from ingest.profiles.exports.caption import Caption
-from ingest.profiles.exports.frames import FrameBox, colour, frames
+from ingest.profiles.exports.colours import colour
+from ingest.profiles.exports.frames import FrameBox, frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.text.units import quantity, share
 

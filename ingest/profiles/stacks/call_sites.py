@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Container
 from functools import lru_cache
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from ingest.profiles.source_links import GO_PACKAGES
@@ -35,6 +36,10 @@ IMPORT_FUNCTIONS: Final = frozenset({
     MODULE, "_find_and_load", "_find_and_load_unlocked", "_handle_fromlist", "_load_unlocked", "_gcd_import",
     "_call_with_frames_removed", "_LoaderBasics.exec_module",
 })  # fmt: skip
+#: How the files of Python's import machinery begin.
+IMPORTER_FILES: Final = ("<frozen importlib._bootstrap", "<frozen zipimport")
+#: The last parts of the name of a Python function that is only an expression in another one.
+_EXPRESSION: Final = re.compile(r"(?:^|\.<locals>\.|\.)<(?:lambda|genexpr|listcomp|setcomp|dictcomp)>.*")
 _IMPORT_ROOT: Final = re.compile(r".*/(?:(?:site|dist)-packages|python\d[\d.]*t?)/")
 #: The part of a path that differs between environments.
 _INSTALLATION: Final = re.compile(r"^.*/(?:(?:site|dist)-packages|python\d[\d.]*t?|node_modules)/")
@@ -66,6 +71,23 @@ class CallSite(NamedTuple):
     def name(self) -> str:
         """The function or, for top-level code, the module, as in ``module yaml.reader``."""
         return f"module {self.module}" if self.function == MODULE and self.file else self.function
+
+    @property
+    def qualified_name(self) -> str:
+        """A Python function with its module, as in ``httpx.Client.get``. Private modules are left out."""
+        if not (self.file.endswith(".py") or self.file.startswith("<frozen ")):
+            return self.function
+        if self.function == MODULE:
+            return f"import {self.module}"
+        package, *modules = self.module.split(".")
+        return ".".join([package, *takewhile(lambda name: not name.startswith("_"), modules), self.function])
+
+    @property
+    def statement(self) -> CallSite:
+        """The same line in the enclosing function, if this is a comprehension or a lambda."""
+        if not self.function.endswith(">") or self.function == MODULE:
+            return self
+        return self._replace(function=_EXPRESSION.sub("", self.function) or MODULE)
 
     @property
     def is_in_profiler(self) -> bool:

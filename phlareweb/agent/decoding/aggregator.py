@@ -27,6 +27,7 @@ from phlareweb.agent.decoding.run_path import RunPath
 from phlareweb.agent.decoding.sample_labels import SampleLabeller
 from phlareweb.agent.decoding.stalls import StallDetector
 from phlareweb.agent.decoding.symbols import HashedStack
+from phlareweb.agent.decoding.thread_states import state_stack
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.endings import LastStacks
@@ -246,6 +247,7 @@ class EventAggregator:
                 by_call_and_cycle[event.call, event.reference].append(event)
             else:
                 add_sample(wall, key_of(event), event.value, event.weight)
+                self._profiles[schemas.RUN_STATES].setdefault((state_stack(event), ()), [0])[0] += event.value
         for chosen in map(most_specific, by_call_and_cycle.values()):
             for event in chosen:
                 self._calls.add_wall_sample(event, key_of(event), event.value // len(chosen), wall)

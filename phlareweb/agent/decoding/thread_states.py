@@ -1,4 +1,4 @@
-"""Tells from a wall sample of a call what its thread or task was waiting for."""
+"""Tells from a wall sample of a call or run what its thread or task was waiting for."""
 
 from __future__ import annotations
 

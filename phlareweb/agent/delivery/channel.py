@@ -20,6 +20,7 @@ from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.program_name import is_server, is_test_run, run_name
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
 from phlareweb.agent.errors import is_own_error, suppress_own
+from phlareweb.agent.schemas import CELLS
 
 #: A message that exceeds the socket's buffer waits at most this long for the uploader to read it.
 _SEND_SECONDS = 1.0
@@ -144,6 +145,11 @@ class Channel:
         """Notify the uploader that this process belongs to a pool, and runs at most ``workers`` calls at once."""
         self.server_pid, self._pools = _getpid(), {_getpid(): (name, workers)}
         self._request(self._message(Request.NOTHING), 0)
+
+    def report_cell(self, path: str, text: str) -> None:
+        """Pass the source text of a notebook's cell to the uploader, which sends it on only with ``--source``."""
+        cell = ProcessProfile(CELLS, 0, 0, {(((text, path, 0),), ()): [1]})
+        self._request(self._message(Request.NOTHING, profiles=[cell]), 0)
 
     def report_stopping(self, waits: bool) -> None:
         """Have the uploader report an orderly stop now, because a kill may end it. Forks have no heartbeats.

@@ -10,6 +10,7 @@ from functools import partial
 
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, split_by_labels
+from phlareweb.agent.delivery.cell_texts import CellTexts
 from phlareweb.agent.delivery.cgroups import MemoryCgroup
 from phlareweb.agent.delivery.distributions import PackageInventories
 from phlareweb.agent.delivery.endings import Ending, LastStacks, death_samples, likely_cause
@@ -26,7 +27,7 @@ from phlareweb.agent.delivery.profiles import (
     unix_offset_ns,
 )
 from phlareweb.agent.delivery.protocol import Destination
-from phlareweb.agent.delivery.push_client import PushClient, public_url
+from phlareweb.agent.delivery.push_client import PushClient
 from phlareweb.agent.delivery.reporter import Reporter
 from phlareweb.agent.delivery.running_calls import RunningCall, cut_off_calls, running_samples
 from phlareweb.agent.delivery.source_text import SourceReader, SystemNames
@@ -66,7 +67,8 @@ class Outbox:
     def __init__(self, processes: ProcessTable, reporter: Reporter, has_own_init: bool = False) -> None:
         self._has_own_init = has_own_init
         self._processes, self._reporter = processes, reporter
-        self._sources, self._packages = SourceReader(), PackageInventories()
+        self._cells = CellTexts()
+        self._sources, self._packages = SourceReader(self._cells.read_source), PackageInventories()
         self._windows: dict[Destination, _Window] = {}
         self.queues: dict[Destination, UploadQueue] = {}
         self._groups: dict[Hashable, WorkerGroup] = {}
@@ -79,6 +81,10 @@ class Outbox:
         process.heap.update({one.schema: one.samples for one in profiles if one.schema.is_gauge})
         for imports in [profile for profile in profiles if profile.schema == schemas.IMPORTS]:
             self._packages.add(process.message, process.source, imports)
+        for cells in [profile for profile in profiles if profile.schema == schemas.CELLS]:
+            for ((text, path, _),), _labels in cells.samples:
+                self._cells.add(path, text)
+                self._reporter.record_cell(path, text)
         residual = next((profile.samples for profile in profiles if profile.schema == schemas.WALL_RESIDUAL), {})
         if process.run is not None:
             process.run.add(profiles, process.message.pid, not process.message.sampling.is_wall_clock)
@@ -173,8 +179,7 @@ class Outbox:
             self._add_snapshots(running)
             for request in _batched(self._push_requests(window), _MAX_REQUEST_BYTES):
                 if not self.queues[destination].put(request):
-                    url = public_url(destination.url)
-                    self._reporter.notice(f"the queue of uploads to {url} is full: the oldest profiles are dropped")
+                    self._reporter.queue_overflowed(destination.url)
             on_schedule = window.due <= now < window.due + destination.upload_seconds
             self._windows[destination] = _Window((window.due if on_schedule else now) + destination.upload_seconds)
 
@@ -258,7 +263,7 @@ class Outbox:
             self.queues[destination] = UploadQueue(PushClient(destination).push, on_result)
             self._windows[destination] = _Window()
         window, labels = self._windows[destination], process.labels
-        self._reporter.record(dict(labels), profiles)
+        self._reporter.record(dict(labels), profiles, process.source)
         if profiles:
             window.senders[labels] = min(window.senders.get(labels, process), process, key=lambda one: one.source)
         return window

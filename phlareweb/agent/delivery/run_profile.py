@@ -1,11 +1,10 @@
-"""The profile of a whole ``phlare run``, for the summary and for saved files."""
+"""The profile of a whole ``phlare run``, for saved files."""
 
 from __future__ import annotations
 
 import os
 import re
 import time
-from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
@@ -27,7 +26,6 @@ MAX_SAMPLES = 20_000
 #: The cache folder retains the newest files only.
 MAX_CACHED_FILES = 20
 _SUFFIX = ".pb.gz"
-_TOP_FUNCTIONS = 10
 _CPU, _WALL, _MEMORY = "process_cpu", "wall", "memory"
 _EMPTY = ProcessProfile(ProfileSchema(_CPU, (("cpu", "nanoseconds"),), ("cpu", "nanoseconds")), 0, 0, {})
 
@@ -95,23 +93,6 @@ def _without_spans(profile: ProcessProfile) -> ProcessProfile:
     for (stack, labels), values in profile.samples.items():
         add_samples(merged, {(stack, without_span(labels)): values})
     return profile._replace(samples=merged)
-
-
-def top_functions(service: str, profile: ProcessProfile) -> list[str]:
-    """Return the lines of a table of the functions with the most self time."""
-    column = [unit for _, unit in profile.schema.sample_types].index("nanoseconds")
-    own: Counter[tuple[str, str]] = Counter()
-    total: Counter[tuple[str, str]] = Counter()
-    for (stack, _), values in profile.samples.items():
-        own.update({frame[:2]: values[column] for frame in stack[:1]})
-        total.update({frame[:2]: values[column] for frame in stack})  # a recursive function counts once
-    whole = sum(values[column] for values in profile.samples.values())
-    clock = "CPU" if profile.schema.name == _CPU else "wall"
-    lines = [f"phlare: {service} used {whole / 1e9:.2f} s of {clock} time", f"{'self':>18}{'total':>11}  function"]
-    for (function, file), self_ns in (+own).most_common(_TOP_FUNCTIONS):
-        name = f"{function} ({os.path.basename(file)})" if file else function
-        lines.append(f"{self_ns / whole:7.1%}{self_ns / 1e9:9.2f} s{total[function, file] / 1e9:9.2f} s  {name}")
-    return lines
 
 
 def cache_path(service: str, start_ns: int) -> Path:

@@ -21,6 +21,7 @@ from phlareweb.agent.schemas import SamplesBySchema
 _MAIN_THREAD = ("thread", "MainThread")
 #: A path that explains less of the main thread's time was not followed to the end, as under gevent.
 _MIN_PATH_SHARE = 0.7
+_MAX_STATES = 20_000
 
 
 class Run:
@@ -34,10 +35,12 @@ class Run:
         self.peak_bytes = 0
         self._costs, self._process_waits = Backlog(), ProcessWaits()
         self._path: Counter[Stack] = Counter()
+        self._states: Counter[Stack] = Counter()  #: of all threads and processes, see ``THREAD_STATES``
 
     def close(self) -> None:
         """Stop collecting, and free the samples."""
         self.is_open, self._costs, self._process_waits = False, Backlog(), ProcessWaits()
+        self._states.clear()
 
     def add(self, profiles: Iterable[ProcessProfile], pid: int, has_cpu_time: bool) -> None:
         """Add profiles of the process ``pid``. Unless ``has_cpu_time``, its CPU profile contains wall time."""
@@ -50,6 +53,8 @@ class Run:
                     add(stack, backlog.WALL, values[0])
                 elif name == schemas.RUN_PATH.name and pid == self.pid:
                     self._path[stack] += values[0]
+                elif name == schemas.RUN_STATES.name and (stack in self._states or len(self._states) < _MAX_STATES):
+                    self._states[stack] += values[0]
                 elif name == schemas.PROCESS_TIMELINE.name:
                     self._process_waits.add(int(labels[0][1]), stack, values[0], pid == self.pid)
                 elif name in backlog.OPERATION_COLUMNS:
@@ -66,7 +71,11 @@ class Run:
         if wall := self._process_waits.divided(path):
             self._costs.redistribute(backlog.WALL, wall)
         values = [1, duration_ns, self._costs.total(backlog.CPU), self._costs.total(backlog.QUERIES), self.peak_bytes]
+        leaves = {stack[:1] for stack in self._costs.column(backlog.WALL)}
         return totals.take() | {
+            schemas.THREAD_STATES: {
+                (state, labels): [wall_ns] for state, wall_ns in self._states.items() if state[1:] in leaves
+            },
             schemas.CALL_BACKLOG: self._costs.labelled(labels),
             schemas.RUNS: {(((ending.name, "", 0),), labels): values},
         }

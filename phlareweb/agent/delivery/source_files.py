@@ -81,6 +81,10 @@ class SourceFile:
         first = line - (line - scope.first_line) % MAX_EXCERPT_LINES
         return self._excerpt(first, min(scope.last_line, first + MAX_EXCERPT_LINES - 1))
 
+    def line(self, number: int) -> str:
+        """Return the text of one line, or an empty string if the file does not have it."""
+        return _shortened(self._lines[number - 1]) if 0 < number <= len(self._lines) else ""
+
     @cached_property
     def _lines(self) -> list[str]:
         """The file's lines; empty if the file cannot be decoded."""

@@ -9,14 +9,13 @@ uploader.
 from __future__ import annotations
 
 import gc
-import json
 import os
 import resource
 import signal
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from itertools import filterfalse
 
@@ -33,7 +32,7 @@ from phlareweb.agent.delivery.procfs import parent_pid, start_time
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request
 from phlareweb.agent.delivery.push_client import TIMEOUT_SECONDS, ServerStartingError
-from phlareweb.agent.delivery.reporter import Reporter, RunOptions, RunReporter, say
+from phlareweb.agent.delivery.reporter import Reporter, say
 from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.delivery.source_files import SourceRequest
 
@@ -60,7 +59,7 @@ class Uploader:
 
     def __init__(self, listener: MessageListener, reporter: Reporter, host: Mapping[str, str]) -> None:
         self._listener, self._reporter = listener, reporter
-        self._run = reporter.options if isinstance(reporter, RunReporter) else None
+        self._run = reporter.run_options
         self._slots = ProcessSlots()
         self._processes = ProcessTable(host, self._slots, listener.unread_senders)
         self._outbox = Outbox(self._processes, reporter, self._run is not None and self._run.ends_container)
@@ -267,7 +266,7 @@ def _close(connection: socket.socket, is_acknowledged: bool) -> None:
             connection.send(protocol.ACK)
 
 
-def serve(arguments: Sequence[str]) -> None:
+def serve(create_reporter: Callable[[], Reporter]) -> None:
     """Run an uploader. Standard input must be its listening socket."""
     # A service manager signals all processes of a unit at once, and the program's last profiles come after that.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
@@ -278,8 +277,7 @@ def serve(arguments: Sequence[str]) -> None:
     gc.set_threshold(_GC_THRESHOLD)
     try:
         secret = os.fsencode(os.environ.get(protocol.UPLOADER_VARIABLE, "").partition(" ")[2])
-        reporter = RunReporter(RunOptions(**json.loads(arguments[0]))) if arguments else Reporter()
         listener = MessageListener(socket.socket(fileno=0), secret)
-        Uploader(listener, reporter, host_label(socket.gethostname(), os.environ)).run()
+        Uploader(listener, create_reporter(), host_label(socket.gethostname(), os.environ)).run()
     except Exception as error:
         say(f"phlare: the uploader process failed: {type(error).__name__}: {error}")

@@ -10,6 +10,10 @@ import os
 import select
 import sys
 
+TYPE_CHECKING = False  # importing typing would delay the fork
+if TYPE_CHECKING:
+    from phlareweb.agent.delivery.reporter import Reporter
+
 _START_SECONDS = 0.25
 
 
@@ -25,10 +29,24 @@ def main() -> None:
     sys.path.append(root)
     # The imports would compete with the start of the program, which is over when its first message arrives.
     select.select([0], [], [], _START_SECONDS)
+    from phlareweb.agent.delivery.reporter import Reporter
     from phlareweb.agent.delivery.uploader import serve
 
-    serve(sys.argv[1:])
+    serve(_run_reporter if sys.argv[1:] else Reporter)
     os._exit(0)  # a sender thread may still be blocked in a DNS lookup
+
+
+def _run_reporter() -> Reporter:
+    """Return the reporter of ``phlare run``, which shares the server's rules for tables of lines."""
+    import json
+
+    from phlareweb.agent.delivery.reporter import RunOptions
+    from phlareweb.host.home import HOME
+
+    sys.path.append(str(HOME))
+    from ingest.cli.run_summary.reporter import RunReporter
+
+    return RunReporter(RunOptions(**json.loads(sys.argv[1])))
 
 
 if __name__ == "__main__":

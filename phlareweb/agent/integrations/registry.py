@@ -19,6 +19,7 @@ from phlareweb.agent.integrations import (
     grpc,
     grpc_clients,
     jobs,
+    notebooks,
     orms,
     servers,
     starlette,
@@ -45,6 +46,7 @@ def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> Non
     for integration in (servers, django, flask, starlette, aiohttp, graphql, grpc, jobs, executors, templates, workers):
         register(integration.HOOKS)
     register(child_processes.HOOKS)
+    register(notebooks.HOOKS)
     statements = StatementCache() if config.sql else None
     for integration in (orms, drivers):
         register(integration.HOOKS, statements)

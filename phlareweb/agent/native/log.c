@@ -72,7 +72,8 @@ bool log_try_lock(void) {
 void log_lock(void) {
     while (!log_try_lock()) {
         int saved_errno = errno;
-        syscall(SYS_clock_nanosleep, CLOCK_MONOTONIC, 0, &(struct timespec){0, MAX_SPIN_NS}, NULL);
+        /* Not `nanosleep`: the holder may be sampling this thread, and would report that the program sleeps. */
+        syscall(SYS_ppoll, NULL, 0L, &(struct timespec){0, MAX_SPIN_NS}, NULL, 0L);
         errno = saved_errno;
     }
 }

@@ -5,14 +5,13 @@ from __future__ import annotations
 import gzip
 import json
 import os
-import pty
+import re
 import shlex
 import signal
 import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
@@ -21,6 +20,7 @@ import pytest
 from ingest.api.proto import profile_pb2
 from phlareweb.agent.delivery.run_profile import MAX_CACHED_FILES
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
+from tests.support.agent.terminal import run_in_terminal
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import ROOT, wait_for
 
@@ -57,26 +57,6 @@ def saved_seconds(path: Path, function: str) -> float:
     locations = {one.id for one in profile.location if one.line[0].function_id in functions}
     column = [strings[one.type] for one in profile.sample_type].index("cpu")
     return sum(one.value[column] for one in profile.sample if not locations.isdisjoint(one.location_id)) / 1e9
-
-
-def run_in_terminal(command: list[str]) -> list[str]:
-    """Return the lines that a command has written to its terminal by the time it exits."""
-    terminal, device = pty.openpty()
-    subprocess.run(command, stderr=device, env=environment(), check=True, timeout=120)
-    os.set_blocking(terminal, False)
-    os.write(device, b"$ \n")  # the shell's prompt
-    output = b""
-
-    def has_prompt() -> bool:
-        nonlocal output
-        with suppress(BlockingIOError):
-            output += os.read(terminal, 1 << 16)
-        return b"$ \r\n" in output
-
-    wait_for(has_prompt, 30, "the prompt")
-    os.close(device)
-    os.close(terminal)
-    return output.partition(b"$ \r\n")[0].decode().splitlines()
 
 
 @pytest.fixture(autouse=True)
@@ -259,16 +239,16 @@ def test_a_fork_that_drops_its_privileges_is_still_profiled(receiver: ProfileRec
 
 
 @pytest.mark.parametrize("wrapper", [[], ["timeout", "100"]])
-def test_a_terminal_shows_the_top_functions_and_the_link_to_the_run(
-    receiver: ProfileReceiver, wrapper: list[str]
-) -> None:
+def test_a_terminal_shows_the_summary_and_the_link_to_the_run(receiver: ProfileReceiver, wrapper: list[str]) -> None:
     service = f"summary-{os.getpid()}-{len(wrapper)}"
     code = "burn(0.1); fork_job(0.5); time.sleep(2)"
-    lines = run_in_terminal([*phlare_run(receiver.url, "--service", service), *wrapper, *python(code)])
+    lines = run_in_terminal(
+        [*phlare_run(receiver.url, "--service", service), *wrapper, *python(code)], environment()
+    ).lines
 
-    header = next(at for at, line in enumerate(lines) if line.endswith("function"))
-    _, _, self_seconds, _, _, _, function, _ = lines[header + 1].replace("%", " %").split()
-    assert (function, float(self_seconds)) == ("burn", pytest.approx(0.6, abs=0.15))
+    [cpu_ms] = re.findall(r"phlare: python -c took .*, with (\d+) ms of CPU time", "\n".join(lines))
+    assert int(cpu_ms) == pytest.approx(600, abs=150)
+    assert any(" burn (<string>:" in line for line in lines)
     link = parse_qs(urlsplit(lines[-1].split()[-1]).query)
     assert (urlsplit(lines[-1].split()[-1]).path, link["service"]) == ("/service", [service])
     start_ms, end_ms = int(link["from"][0]), int(link["until"][0])

@@ -32,6 +32,7 @@ def test_interpreter_options_that_disable_the_injection_are_found(command: str, 
         (["--url", "http://ann:hunter2@host:port"], "--url is not valid"),
         (["--token", "hunter2\nx"], "Invalid token"),
         (["--label", "team"], "'team' is not a label"),
+        (["--html", "/no/such/folder/x.html"], "cannot write to /no/such/folder"),
         (["-o", "/no/such/folder/x.pb.gz"], "cannot write to /no/such/folder"),
     ],
 )

@@ -1,0 +1,168 @@
+"""Collects what the server would store of a program's calls, summed over the program's whole life."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from ingest.cli.run_summary.stack_sums import Quota, StackSums
+from ingest.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
+from ingest.profiles.stacks.call_sites import CallSite
+from ingest.text.route_patterns import handler_title
+from phlareweb.agent import schemas
+from phlareweb.agent.delivery.accumulator import add_samples, truncate
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Samples
+from phlareweb.agent.delivery.run_profile import MAX_SAMPLES
+
+#: The names of the summed values.
+WALL, WALL_SAMPLES, CPU, CPU_SAMPLES, SURPLUS = "wall", "wall samples", "cpu", "cpu samples", "surplus"
+QUERIES, SQL, REQUESTS, OUTGOING, ERRORS = "queries", "sql", "requests", "outgoing", "errors"
+BYTES = "bytes"
+#: By the name of a profile, the names of its values.
+_VALUE_NAMES: Final = {
+    schemas.WALL.name: (WALL, WALL_SAMPLES),
+    schemas.CPU.name: (CPU, CPU_SAMPLES),
+    schemas.CPU_SURPLUS.name: (SURPLUS,),
+    schemas.QUERIES.name: (QUERIES, SQL),
+    schemas.OUTGOING.name: (REQUESTS, OUTGOING, ERRORS),
+    schemas.CALL_BACKLOG.name: (WALL, CPU, QUERIES, SQL, REQUESTS, OUTGOING, ERRORS),
+}
+#: Further routes and tasks are summed as ``_OTHERS``.
+MAX_HANDLERS: Final = 2000
+
+
+class HandlerLabels(NamedTuple):
+    """The labels of a sample that name a route or task. A task inside a request has both."""
+
+    task: str = ""
+    route: str = ""
+    method: str = ""
+    variant: str = ""
+
+    @classmethod
+    def of(cls, pairs: LabelPairs) -> HandlerLabels:
+        labels = dict(pairs)
+        return cls(*(labels.get(name, "") for name in cls._fields))
+
+    @property
+    def title(self) -> str:
+        """The display name of a counted route or task."""
+        return self.task or handler_title("route", self.route, self.method, self.variant)
+
+    def includes(self, sampled: HandlerLabels) -> bool:
+        """Return whether samples with the labels ``sampled`` are the work of this counted route or task."""
+        return sampled.task == self.task if self.task else sampled[1:] == self[1:]
+
+
+_OUTSIDE, _OTHERS = HandlerLabels(), HandlerLabels(task="[other calls]")
+
+
+class HandlerCalls:
+    """The measured calls of one route or task."""
+
+    def __init__(self, kind: str) -> None:
+        self.kind = kind  #: the label ``call_kind``
+        self.durations = DurationHistogram()
+        self.failures = 0
+
+    @property
+    def duration_ns(self) -> int:
+        """The sum of the durations."""
+        return sum(bucket.sum_ns for bucket in self.durations.buckets.values())
+
+
+class HandlerSamples:
+    """The samples, queries and outgoing calls that have the same :class:`HandlerLabels`."""
+
+    def __init__(self, quota: Quota) -> None:
+        self.sums = StackSums(quota)
+        self.between_ns = 0  #: CPU time that the samples have missed only by chance
+        self.states: defaultdict[CallSite, Counter[str]] = defaultdict(Counter)  #: by innermost frame
+        self.wall_stacks: Samples = {}
+
+
+class PeakMemory(NamedTuple):
+    """The heap of one process at its peak."""
+
+    samples: Samples
+    total_bytes: int
+    packages: tuple[str, ...] = ()
+
+
+class ProgramCosts:
+    """The calls of all processes of a program, with their costs by line. Its memory is bounded."""
+
+    def __init__(self, has_wall_stacks: bool) -> None:
+        """Whole stacks are needed only for a flame graph."""
+        self._has_wall_stacks, self._quota = has_wall_stacks, Quota()
+        self._known = {_OUTSIDE}
+        self._samples: defaultdict[HandlerLabels, HandlerSamples] = defaultdict(lambda: HandlerSamples(self._quota))
+        self.calls: dict[HandlerLabels, HandlerCalls] = {}
+        self.peak = PeakMemory({}, 0)  #: of the largest process, because the peaks of two need not coincide
+
+    def add(self, profiles: Iterable[ProcessProfile], packages: tuple[str, ...]) -> None:
+        """Add profiles of a process whose application is installed as ``packages``."""
+        for profile in profiles:
+            if profile.schema == schemas.PEAK:
+                peak = PeakMemory(profile.samples, sum(size for (size,) in profile.samples.values()), packages)
+                self.peak = max(self.peak, peak, key=lambda peak: peak.total_bytes)
+            elif profile.schema in (schemas.CALL_DURATIONS, schemas.CALL_FAILURES):
+                self._add_calls(profile)
+            elif profile.schema == schemas.THREAD_STATES:
+                self._add_states(profile.samples)
+            elif names := _VALUE_NAMES.get(profile.schema.name):
+                self._add_stacks(profile.samples, names, packages)
+        if self._has_wall_stacks and sum(len(group.wall_stacks) for group in self._samples.values()) > MAX_SAMPLES:
+            for group in self._samples.values():
+                group.wall_stacks = truncate(group.wall_stacks, len(group.wall_stacks) // 2)
+
+    def samples_of(self, handler: HandlerLabels) -> list[HandlerSamples]:
+        """Return the samples of one of :attr:`calls`."""
+        return [group for labels, group in self._samples.items() if handler.includes(labels)]
+
+    def samples_by_call(self) -> dict[HandlerLabels | None, list[HandlerSamples]]:
+        """Return all samples by their innermost call. None has the work outside calls, such as named asyncio tasks."""
+        groups: defaultdict[HandlerLabels | None, list[HandlerSamples]] = defaultdict(list)
+        for labels, group in self._samples.items():
+            handlers = HandlerLabels(task=labels.task), labels._replace(task="")
+            groups[next((handler for handler in handlers if handler in self.calls), None)].append(group)
+        return dict(groups)
+
+    def _labels(self, pairs: LabelPairs) -> HandlerLabels:
+        labels = HandlerLabels.of(pairs)
+        if len(self._known) < MAX_HANDLERS:
+            self._known.add(labels)
+        return labels if labels in self._known else _OTHERS
+
+    def _add_calls(self, profile: ProcessProfile) -> None:
+        for (stack, pairs), (count, duration_ns) in profile.samples.items():
+            calls = self.calls.setdefault(self._labels(pairs), HandlerCalls(dict(pairs).get("call_kind", "")))
+            if profile.schema == schemas.CALL_FAILURES:
+                calls.failures += count
+            elif bound_ns := bucket_bound_ns(stack[0][0]):
+                calls.durations += DurationHistogram({bound_ns: DurationBucket(count, duration_ns)})
+
+    def _add_states(self, samples: Samples) -> None:
+        for (stack, pairs), (time_ns,) in samples.items():
+            states = self._samples[self._labels(pairs)].states
+            for frame in map(CallSite._make, stack[1:]):
+                if frame in states or self._quota.take():
+                    states[frame][stack[0][0]] += time_ns
+
+    def _add_stacks(self, samples: Samples, names: Sequence[str], packages: tuple[str, ...]) -> None:
+        for (stack, pairs), numbers in samples.items():
+            if stack == (schemas.SURPLUS,):  # the sum of the other stacks
+                continue
+            labels, values = self._labels(pairs), dict(zip(names, numbers, strict=False))
+            if schemas.STILL_RUNNING[0] in pairs:  # the call's backlog will repeat all but the numbers of samples
+                values = {name: value for name, value in values.items() if name in (WALL_SAMPLES, CPU_SAMPLES)}
+            if labels == _OUTSIDE and not (CPU in values or SURPLUS in values):
+                continue  # idle threads have wall time too
+            group = self._samples[labels]
+            if stack == schemas.BETWEEN_SAMPLES:
+                group.between_ns += values.pop(CPU, 0)
+            if any(values.values()):
+                group.sums.add(stack, values, packages)
+            if self._has_wall_stacks and values.get(WALL):
+                add_samples(group.wall_stacks, {(stack, ()): [values[WALL]]})

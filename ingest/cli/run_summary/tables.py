@@ -1,0 +1,179 @@
+"""Builds the tables of the summary, by the rules of ``phlare lines``."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+from ingest.cli.run_summary import program_costs as names
+from ingest.cli.run_summary.program_costs import HandlerCalls, HandlerLabels, HandlerSamples, PeakMemory, ProgramCosts
+from ingest.cli.run_summary.stack_sums import Quota, StackSums
+from ingest.insights.line_costs.breakdown import NOT_SAMPLED, scaled_to
+from ingest.insights.line_costs.call_costs import CallCosts
+from ingest.insights.line_costs.costs import MAX_SAMPLE_NS, CostKind, StackCost, with_sample_counts
+from ingest.insights.line_costs.row_documents import share_document, size_document, time_document
+from ingest.insights.line_costs.rows import LineRow, SourceTexts, has_own_code, paired_rows
+from ingest.insights.line_costs.wait_reasons import state_fractions
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
+from ingest.text.service_lines import OUTSIDE_CALLS, RowText, call_figures, share_row, size_row, time_row
+from ingest.text.units import counted, quantity
+from phlareweb.agent.schemas import NOTEBOOK_TASK, RUN_KIND, STREAM_KIND
+
+_OUTGOING_VALUES: Final = {
+    CostKind.OUTGOING_CALLS: names.REQUESTS,
+    CostKind.OUTGOING_TIME: names.OUTGOING,
+    CostKind.OUTGOING_ERRORS: names.ERRORS,
+}
+#: Beside calls, the work outside them gets a table if it has this share of the CPU time, as on a service's page.
+_MIN_OUTSIDE_SHARE: Final = 0.5
+
+
+class SummarySize(NamedTuple):
+    """How much a summary shows."""
+
+    handlers: int
+    rows: int  #: of the only route or task
+    rows_of_several: int
+
+
+class Table(NamedTuple):
+    """The rows of one route, task or run, or of the memory."""
+
+    title: str
+    rows: list[RowText]
+    shares: list[float]  #: each row's fraction of the whole
+
+
+class Summary(NamedTuple):
+    """All tables of a program."""
+
+    tables: list[Table]
+    notes: list[str]
+
+
+def summarize(program: ProgramCosts, sources: SourceTexts, size: SummarySize) -> Summary:
+    """Return the tables of the busiest routes and tasks, of the work outside them, and of the peak memory."""
+    counted_handlers = (handler for handler, calls in program.calls.items() if calls.durations.calls)
+    handlers = sorted(counted_handlers, key=lambda handler: _rank(program.calls[handler]))
+    builder = _TableBuilder(sources, size.rows if len(handlers) <= 1 else size.rows_of_several)
+    tables = [
+        builder.of_calls(handler, program.calls[handler], program.samples_of(handler))
+        for handler in handlers[: size.handlers]
+    ]
+    if outside := _outside_cpu(program):
+        tables.append(_TableBuilder(sources, size.rows_of_several if handlers else size.rows).of_cpu_time(outside))
+    if program.peak.total_bytes:
+        tables.append(builder.of_memory(program.peak))
+    notes = []
+    if hidden := len(handlers[size.handlers :]):
+        notes.append(f"Routes and tasks with less time: {hidden}.")
+    if any(row.figure.startswith("~") for table in tables for row in table.rows):
+        notes.append("~ marks a figure that rests on fewer than ten samples, and may be far off.")
+    return Summary(tables, notes)
+
+
+def _rank(calls: HandlerCalls) -> tuple[bool, int]:
+    """A stream lasts as long as its client stays, so its duration does not show how busy it is."""
+    return calls.kind == STREAM_KIND[1], -calls.duration_ns
+
+
+def _outside_cpu(program: ProgramCosts) -> list[StackCost]:
+    """Return the CPU time outside calls if it is worth a table. A run has that time as its own."""
+    if any(calls.kind == RUN_KIND[1] for calls in program.calls.values()):
+        return []
+    by_call = {handler: _cpu_costs(groups, 1) for handler, groups in program.samples_by_call().items()}
+    outside = by_call.get(None, [])
+    return outside if _total(outside) >= _MIN_OUTSIDE_SHARE * sum(map(_total, by_call.values())) else []
+
+
+class _TableBuilder(NamedTuple):
+    sources: SourceTexts
+    max_rows: int
+
+    def of_calls(self, handler: HandlerLabels, calls: HandlerCalls, groups: Sequence[HandlerSamples]) -> Table:
+        count = calls.durations.calls
+        is_notebook = handler.task == NOTEBOOK_TASK  # the mean of different cells says little
+        divisor = 1 if is_notebook else count
+        costs, duration_ns = _call_costs(groups, calls.duration_ns, divisor), calls.duration_ns / divisor
+        totals = f"{_time(duration_ns)}, with {_time(_total(costs.cpu))} of CPU time"
+        if is_notebook:
+            title = f"{counted(count, 'notebook cell')} took {totals}"
+        elif calls.kind == RUN_KIND[1] and count == 1:
+            title = f"{handler.title} took {totals}"
+        else:
+            figures = {
+                "count": count,
+                "duration_ns": duration_ns,
+                "p95_ns": calls.durations.quantile(0.95),
+                "failure_rate": calls.failures / count,
+                "queries": _total(costs.queries) or None,
+            }
+            title = f"{handler.title}: {call_figures(figures, None)}"
+        parts = costs.breakdown(divisor, duration_ns).costs
+        return self._table(title, parts, lambda row: time_row(time_document(row), duration_ns))
+
+    def of_cpu_time(self, costs: Sequence[StackCost]) -> Table:
+        total_ns = _total(costs)
+        shares = [cost.times(1 / total_ns) for cost in costs]
+        title = f"{OUTSIDE_CALLS}: {_time(total_ns)} of CPU time"
+        return self._table(title, shares, lambda row: share_row(share_document(row)))
+
+    def of_memory(self, peak: PeakMemory) -> Table:
+        sums = StackSums(Quota())
+        for (stack, _), (size,) in peak.samples.items():
+            sums.add(stack, {names.BYTES: size}, peak.packages)
+        title = f"Peak memory of the largest process: {quantity(peak.total_bytes, 'bytes')}"
+        return self._table(title, sums.costs(names.BYTES, CostKind.OTHER), lambda row: size_row(size_document(row)))
+
+    def _table(self, title: str, costs: Sequence[StackCost], word: Callable[[LineRow], RowText]) -> Table:
+        rows = paired_rows(costs, [], has_own_code(costs), lambda _costs: self.sources, max_rows=self.max_rows)
+        rows.sort(key=lambda row: not row.now.site.file)  # the start of a test runner must not hide the user's lines
+        whole = sum(row.now.total for row in rows) or 1
+        return Table(title, list(map(word, rows)), [max(row.now.total, 0) / whole for row in rows])
+
+
+def _call_costs(groups: Sequence[HandlerSamples], duration_ns: int, calls: int) -> CallCosts:
+    """The counterpart of ``line_queries.read_breakdown``. ``duration_ns`` is that of all calls."""
+    wall, counts = _costs(groups, names.WALL, CostKind.WAIT, calls), _costs(groups, names.WALL_SAMPLES, CostKind.OTHER)
+    if counts:  # what a script's run lacks is not chance, but the start of its interpreter
+        wall = scaled_to(duration_ns / calls, wall, MAX_SAMPLE_NS[CostKind.WAIT] / calls)
+    states: defaultdict[CallSite, Counter[str]] = defaultdict(Counter)
+    for group in groups:
+        for frame, times in group.states.items():
+            states[frame] += times
+    return CallCosts(
+        wall=with_sample_counts(wall, counts, CostKind.WAIT, calls),
+        cpu=_cpu_costs(groups, calls),
+        sql=_costs(groups, names.SQL, CostKind.SQL, calls),
+        queries=_costs(groups, names.QUERIES, CostKind.QUERIES, calls),
+        outgoing=[cost for kind, name in _OUTGOING_VALUES.items() for cost in _costs(groups, name, kind, calls)],
+        states=state_fractions(states),
+    )
+
+
+def _cpu_costs(groups: Sequence[HandlerSamples], calls: int) -> list[StackCost]:
+    """Scale the weights of the samples to the measured CPU time, as ``cpu_estimate`` does on the server."""
+    stored, surplus = (_costs(groups, name, CostKind.CPU, calls) for name in (names.CPU, names.SURPLUS))
+    between_ns = sum(group.between_ns for group in groups) / calls
+    unseen = [cost for cost in stored if cost.leaf == NOT_SAMPLED]
+    sampled = [cost for cost in stored if cost.leaf != NOT_SAMPLED]
+    if weight := _total(sampled) + _total(surplus):
+        factor = (_total(sampled) + between_ns) / weight
+        sampled = [cost.times(factor) for cost in (*sampled, *surplus) if factor]
+    elif between_ns:
+        unseen.append(StackCost(NO_SITE, NOT_SAMPLED, CostKind.CPU, between_ns))
+    counts = _costs(groups, names.CPU_SAMPLES, CostKind.OTHER)
+    return with_sample_counts([*sampled, *unseen], counts, CostKind.CPU, calls)
+
+
+def _costs(groups: Sequence[HandlerSamples], name: str, kind: CostKind, calls: int = 1) -> list[StackCost]:
+    return [cost for group in groups for cost in group.sums.costs(name, kind, calls)]
+
+
+def _total(costs: Sequence[StackCost]) -> float:
+    return sum(cost.value for cost in costs)
+
+
+def _time(time_ns: float) -> str:
+    return quantity(round(time_ns), "nanoseconds")

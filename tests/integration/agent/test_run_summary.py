@@ -1,0 +1,233 @@
+"""`phlare run` explains a real program in a terminal, without a server and without the server's packages."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.integration.agent.receiver import ProfileReceiver, environment
+from tests.support.agent.terminal import TerminalRun, run_in_terminal
+from tests.support.cluster.cluster import wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+
+_UNITS = {"ns": 1e-9, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "B": 1, "KiB": 2**10, "MiB": 2**20}
+_FIGURE = rf"~?(-?[\d.]+) ({'|'.join(_UNITS)})\b"
+#: Each program prints how long it has waited, and the CPU time of its busy line.
+PRELUDE = """\
+import asyncio, concurrent.futures, json, time
+def busy(seconds):
+    began = time.thread_time()
+    while time.thread_time() < began + seconds: sum(n * n for n in range(20_000))
+    return time.thread_time() - began
+def report(began, waited, cpu): print(json.dumps([waited - began, cpu]))
+"""
+PROGRAMS = {
+    "plain": """
+began = time.monotonic()
+time.sleep(2)
+report(began, time.monotonic(), busy(0.8))
+""",
+    "asyncio": """
+async def fetch():
+    await asyncio.sleep(2)
+async def main():
+    began = time.monotonic()
+    await asyncio.gather(fetch(), fetch(), fetch())
+    report(began, time.monotonic(), busy(0.8))
+asyncio.run(main())
+""",
+    "pool": """
+if __name__ == "__main__":
+    began = time.monotonic()
+    time.sleep(2)
+    waited = time.monotonic()
+    with concurrent.futures.ProcessPoolExecutor(2) as pool:
+        report(began, waited, sum(pool.map(busy, [0.6, 0.6])))
+""",
+    "pytest": """
+def test_one():
+    began = time.monotonic()
+    time.sleep(2)
+    report(began, time.monotonic(), busy(0.8))
+""",
+}
+NOTEBOOK = """
+from jupyter_client.manager import start_new_kernel
+manager, client = start_new_kernel(stderr=open("/dev/null", "w"))
+for cell in [
+    "import time\\ndef score():\\n    while time.thread_time() < end: sum(n * n for n in range(20_000))",
+    "end = time.thread_time() + 0.5\\nscore()",
+    "first = 1\\nsecond = 2\\ntime.sleep(2)  # a private remark",
+]:
+    assert client.execute_interactive(cell)["content"]["status"] == "ok"
+client.stop_channels()
+manager.shutdown_kernel()
+"""
+
+
+class Row(NamedTuple):
+    value: float
+    place: str
+    parts: dict[str, float]
+    below: list[str]
+
+
+def rows_of(lines: list[str], title: str) -> list[Row]:
+    """Parse the table whose title matches."""
+    start = next(at for at, line in enumerate(lines) if re.match(f"phlare: {title}", line))
+    rows: list[Row] = []
+    for line in lines[start + 1 :]:
+        if found := re.match(rf"  {_FIGURE} (.*?)(?:: (.*))?$", line):
+            parts = {
+                name: float(n) * _UNITS[unit] for name, n, unit in re.findall(rf"(\w[^,]*?) {_FIGURE}", found[4] or "")
+            }
+            rows.append(Row(float(found[1]) * _UNITS[found[2]], found[3], parts, []))
+        elif line.startswith("      "):
+            rows[-1].below.append(line.strip())
+        else:
+            break
+    return rows
+
+
+class Launcher(NamedTuple):
+    """`phlare run` without site-packages. Its default URL is a closed port, and not this machine's real default."""
+
+    folder: Path
+    closed_url: str
+
+    def command(self, code: str, *options: str, runner: tuple[str, ...] = ()) -> list[str]:
+        (self.folder / "job.py").write_text(code, encoding="utf-8")
+        start = (
+            f"from phlareweb.host import local_servers; local_servers.DEFAULT_URL = {self.closed_url!r}\n"
+            "from phlareweb.entry import phlare; phlare()"
+        )
+        return [sys.executable, "-SP", "-c", start, "run", *options, "--", sys.executable, *runner, "job.py"]
+
+    @property
+    def variables(self) -> dict[str, str]:
+        folders = ("XDG_CACHE_HOME", "IPYTHONDIR", "JUPYTER_RUNTIME_DIR", "JUPYTER_DATA_DIR")
+        return environment(**dict.fromkeys(folders, str(self.folder)), PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+
+    def run(self, code: str, *options: str, runner: tuple[str, ...] = ()) -> TerminalRun:
+        return run_in_terminal(self.command(code, *options, runner=runner), self.variables, self.folder)
+
+    def run_without_terminal(self, code: str, *options: str) -> subprocess.CompletedProcess[str]:
+        command = self.command(code, *options)
+        return subprocess.run(command, cwd=self.folder, env=self.variables, capture_output=True, text=True)
+
+
+@pytest.fixture
+def launcher(tmp_path: Path) -> Iterator[Launcher]:
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        yield Launcher(tmp_path, f"http://127.0.0.1:{unused.getsockname()[1]}")
+
+
+@pytest.mark.alone
+@pytest.mark.parametrize("kind", PROGRAMS)
+def test_the_waiting_line_and_the_busy_line_come_first(launcher: Launcher, kind: str) -> None:
+    done = launcher.run(PRELUDE + PROGRAMS[kind], runner=("-m", "pytest", "-qs") if kind == "pytest" else ())
+
+    waited, cpu = json.loads(done.stdout.splitlines()[0])
+    waiting, working = sorted(rows_of(done.lines, r"\S+ took")[:2], key=lambda row: row.parts.get("CPU", 0))
+    assert "sleep(2)" in waiting.below[0]
+    assert (waiting.value, waiting.parts["sleeping"]) == pytest.approx((waited, waited), rel=0.1)
+    assert (working.place, working.parts["CPU"]) == ("busy (job.py:4)", pytest.approx(cpu, rel=0.1))
+
+
+def test_a_missing_server_is_normal_and_the_program_is_unchanged(launcher: Launcher) -> None:
+    done = launcher.run("import time; time.sleep(1.5); print('result'); raise SystemExit(3)")
+
+    assert (done.stdout, done.status) == ("result\n", 3)
+    assert [line.split()[1:3] for line in done.lines if line.startswith("phlare:")] == [["job.py", "took"]]
+    assert "A server (phlareweb up)" in done.lines[-1]
+
+
+def test_a_configured_server_that_is_missing_gets_a_warning(launcher: Launcher) -> None:
+    lines = launcher.run(PRELUDE + "busy(0.1)", "--url", launcher.closed_url).lines
+
+    assert lines[0].startswith(f"phlare: cannot upload profiles to {launcher.closed_url}: Connection refused.")
+    assert "phlare push" in lines[-1]
+
+
+def test_without_a_terminal_there_is_only_the_warning_and_the_page(launcher: Launcher) -> None:
+    done = launcher.run_without_terminal(PRELUDE + "busy(0.2)", "--html", "run.html", "-o", "pprof.html")
+
+    [warning] = done.stderr.splitlines()
+    assert warning.startswith(f"phlare: cannot upload profiles to {launcher.closed_url}")
+    assert "while time.thread_time() \\u003c began" in (launcher.folder / "run.html").read_text("utf-8")
+    assert (launcher.folder / "pprof.html").read_bytes().startswith(b"\x1f\x8b")
+
+
+def test_a_run_tells_waiting_for_a_core_from_other_waiting(launcher: Launcher) -> None:
+    code = """
+import os, subprocess
+os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+rival = subprocess.Popen(["timeout", "100", "sh", "-c", "while :; do :; done"])
+began = time.monotonic()
+cpu = busy(1)
+print(time.monotonic() - began - cpu)
+rival.terminate()
+"""
+    done = launcher.run(PRELUDE + code)
+
+    [row] = [row for row in rows_of(done.lines, "job.py took") if row.place == "busy (job.py:4)"]
+    assert row.parts["waiting for a core"] == pytest.approx(float(done.stdout), rel=0.3)
+
+
+def test_memory_is_shown_by_line(launcher: Launcher) -> None:
+    code = "small = b'a' * (20 << 20)\nlarge = b'b' * (60 << 20)\ndel large"
+    first, second, *_ = rows_of(launcher.run(code, "--memory").lines, "Peak memory")
+
+    assert (first.place, first.value) == ("<module> (job.py:2)", pytest.approx(60 << 20, rel=0.02))
+    assert (second.below, second.value) == (["| small = b'a' * (20 << 20)"], pytest.approx(20 << 20, rel=0.02))
+
+
+def test_a_web_server_that_is_interrupted_shows_its_routes(launcher: Launcher) -> None:
+    code = """
+import http.client, os, signal, threading, time, flask, werkzeug.serving
+app = flask.Flask("shop")
+@app.get("/slow/<number>")
+def slow(number):
+    time.sleep(0.3)
+    return ""
+@app.get("/quick")
+def quick():
+    return ""
+server = werkzeug.serving.make_server("127.0.0.1", 0, app)
+def visit():
+    for path in ["/quick", "/slow/1", "/slow/2", "/slow/3", "/quick"]:
+        connection = http.client.HTTPConnection("127.0.0.1", server.port)
+        connection.request("GET", path)
+        connection.getresponse().read()
+    os.kill(os.getpid(), signal.SIGINT)
+signal.signal(signal.SIGINT, signal.default_int_handler)
+threading.Thread(target=visit).start()
+server.serve_forever()
+"""
+    lines = launcher.run(code).lines
+
+    assert [line.split()[2] for line in lines if line.startswith("phlare: GET")] == ["/slow/<number>:", "/quick:"]
+    assert rows_of(lines, "GET /slow/<number>: calls 3")[0].below[0] == "| time.sleep(0.3)"
+
+
+@pytest.mark.parametrize("options", [(), ("--source",)])
+def test_a_notebook_shows_its_cells_and_uploads_their_text_only_on_request(
+    launcher: Launcher, receiver: ProfileReceiver, options: tuple[str, ...]
+) -> None:
+    lines = launcher.run(NOTEBOOK, "--url", receiver.url, *options).lines
+
+    texts = {row.place: row.below[:1] for row in rows_of(lines, "3 notebook cells took")}
+    assert texts["<module> (In[3]:3)"] == ["| time.sleep(2)  # a private remark"]
+    assert texts["score (In[1]:3)"][0].startswith("| while time.thread_time()")
+    wait_for(lambda: receiver.total("calls", task="notebook cell") == 3, 30, "the cells arrive")
+    assert any("a private remark" in text for text in receiver.texts) == bool(options)
