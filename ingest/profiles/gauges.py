@@ -91,7 +91,12 @@ def is_settled(time_ns: int, now_ns: int) -> bool:
 
     A final interval no longer depends on the current time.
     """
-    return now_ns >= time_ns + 2 * MAX_GAP_NS + _DELIVERY_NS
+    return time_ns <= settled_until_ns(now_ns)
+
+
+def settled_until_ns(now_ns: int) -> int:
+    """Return the latest time that :func:`is_settled`."""
+    return now_ns - 2 * MAX_GAP_NS - _DELIVERY_NS
 
 
 def distinct_timestamps(process: U64, time_ns: I64) -> tuple[U64, I64, I64]:

@@ -128,7 +128,7 @@ class Querier:
         self._names = names
         self._comparer_of = comparer_of
         self._fanout = fanout
-        self._sums = None if sums is None else SumQuerier(sums, fanout)
+        self._sums = None if sums is None else SumQuerier(sums, fanout, lambda tenant: limits_of(tenant).release_label)
         self._limits_of = limits_of
         self._now_ms = now_ms
         self._rotation = itertools.count()

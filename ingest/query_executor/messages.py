@@ -148,7 +148,9 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     by_leaf: bool = False  #: divide the totals by leaf function
     superseded: list[str] = []  #: DIGESTS: blocks that compaction has replaced, which an ingester need not read
     max_series: int = 0  #: see :mod:`ingest.query_executor.series_limit`; 0 = unlimited. Older versions ignore it
-    limit: int = 0  #: PROJECT, LABEL_VALUES: stop after this many entries; 0 = all. Older versions return all
+    #: PROJECT, LABEL_VALUES: stop after this many entries. POINTS on ``sums``: report an excess beyond this many cells
+    #: per block. 0 = all. Older versions return all.
+    limit: int = 0
     min_values: int = 0  #: LABEL_NAMES: if set, return ``cardinalities`` instead; older versions return names
     #: For a block worker: read these sum blocks instead of ``blocks``. Older versions list none of them as ``whole``.
     sums: list[BlockRef] = []

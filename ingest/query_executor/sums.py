@@ -10,7 +10,7 @@ import numpy as np
 from ingest.profiles.labels.selector import Matcher, matchers_from_json, matchers_to_json
 from ingest.query_executor.executor import execute_on_all_rows
 from ingest.query_executor.listings import Listing
-from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.messages import Excess, ReadOp, ReadReply, ReadRequest
 from ingest.query_executor.series_limit import TooManySeriesError
 from ingest.query_executor.slices import joined
 from ingest.query_executor.time_weights import IntegralTimeline, TimedRows
@@ -21,7 +21,21 @@ from ingest.storage.sums.reader import LABEL_INTEGRAL
 
 
 def execute_on_sums(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
-    """Run a request whose range consists of whole hours. The reply's ``whole`` lists the blocks that were read."""
+    """Run a request whose range consists of whole hours. The reply's ``whole`` lists the blocks that were read.
+
+    A timeline with more than ``request.limit`` cells per block is replaced by an excess.
+    """
+    reply = _execute(request, blocks, damaged)
+    is_too_large = request.op is ReadOp.POINTS and 0 < request.limit * len(request.sums) < _cells(reply)
+    return ReadReply(excess=Excess("")) if is_too_large and not reply.damaged else reply
+
+
+def _cells(reply: ReadReply) -> int:
+    columns = [*(table.columns[0] for table in reply.totals), *(line.step for line in reply.points)]
+    return sum(map(len, columns)) // np.dtype(np.int64).itemsize
+
+
+def _execute(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
     plain = msgspec.structs.replace(
         request, matchers=matchers_to_json(_matchers(request, "=")), weighting=None, legacy_coverage=None
     )

@@ -15,6 +15,9 @@ from ingest.scheduling.memory_pool import UNRESERVED_BYTES, MemoryPool
 
 T = TypeVar("T")
 
+#: Memory that a query needs per byte of its replies, to decode and merge them and to encode its response.
+MEMORY_PER_REPLY_BYTE = 8
+
 _current: ContextVar[QueryAccount | None] = ContextVar("query_account", default=None)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from ingest.maintenance.sums import builder
+from ingest.querier import sum_periods
 from ingest.wiring import compaction
 from tests.support.model.in_process import in_process, merger_by_service
 from tests.support.model.scenario import Scenario
@@ -44,6 +45,7 @@ READERS = (
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_reader_equals_the_model_after_each_operation(tmp_path: Path, seed: int, monkeypatch) -> None:
     monkeypatch.setattr(builder, "MIN_STEP_ROWS", 1)
+    monkeypatch.setattr(sum_periods, "PERIOD_DAYS", (2, 1))
     if seed % 2:
         monkeypatch.setattr(compaction, "get_merger", merger_by_service)
     with in_process(tmp_path, START_MS) as deployment:

@@ -16,9 +16,12 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
+import numpy as np
 from django.db import transaction
+from numpy.typing import NDArray
 
 from ingest.models import BlockRecord, InstallationRecord, MetricBlockRecord, ProfileDeletion, RollupRecord
+from ingest.profiles.stacks.columns import I64
 from ingest.storage.parts.deletions import Deletion
 
 #: Earlier releases allowed this long between reading the clock and committing a deletion.
@@ -60,3 +63,11 @@ def unapplied(deletions: PositionedDeletions, watermark: int, first_ns: int, las
     """Return the deletions that overlap a row's time range, and that the row may not reflect."""
     later = (deletion for position, deletion in deletions if position > watermark)
     return tuple(deletion for deletion in later if deletion.overlaps(first_ns, last_ns))
+
+
+def has_unapplied(deletions: PositionedDeletions, watermark: I64, first_ns: I64, last_ns: I64) -> NDArray[np.bool_]:
+    """Return a mask of the rows for which :func:`unapplied` is not empty."""
+    mask = np.zeros(len(watermark), np.bool_)
+    for position, deletion in deletions:
+        mask |= (position > watermark) & (first_ns < deletion.end_ns) & (last_ns >= deletion.start_ns)
+    return mask

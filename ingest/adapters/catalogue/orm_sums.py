@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from operator import itemgetter
 
 import msgspec
+import numpy as np
 from django.db.models import QuerySet, Sum
 
 from ingest.adapters.catalogue.deletion_records import positioned_deletions
-from ingest.adapters.catalogue.deletion_watermarks import (
-    unapplied,
-)
+from ingest.adapters.catalogue.deletion_watermarks import has_unapplied, unapplied
 from ingest.adapters.catalogue.planning_scope import ends_in
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.catalogue.rollback_guard import GuardedReader
@@ -19,16 +19,18 @@ from ingest.maintenance.retention.plan import BlockState
 from ingest.maintenance.sums import plan
 from ingest.maintenance.sums.service import StoredDay, SumRecords
 from ingest.models import BlockRecord, SumRecord
+from ingest.querier.sum_view import BlockColumns
 from ingest.querier.types import UnavailableError
 from ingest.storage.sums.manifest import BlockSpan, Manifest
 from ingest.time_units import ALL_DAYS, NS_PER_MS
 
 _MANIFESTS = f"SELECT day, manifest FROM {SumRecord._meta.db_table} WHERE tenant = %s AND day >= %s AND day < %s"
-_BLOCKS = f"""
-    SELECT ulid, prefix, min_time_ns, max_time_ns, "rows", size_bytes, level, deletions_ms
+_VISIBLE = f"""
     FROM {BlockRecord._meta.db_table}
     WHERE tenant = %s AND max_time_ns >= %s AND min_time_ns < %s AND state = '{BlockState.KEPT}'
 """
+_BLOCKS = f'SELECT ulid, prefix, min_time_ns, max_time_ns, "rows", size_bytes, level, deletions_ms {_VISIBLE}'
+_COLUMNS = f"SELECT ulid, min_time_ns, max_time_ns, level, deletions_ms {_VISIBLE}"
 _decoder = msgspec.msgpack.Decoder(Manifest)
 
 
@@ -52,6 +54,17 @@ class OrmSums(GuardedReader, SumRecords):
             is_pending = bool(unapplied(deletions, watermark, first_ns, last_ns))
             blocks.append(BlockSpan(ulid, prefix, first_ns, last_ns, count, size_bytes, level > 1, is_pending))
         return blocks
+
+    def block_columns(self, tenant: str, start_ns: int, end_ns: int) -> BlockColumns:
+        with database(UnavailableError):
+            self._guard.check()
+            deletions = positioned_deletions(tenant, start_ns, end_ns)
+            rows = rows_of(_COLUMNS, tenant, start_ns, end_ns)
+        first_ns, last_ns, level, watermark = (
+            np.fromiter(map(itemgetter(column), rows), np.int64, len(rows)) for column in range(1, 5)
+        )
+        is_pending = has_unapplied(deletions, watermark, first_ns, last_ns)
+        return BlockColumns([row[0] for row in rows], first_ns, last_ns, level > 1, is_pending)
 
     def mark_suspect(self, tenant: str, days: Collection[int]) -> None:
         with database(UnavailableError):

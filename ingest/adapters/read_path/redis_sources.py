@@ -31,7 +31,7 @@ from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply,
 from ingest.query_executor.progress import current
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import LIGHT, joined, sliced
-from ingest.scheduling.account import charge_cpu, current_client, reserve_memory
+from ingest.scheduling.account import MEMORY_PER_REPLY_BYTE, charge_cpu, current_client, reserve_memory
 from ingest.scheduling.cancellation import check_wanted
 from ingest.scheduling.errors import QueryCancelledError
 
@@ -54,8 +54,6 @@ GRACE_SECONDS = 1.0
 #: Interval between checks whether the query's client is still connected.
 CANCEL_POLL_SECONDS = 0.5
 
-#: Memory that a query needs per byte of its replies, to decode and merge them and to encode its response.
-_MEMORY_PER_REPLY_BYTE = 8
 #: Separates the client from the rest of a request's name. Older versions treat the whole name as opaque.
 _CLIENT_SEPARATOR = "~"
 
@@ -190,7 +188,7 @@ class RedisSources(Sources, QuorumSources):
         finally:
             fanout.connection.release()
         # Only now, because a wait for memory must not count against the deadline of the sources.
-        reserve_memory(_MEMORY_PER_REPLY_BYTE * fanout.reply_bytes)
+        reserve_memory(MEMORY_PER_REPLY_BYTE * fanout.reply_bytes)
 
     def _next_reply(self, fanout: _Round, wait_seconds: float) -> WireReply | None:
         """Send the queued commands and wait for a reply. Return None on timeout.

@@ -78,16 +78,16 @@ class BlockSpan(NamedTuple):
 class HourIndex:
     """The blocks of a tenant by hour. An hour is *unsettled* if compaction has yet to process some of its profiles."""
 
-    def __init__(self, blocks: Iterable[BlockSpan], unsettled: Iterable[range] = ()) -> None:
+    def __init__(self, blocks: Iterable[BlockSpan]) -> None:
         self.compacted: dict[int, list[BlockSpan]] = defaultdict(list)
         self._checksums: dict[int, int] = defaultdict(int)
-        self._unsettled = set(unsettled)  # ranges, because an uncompacted block may span years
+        self._unsettled: set[range] = set()  # ranges, because an uncompacted block may span years
         for block in blocks:
             if block.has_pending_deletion or not block.is_compacted:
                 self._unsettled.add(block.hours)
             for hour in block.hours if block.is_compacted else ():
                 self.compacted[hour].append(block)
-                self._checksums[hour] += xxhash.xxh64_intdigest(block.ulid.encode())
+                self._checksums[hour] += block_checksum(block.ulid)
 
     def sources(self, keys: Iterable[HourKey]) -> list[BlockSpan]:
         """Return the compacted blocks in the windows of ``keys``."""
@@ -100,6 +100,11 @@ class HourIndex:
     def is_settled(self, key: HourKey) -> bool:
         window = key.window
         return not any(hours.start < window.stop and window.start < hours.stop for hours in self._unsettled)
+
+
+def block_checksum(ulid: str) -> int:
+    """Return what a compacted block adds to the checksum of each hour that it overlaps."""
+    return xxhash.xxh64_intdigest(ulid.encode())
 
 
 def hours_of(min_time_ns: int, max_time_ns: int) -> range:

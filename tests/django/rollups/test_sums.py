@@ -27,6 +27,7 @@ from ingest.models import BlockRecord, SumRecord
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.tenant import DEFAULT_TENANT
+from ingest.querier import sum_periods
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.storage.merge.bounds import Bounds
@@ -42,6 +43,8 @@ pytestmark = pytest.mark.django_db
 
 MIDNIGHT_MS = 20_000 * DAY_MS
 START_MS, END_MS = MIDNIGHT_MS - 3 * HOUR_MS, MIDNIGHT_MS + 3 * HOUR_MS
+#: The margins with which a range has both days.
+WHOLE_DAYS = (-21 * HOUR_MS, -21 * HOUR_MS)
 
 
 def with_leaves_only(profile: Profile) -> Profile:
@@ -74,6 +77,11 @@ class Site:
         self.deployment.compact()
         self.update_sums()
 
+    def finish_days(self) -> None:
+        """Settle so late that the gauges of both days are final."""
+        self.deployment.advance_to(END_MS + 4 * DAY_MS)
+        self.settle()
+
     def update_sums(self, after_ms: int = GRACE_MS) -> int:
         self.deployment.now_ms += after_ms
         return compaction.get_sum_maintenance().run()
@@ -97,6 +105,7 @@ class Site:
         selectors = ["{}", '{version="1.0"}', f'{{service_name="{SERVICES[0]}"}}', '{route!="/cart"}', '{pod=~".*1"}']
         for kind in (choice(COUNTERS), choice(GAUGES)):
             self.check(kind)
+            self.check(kind, choice(selectors[:2]), WHOLE_DAYS, choice([1, 5, 48]))
             self.check(kind, choice(selectors), hours=choice([5, 7, 25]) / 60)
             margins_ms = [choice([0, HOUR_MS, -DAY_MS, self.rng.randrange(HOUR_MS)]) for _ in range(2)]
             self.check(kind, choice(selectors), margins_ms, choice([1, 2, 5]), choice([(), ("route",), ("version",)]))
@@ -126,13 +135,18 @@ def step_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
+def daily_periods(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sum_periods, "PERIOD_DAYS", (1,))
+
+
+@pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
     with in_process(tmp_path, START_MS) as deployment:
         yield Site(deployment, seed=0, share=0.04)
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("step_blocks")
+@pytest.mark.usefixtures("step_blocks", "daily_periods")
 @pytest.mark.parametrize(("seed", "share"), [(1, 0.5), (2, 0.05)])
 def test_sums_agree_with_profiles_before_and_after_each_update(tmp_path: Path, seed: int, share: float) -> None:
     with in_process(tmp_path, START_MS) as deployment:
@@ -146,7 +160,7 @@ def test_sums_agree_with_profiles_before_and_after_each_update(tmp_path: Path, s
             lambda: list(carry_out_all()),
             site.update_sums,
             lambda: deployment.delete(deletion),
-            lambda: (deployment.advance_to(END_MS + 4 * DAY_MS), site.settle()),
+            site.finish_days,
             lambda: deployment.expire(MIDNIGHT_MS),
         ):
             operation()
@@ -258,9 +272,52 @@ def test_a_day_with_too_many_series_for_one_block_gets_several(site: Site, monke
 
 
 @pytest.mark.slow
-def test_a_range_that_takes_several_requests_reads_each_day_once(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    site.settle()
-    in_one_request = [site.check(kind) for kind in (CPU, *GAUGES)]
-    monkeypatch.setattr("ingest.querier.sums.MAX_DAYS_PER_REQUEST", 1)
-    assert [site.check(kind) for kind in (CPU, *GAUGES)] == in_one_request
-    site.check_randomly()
+@pytest.mark.usefixtures("daily_periods")
+def test_cached_days_serve_other_steps_and_other_lists_of_releases(site: Site) -> None:
+    site.finish_days()
+    for kind in (CPU, GAUGES[0]):
+        assert site.check(kind, margins_ms=WHOLE_DAYS).keys() == {"sums"}
+        for hours in (1, 2, 5):
+            assert not site.check(kind, margins_ms=(WHOLE_DAYS[0] - hours * HOUR_MS, WHOLE_DAYS[1]), hours=hours)[
+                "sums"
+            ]
+    assert site.check(CPU, '{version="1.0"}', WHOLE_DAYS)["sums"]
+    for selector in ('{version="1.0"}', '{version="2.0"}', '{version!="2.0"}', '{version!~"2.0|2.1",version!="3"}'):
+        assert not site.check(CPU, selector, WHOLE_DAYS)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("daily_periods")
+def test_a_gauge_counts_after_midnight_although_its_release_has_no_profile_then(site: Site) -> None:
+    first, last, *_ = (profile for profile in site.pushed if GAUGES[0] in profile.types)
+    labels = {**first.labels, "version": "brief"}
+    site.push([replace(first, labels=labels, time_ms=MIDNIGHT_MS - 61_000)])
+    site.push([replace(last, labels=labels, time_ms=MIDNIGHT_MS - 1000)])
+    site.finish_days()
+    assert site.check(GAUGES[0], '{version="brief"}', WHOLE_DAYS, hours=48).keys() == {"sums"}
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("daily_periods")
+def test_a_day_with_too_many_cells_is_read_in_the_steps_of_the_query(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(sum_periods, "MAX_CELLS_PER_DAY", 1)
+    site.finish_days()
+    for kind in (CPU, GAUGES[0]):
+        first, second, third = (site.check(kind, margins_ms=WHOLE_DAYS, hours=2)["sums"] for _ in range(3))
+        assert first > second == third > 0
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("daily_periods")
+def test_the_replies_of_damaged_sums_and_of_older_workers_are_not_cached(site: Site, monkeypatch) -> None:
+    site.finish_days()
+    network, file = site.deployment.network, site.files("profiles.parquet")[0]
+    read, content = network._read_blocks, file.read_bytes()
+    file.write_bytes(bytes(200) + content[200:])
+    assert site.check(margins_ms=WHOLE_DAYS)["profiles"]
+    file.write_bytes(content)
+    with monkeypatch.context() as patch:
+        patch.setattr(network, "_read_blocks", lambda request: read(msgspec.structs.replace(request, estimates=False)))
+        site.check(margins_ms=WHOLE_DAYS)
+    assert site.check(margins_ms=WHOLE_DAYS).keys() == {"sums"}
+    assert not site.check(margins_ms=WHOLE_DAYS)

@@ -69,6 +69,11 @@ class Readers:
         self._timeline(replace(query, first_ms=first_ms, last_ms=last_ms), HOUR_MS, "pod")  # some sums drop it
         self._timeline(replace(query, first_ms=first_ms, last_ms=first_ms + 4 * HOUR_MS), 20 * MINUTE_MS, "version")
 
+    def whole_days(self, query: Query) -> None:
+        """Query a range of whole days, whose sums are cached. The steps differ from one call to the next."""
+        self.top_and_export(query)
+        self._timeline(replace(query, first_ms=query.first_ms - 1), self._rng.choice([5, 7, 96]) * HOUR_MS, "version")
+
     def _timeline(self, query: Query, step_ms: int, label: str) -> None:
         lines = self._json("timeline", query, step=f"{step_ms}ms", group_by=label)["series"]
         found = {

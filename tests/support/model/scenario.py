@@ -219,8 +219,16 @@ class Scenario:
         readers.costs(counter)
         readers.services(gauge)
         readers.sql([row for row in self._retained() if row.time_ms // HOUR_MS * HOUR_MS not in unflushed_hours])
+        self._check_whole_days()
         if self._is_compacted:
             self._check_rollups()
+
+    def _check_whole_days(self) -> None:
+        """Repeat the same queries after each operation, so that a stale result would be found in the cache."""
+        first_ms = min(row.time_ms for row in self._model.rows.values()) // DAY_MS * DAY_MS
+        last_ms = (self._now_ms // DAY_MS + 1) * DAY_MS - 1
+        self.readers.whole_days(Query(COUNTERS[0], (Condition("version", "!=", "0.9"),), first_ms, last_ms))
+        self.readers.whole_days(Query(GAUGES[0], (), first_ms, last_ms))
 
     def _check_rollups(self) -> None:
         """Query a range so long that flame graphs come from roll-ups."""
