@@ -21,7 +21,7 @@ from ingest.ingester.rate import Rate
 from ingest.ingester.store import IngesterStore
 from ingest.ingester.store_status import StoreOpenResult
 from ingest.profiles.record.acks import AckCode
-from ingest.query_executor.executor import execute_on_ingester
+from ingest.query_executor.local_parts import execute_on_ingester
 from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
 from ingest.scheduling.cancellation import check_wanted, reading_while

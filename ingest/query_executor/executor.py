@@ -43,7 +43,6 @@ from ingest.query_executor.messages import (
     TotalsReply,
     i64_bytes,
     i64_column,
-    parts_version,
     u64_bytes,
     u64_column,
 )
@@ -82,12 +81,6 @@ def execute_read(request: ReadRequest, parts: Iterable[Part], damaged: list[str]
 def execute_on_all_rows(request: ReadRequest, parts: Iterable[Part], damaged: list[str]) -> ReadReply:
     """Like :func:`execute_read`, on all matching rows instead of those that ``request.parts`` selects."""
     return _AllRowsReader(request, parts, damaged).execute()
-
-
-def execute_on_ingester(request: ReadRequest, parts: Sequence[Part], process_id: int) -> ReadReply:
-    """Like :func:`execute_read_ahead`, with the version of ``parts``, which must be all that the tenant has here."""
-    version = parts_version(process_id, (part.part_id for part in parts))
-    return msgspec.structs.replace(execute_read_ahead(request, parts), parts_version=version)
 
 
 def execute_read_ahead(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:

@@ -12,7 +12,7 @@ callers of a function or library add up to its total.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import numpy as np
@@ -106,7 +106,7 @@ def costs_of_rows(part: RowSource, rows: Rows, choice: CostFilter) -> Costs:
         GroupedSamples.of_rows(service[run.at], run.offset, run.count, run.node, run.value)
         for run in part.runs(rows.row_index, False, False)
     )
-    return added(narrowed(table, choice) for table in calls(part.symbols(), names, samples))
+    return added(_view(part.symbols(), names, batch, choice) for batch in _batches(samples))
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +135,11 @@ def calls(symbols: Symbols, services: Sequence[str], samples: Iterable[GroupedSa
     """Yield cost tables for these samples, with one row per (service, function, caller). The caller must sum the
     tables.
     """
+    for batch in _batches(samples):
+        yield _calls(_Tree.of(symbols, batch), services)
+
+
+def _batches(samples: Iterable[GroupedSamples]) -> Iterator[GroupedSamples]:
     waiting: list[GroupedSamples] = []
     entries = 0
     for more in samples:
@@ -144,33 +149,34 @@ def calls(symbols: Symbols, services: Sequence[str], samples: Iterable[GroupedSa
             waiting = [GroupedSamples.together(waiting)]
             entries = len(waiting[0].key)
             if entries > MAX_ENTRIES // 2:
-                yield _calls(symbols, services, waiting.pop())
+                yield waiting.pop()
                 entries = 0
     if entries:
-        yield _calls(symbols, services, GroupedSamples.together(waiting))
+        yield GroupedSamples.together(waiting)
 
 
-def _calls(symbols: Symbols, services: Sequence[str], samples: GroupedSamples) -> Costs:
-    service, node = np.divmod(samples.key, 1 << 32)
-    tree = _Tree.of(symbols, node)
-    # The kernel treats each (function, caller) pair as one name, and all samples of a service as one row.
+def _view(symbols: Symbols, services: Sequence[str], samples: GroupedSamples, choice: CostFilter) -> Costs:
+    """Return the equivalent of narrowing the table of all calls, which has hundreds of rows per service."""
+    tree = _Tree.of(symbols, samples)
+    if choice.view is CostView.LIBRARIES:
+        return _libraries(tree, services)
+    return narrowed(_calls(tree.with_calls_into(choice) if choice.view is CostView.CALLS else tree, services), choice)
+
+
+def _libraries(tree: _Tree, services: Sequence[str]) -> Costs:
+    libraries, library = tree.library_numbers()
+    sums = tree.sums(library, len(libraries), library)
+    empty = pa.repeat("", len(sums))
+    keys = pa.array(services, pa.string()).take(sums[:, _CELL]), libraries.take(sums[:, _NAME]), empty, empty
+    return pa.table([*keys, sums[:, _SELF], sums[:, _TOTAL], sums[:, _TOTAL]], schema=SCHEMA)
+
+
+def _calls(tree: _Tree, services: Sequence[str]) -> Costs:
     pairs, call = np.unique(tree.function.astype(np.int64) << 32 | tree.function[tree.parents], return_inverse=True)
-    starts = np.flatnonzero(np.diff(service, prepend=-1))
-    nodes = len(tree.parents)
-
-    def sums(counted_once: U32) -> I64:
-        found = function_sums(
-            service[starts], np.arange(len(starts)), starts, np.append(starts[1:], len(service)), tree.leaves,
-            samples.value, tree.parents, call.astype(np.uint32), outermost(tree.parents, counted_once), len(pairs),
-            np.zeros(nodes, np.int64), np.zeros(nodes, np.bool_), np.zeros(nodes, np.uint32),
-        )  # fmt: skip
-        return found[found[:, _NAME] < len(pairs)]
-
-    libraries = pa.array(tree.libraries, pa.string())
-    library = np.asarray(libraries.dictionary_encode().indices).astype(np.uint32)
-    by_function, by_library = sums(tree.function), sums(library[tree.function])
+    by_function = tree.sums(call.astype(np.uint32), len(pairs), tree.function)
+    by_library = tree.sums(call.astype(np.uint32), len(pairs), tree.library_numbers()[1])
     function, caller = np.divmod(pairs[by_function[:, _NAME]], 1 << 32)
-    names = pa.array(tree.names, pa.string())
+    libraries, names = pa.array(tree.libraries, pa.string()), pa.array(tree.names, pa.string())
     service_names = pa.array(services, pa.string()).take(by_function[:, _CELL])
     keys = service_names, libraries.take(function), names.take(function), names.take(caller)
     return pa.table([*keys, by_function[:, _SELF], by_function[:, _TOTAL], by_library[:, _TOTAL]], schema=SCHEMA)
@@ -178,19 +184,23 @@ def _calls(symbols: Symbols, services: Sequence[str], samples: GroupedSamples) -
 
 @dataclass(frozen=True, slots=True)
 class _Tree:
-    """A call tree whose functions are identified by library and name. The root uses function 0, which has no library or
-    name.
+    """Samples on a call tree whose functions are identified by library and name.
+
+    The root uses function 0, which has no library or name.
     """
 
     parents: U32
     function: U32  #: indexed by node
-    leaves: U32  #: the node of each sample
     libraries: list[str]  #: indexed by function
     names: list[str]
+    leaves: U32  #: the node of each sample
+    service: I64  #: of each sample, ascending
+    value: I64
 
     @classmethod
-    def of(cls, symbols: Symbols, sample_node: I64) -> _Tree:
+    def of(cls, symbols: Symbols, samples: GroupedSamples) -> _Tree:
         """Build the tree of these samples' stacks. Inlined functions become separate frames."""
+        service, sample_node = np.divmod(samples.key, 1 << 32)
         is_used = np.zeros(symbols.node_count, np.bool_)
         is_used[sample_node] = True
         used, in_used = subset(symbols, is_used)
@@ -215,4 +225,38 @@ class _Tree:
         leaves[leaves == 0] = len(parents)
         nothing = np.uint32(0)
         libraries, names = map(list, zip(*numbers, strict=True))
-        return cls(np.append(parents, nothing), np.append(functions, nothing), leaves, libraries, names)
+        parents, functions = np.append(parents, nothing), np.append(functions, nothing)
+        return cls(parents, functions, libraries, names, leaves, service, samples.value)
+
+    def with_calls_into(self, choice: CostFilter) -> _Tree:
+        """Return the tree with only those samples whose stack has a function that ``choice`` selects."""
+        is_chosen = np.array(
+            [
+                library == choice.library and choice.function in (None, name)
+                for library, name in zip(self.libraries, self.names, strict=True)
+            ]
+        )
+        is_below, ancestors = is_chosen[self.function], self.parents
+        while ancestors.any():  # each round doubles the distance
+            is_below, ancestors = is_below | is_below[ancestors], ancestors[ancestors]
+        needed = np.flatnonzero(is_below[self.leaves])
+        return replace(self, leaves=self.leaves[needed], service=self.service[needed], value=self.value[needed])
+
+    def library_numbers(self) -> tuple[Any, U32]:
+        """Return the distinct libraries as an Arrow array, and each node's index into it."""
+        encoded = pa.array(self.libraries, pa.string()).dictionary_encode()
+        return encoded.dictionary, np.asarray(encoded.indices).astype(np.uint32)[self.function]
+
+    def sums(self, node_key: U32, key_count: int, counted_once: U32) -> I64:
+        """Return the rows of :func:`function_sums` by service and ``node_key``.
+
+        Of the nodes on a stack that have the same ``counted_once``, only the outermost adds to a total.
+        """
+        starts, nodes = np.flatnonzero(np.diff(self.service, prepend=-1)), len(self.parents)
+        # The kernel treats all samples of a service as one row.
+        found: I64 = function_sums(
+            self.service[starts], np.arange(len(starts)), starts, np.append(starts[1:], len(self.service)), self.leaves,
+            self.value, self.parents, node_key, outermost(self.parents, counted_once), key_count,
+            np.zeros(nodes, np.int64), np.zeros(nodes, np.bool_), np.zeros(nodes, np.uint32),
+        )  # fmt: skip
+        return found[found[:, _NAME] < key_count]

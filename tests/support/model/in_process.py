@@ -48,7 +48,7 @@ from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
 from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.query_executor.blocks import execute_on_blocks
-from ingest.query_executor.executor import execute_on_ingester
+from ingest.query_executor.local_parts import execute_on_ingester
 from ingest.query_executor.messages import (
     ReadReply,
     ReadRequest,
@@ -87,6 +87,7 @@ class _Network:
         self.process_ids: Counter[str] = Counter()  #: how often each ingester has started
         self.backlog: dict[str, list[bytes]] = {}  #: payloads queued for each ingester that is unreachable
         self.reads: Counter[str] = Counter()  #: how many blocks of profiles and of sums the workers have read
+        self.fanouts = 0  #: round trips to ingesters or workers
         self._blocks = blocks
         batch_ids = map(str, itertools.count())
         self.batcher = Batcher(self, lambda: next(batch_ids), time.monotonic, 64 * _MIB, 60)
@@ -116,11 +117,13 @@ class _Network:
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
     ) -> Mapping[str, ReadReply | str]:
+        self.fanouts += 1
         return {source: self._reply(source, request) for source, request in requests.items()}
 
     def query_quorum(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, tracker: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
+        self.fanouts += 1
         replies: dict[str, ReadReply | str] = {}
         waiting = list(tracker.started(0).ask)
         while waiting:

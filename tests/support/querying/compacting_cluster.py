@@ -13,7 +13,8 @@ from ingest.profiles.record.record import decode_stack_profile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.ports import BUCKET, BlockTotals, CanDoWithout, ReadSet
-from ingest.query_executor.executor import execute_on_ingester, execute_read
+from ingest.query_executor.executor import execute_read
+from ingest.query_executor.local_parts import execute_on_ingester
 from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
 from ingest.query_executor.slices import joined, sliced
 from ingest.storage.block.meta import COMPACTED

@@ -63,6 +63,10 @@ def test_costs_of_random_stacks_match_a_naive_count(max_entries: int, monkeypatc
     of_json = report(sources, CostFilter(CostView.CALLS, "python:json")).lists
     assert {one.function: one.total_cores for one in of_json["callers"].rows} == callers
     assert sum(one.total_cores for one in of_json["services"].rows) == total["json"]
+    for frame in frames:
+        chosen = report(sources, CostFilter(CostView.CALLS, f"python:{frame[:-2]}", frame[-1])).chosen
+        assert (chosen.self_cores, chosen.total_cores) == (own[frame], total[frame])
+    assert report(sources, CostFilter(CostView.CALLS, "python:unused")).chosen is None
 
 
 def test_inlined_functions_frames_without_names_and_samples_without_stacks_count() -> None:
