@@ -130,7 +130,7 @@ class Reporter:
             if self.has_time():
                 with _noting(failures):
                     events.append(
-                        self._release_event(candidate)
+                        self._release_event(candidate, period)
                         or Event(candidate, explainer.compared(candidate.left, candidate.right))
                     )
         left_out = len(candidates) - len(events)
@@ -152,12 +152,14 @@ class Reporter:
                     report = replace(report, calls=whole(self.call_costs.table(whole_period, self.release_label)))
         return replace(report, events=events, not_compared=left_out, failures=tuple(dict.fromkeys(failures)))
 
-    def _release_event(self, candidate: Candidate) -> Event | None:
+    def _release_event(self, candidate: Candidate, period: Period) -> Event | None:
         """Return the event of a release that has a stored verdict."""
         if self.verdicts is None or candidate.release is None:
             return None
-        verdict = self.verdicts.stored(candidate.left, candidate.right, candidate.release.first_seen_ms)
-        if verdict is None:
+        verdict = self.verdicts.stored(candidate.left, candidate.right, None)
+        # The report knows only the step in which the release began. A month's steps are longer than a verdict's range.
+        step_start_ms = candidate.release.first_seen_ms
+        if verdict is None or verdict.end_ms < step_start_ms or verdict.start_ms > step_start_ms + period.step_ms:
             return None
         return Event(candidate, Explanation(*verdict.sides(candidate.left, candidate.right), verdict.comparison))
 

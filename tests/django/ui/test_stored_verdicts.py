@@ -57,6 +57,14 @@ def test_pages_and_the_report_show_the_verdict_of_the_worker(shop: InProcessDepl
 
 
 @pytest.mark.slow
+def test_the_report_of_a_month_shows_the_stored_verdict(shop: InProcessDeployment, monkeypatch) -> None:
+    push(shop, Traffic(START_MS - 29 * 24 * HOUR_MS).run((0, 60), [BEFORE], version="1.4").profiles)
+    page(shop, tab="releases")
+    monkeypatch.delattr(PerCallComparer, "compare")
+    assert "41 queries" in page(shop, "/report", **{"from": "now-30d"})
+
+
+@pytest.mark.slow
 def test_the_first_reader_stores_a_verdict_that_reads_back_the_same(shop: InProcessDeployment) -> None:
     assert "compare…" in page(shop)
     for chosen in ({"until": shop.now_ms}, {"query": '{pod!="x"}'}, {"baseline": "1.4"}):
