@@ -6,7 +6,7 @@ Rates are averages over that period, so that a service that has just started doe
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise
@@ -14,7 +14,7 @@ from statistics import median_low
 from typing import Final, NamedTuple
 
 from ingest.insights.calls.steps import SHORT_PERIOD_MS, totals_by_type
-from ingest.insights.service_stats.reader import PageReader, including
+from ingest.insights.service_stats.reader import PageReader, any_of, including, narrowed
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.totals import Totals
@@ -31,6 +31,8 @@ _FINE_MS: Final = 5 * MS_PER_SECOND
 _STEPS: Final = 720
 #: The first and last step of a period with fewer steps are read again in fine steps. This bounds its error to 2 %.
 _EXACT_STEPS: Final = 100
+#: If more steps are read again, neighbours share a query, although that also reads the time between them.
+_MAX_SEPARATE_STEPS: Final = 4
 #: How far before the range the previous release is searched for; the longest that the query limits allow is used.
 _LOOK_BACKS_MS: Final = (7 * MS_PER_DAY, MS_PER_DAY, 3 * MS_PER_HOUR)
 
@@ -88,9 +90,13 @@ class ServiceActivity:
         return {name: sorted(end for _, end in steps) for name, steps in self.steps.items() if name}
 
     def refined(self, step: tuple[int, int], finer: ServiceActivity) -> ServiceActivity:
-        """Return the activity with one step replaced by the finer steps that it consists of."""
+        """Return the activity with one step replaced by those of the finer steps that it consists of."""
         steps = {name: {at: total for at, total in own.items() if at != step} for name, own in self.steps.items()}
-        return ServiceActivity(self.steps | {name: steps.get(name, {}) | own for name, own in finer.steps.items()})
+        inside = {
+            name: {at: total for at, total in own.items() if step[0] <= at[0] < step[1]}
+            for name, own in finer.steps.items()
+        }
+        return ServiceActivity(self.steps | {name: steps.get(name, {}) | own for name, own in inside.items() if own})
 
 
 def aligned(sel: Selection, is_moving: bool = False) -> Selection:
@@ -126,11 +132,28 @@ def read_activity(reader: PageReader, sel: Selection, services: Collection[str])
         if step_ms > _FINE_MS and steps[-1][1] - steps[0][0] < _EXACT_STEPS * step_ms:
             edges[steps[0]].add(name)
             edges[steps[-1]].add(name)
-    for step, names in edges.items():
-        within = replace(sel, start_ms=step[0], end_ms=min(sel.end_ms, step[1] - 1))
-        for name, finer in _read(reader, within, names, _FINE_MS).items():
-            activities[name] = activities[name].refined(step, finer)
+    for steps in _read_together(sorted(edges)):
+        names = {name for step in steps for name in edges[step]}
+        within = replace(sel, start_ms=steps[0][0], end_ms=min(sel.end_ms, steps[-1][1] - 1))
+        if len(steps) > 1:  # the other services would add hours of profiles
+            within = narrowed(within, any_of(LABEL_SERVICE_NAME, names))
+        finer = _read(reader, within, names, _FINE_MS)
+        for step in steps:
+            for name in edges[step] & finer.keys():
+                activities[name] = activities[name].refined(step, finer[name])
     return activities
+
+
+def _read_together(steps: Sequence[tuple[int, int]]) -> list[list[tuple[int, int]]]:
+    """Divide ascending steps into groups of one query each, whose number does not grow with the services."""
+    if len(steps) <= _MAX_SEPARATE_STEPS:
+        return [[step] for step in steps]
+    groups: list[list[tuple[int, int]]] = []
+    for step in steps:
+        if not groups or step[1] - groups[-1][0][0] > HOURLY_MS:
+            groups.append([])
+        groups[-1].append(step)
+    return groups
 
 
 def read_fine_activities(
