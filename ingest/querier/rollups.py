@@ -32,6 +32,7 @@ from ingest.querier.ports import BUCKET
 from ingest.querier.rollup_accuracy import HourKey, RollupExtent, is_approximate
 from ingest.querier.rollup_calls import BlockTotalsResult, block_totals
 from ingest.querier.rollup_costs import CostsFile, weekly_costs
+from ingest.querier.shared_reads import read_once
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import MissingSource, SourceReport, UnavailableError
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply
@@ -202,7 +203,9 @@ class RollupQuerier:
         def read(rollup: StoredFlameGraphs) -> BlockTotalsResult | None:
             return block_totals(self._bucket, self._cache, rollup.calls_key, rollup.times_ns, request)
 
-        stored = self._catalogue.flamegraphs(request.tenant, request.start_ns, request.end_ns)
+        # A block that an older list lacks is read itself, so the queries of a page can share the list.
+        days = request.tenant, *_whole_days(request.start_ns, request.end_ns)
+        stored = read_once((self, days), lambda: self._catalogue.flamegraphs(*days))
         wanted = [rollup for rollup in stored if rollup.block in blocks]
         # Threads hide network latency, but contend for the GIL.
         with ThreadPoolExecutor(1 if isinstance(self._bucket, LocalBucket) else _AT_ONCE, "rollups") as pool:
@@ -371,6 +374,10 @@ def rows_of_blocks(digests: Sequence[PartDigest], reads: Sequence[PartRead]) -> 
         for digest in digests
         if digest.source == BUCKET and digest.part_id in whole
     }
+
+
+def _whole_days(start_ns: int, end_ns: int) -> tuple[int, int]:
+    return max(start_ns - start_ns % NS_PER_DAY, _EVER[0]), min(end_ns + -end_ns % NS_PER_DAY, _EVER[1])
 
 
 def _profile_types(request: ReadRequest, matchers: Sequence[Matcher]) -> list[str | None]:
