@@ -20,6 +20,8 @@ from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, call_figures, shown_age, shown_bytes, shown_cores, shown_rate
 from ingest.ui.fleet import FleetPage
 
+#: The table of a larger tenant has only its first rows, unless the user asks for all.
+MAX_ROWS: Final = 30
 #: The top of a sparkline of failures is at least this share, so that one failure in a thousand looks small.
 _MIN_FAILURE_SCALE: Final = 0.1
 #: The figure by which each order sorts, largest first. Equal figures are sorted by name.
@@ -57,7 +59,6 @@ class ServiceRow(ServiceFigures):
     text: str  #: what the filter searches
     is_hidden: bool
     address: str
-    release_address: str
     memory_address: str
     trends: dict[str, str]  #: SVG paths by column
 
@@ -66,7 +67,10 @@ class ServiceTable(TypedDict):
     """The table of services in ``home.html``."""
 
     rows: list[ServiceRow]
-    young: list[ServiceRow]  #: those whose release has no verdict yet
+    service_count: int
+    is_limited: bool  #: whether ``rows`` has only the first services that match the filter, instead of all
+    match_count: int
+    young: list[tuple[str, str]]  #: the title and URL of each release that has no verdict yet
     has_calls: bool
     has_stale_rows: bool
     has_wall_time: bool
@@ -80,8 +84,11 @@ def service_table(page: FleetPage, troubled: Sequence[str]) -> ServiceTable:
     """Return the context of the table. Unless the user sorts it, the ``troubled`` services come first, in order."""
     reader, sel, is_live = page.reader, page.selection, page.given.get("until", "now") == "now"
     services, read_pulses = read_services(reader, sel), read_recent if is_live else read_averages
+    is_limited = len(services) > MAX_ROWS and "all" not in page.given
+    # Which trends a limited table needs is known only once it is sorted.
     pulses, trends = reader.querier.both(
-        lambda: read_pulses(reader, sel, services), lambda: read_trends(reader, sel, services)
+        lambda: read_pulses(reader, sel, services),
+        lambda: {} if is_limited else read_trends(reader, sel, services, services),
     )
     order = page.given.get("sort", "").removesuffix("-growth")  # as in the URLs of version 0.8
     figure = _ORDERS.get(order, _ORDERS["cores"])
@@ -90,13 +97,23 @@ def service_table(page: FleetPage, troubled: Sequence[str]) -> ServiceTable:
         ranks = {name: rank for rank, name in enumerate(dict.fromkeys(filter(None, troubled)))}
         services.sort(key=lambda service: ranks.get(service.name, len(ranks)))
         order = "" if any(service.name in ranks for service in services) else "cores"
-    rows = [_row(page, service, pulses[service.name], trends[service.name]) for service in services]
+    matching = [service for service in services if not page.hides(_name_and_release(service))]
+    listed = matching[:MAX_ROWS] if is_limited else services
+    if is_limited:
+        trends = read_trends(reader, sel, services, listed)
     return {
-        "rows": rows,
-        "young": [row for row, service in zip(rows, services, strict=True) if _is_young(service)],
+        "rows": [_row(page, service, pulses[service.name], trends[service.name]) for service in listed],
+        "service_count": len(services),
+        "is_limited": is_limited,
+        "match_count": len(matching),
+        "young": [
+            (_name_and_release(service), page.onward("/service", service=service.name, tab="releases"))
+            for service in services
+            if _is_young(service)
+        ],
         "has_calls": any(CALLS in service.types.every for service in services),
         "has_stale_rows": any(pulse.last_upload_ms for pulse in pulses.values()),
-        "has_wall_time": any(row["wall_threads"] for row in rows),
+        "has_wall_time": any(pulse.wall_threads is not None for pulse in pulses.values()),
         "recent_minutes": RECENT_MINUTES if is_live else None,
         "order": order,
         "size": sparklines.VIEW_BOX,
@@ -122,7 +139,7 @@ def service_figures(service: ServiceSummary, release: str, pulse: Pulse | None =
 
 
 def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends) -> ServiceRow:
-    text = f"{service.name} {service.current.value}"
+    text = _name_and_release(service)
     figures, age = service_figures(service, service.current.value, pulse), ""
     if pulse.last_upload_ms is not None:
         figures["last_seen"] = as_datetime(pulse.last_upload_ms)
@@ -136,7 +153,6 @@ def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends)
         "text": text,
         "is_hidden": page.hides(text),
         "address": page.onward("/service", service=service.name),
-        "release_address": page.onward("/service", service=service.name, tab="releases"),
         "memory_address": page.onward("/service", service=service.name, tab="memory") if pulse.memory else "",
         "trends": {
             "calls": _sparkline(trends.calls),
@@ -145,6 +161,10 @@ def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends)
             "cpu": _sparkline(trends.cpu),
         },
     }
+
+
+def _name_and_release(service: ServiceSummary) -> str:
+    return f"{service.name} {service.current.value}"
 
 
 def _is_young(service: ServiceSummary) -> bool:

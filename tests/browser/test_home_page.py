@@ -11,12 +11,13 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.sync_api import Page, expect
 
+from ingest.ui.services import MAX_ROWS
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
 from tests.support.browser.home_page import PATIENCE_SECONDS, is_listed
 from tests.support.browser.screens import OpenPage, fits_its_width, picture, screens
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
-from tests.support.cluster.marked_profiles import push
+from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.profiles.pprof import pprof
 
@@ -130,3 +131,19 @@ def test_the_page_is_accessible_and_works_without_scripts(first_page: Page) -> N
         assert fits_its_width(first_page)
         assert violations(first_page) == []
         picture(first_page, f"today-{name}")
+
+
+def test_the_filter_finds_a_service_that_is_not_among_the_first_of_many(open_page: OpenPage, troubled: Cluster) -> None:
+    earlier_ms, count = time.time_ns() // 10**6 - 3 * 86_400_000, MAX_ROWS + 5
+    for number in range(count):
+        assert push(troubled, marked_profile("work", earlier_ms * 10**6), {"service_name": f"job{number:02}"}) == 200
+    page = open_page(port=troubled.port)
+    page.goto(f"/overview?from={earlier_ms - 60_000}&until={earlier_ms + 60_000}")
+    names = page.locator("#services tbody th a")
+    expect(names).to_have_count(MAX_ROWS)
+    page.get_by_label("Filter").press_sequentially(f"JOB{count - 1}")
+    expect(names).to_have_text([f"job{count - 1}"])
+    expect(page.get_by_label("Filter")).to_be_focused()
+    page.get_by_label("Filter").fill("")
+    page.locator("#unlisted").get_by_role("link", name="Show all").click()
+    expect(names).to_have_count(count)

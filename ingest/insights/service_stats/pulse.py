@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.service_stats.activity import ServiceActivity, chart_unit_ms, read_fine_activities, step_of
-from ingest.insights.service_stats.reader import PageReader, including
+from ingest.insights.service_stats.reader import PageReader, any_of, including, narrowed
 from ingest.insights.service_stats.services import MIN_PERIOD_MS, ServiceSummary, read_service_memory, with_calls
 from ingest.profiles.call_types import BUCKET_CALLS, CALL_DURATION, CALLS, FAILURES
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
@@ -173,18 +173,25 @@ def _read_last_known(reader: PageReader, sel: Selection, group: Sequence[_LastUp
     return pulses
 
 
-def read_trends(reader: PageReader, sel: Selection, services: Collection[ServiceSummary]) -> dict[str, Trends]:
-    """Return each service's trends. All have the same steps, so the lines of a service that stopped end early."""
+def read_trends(
+    reader: PageReader, sel: Selection, services: Collection[ServiceSummary], wanted: Collection[ServiceSummary]
+) -> dict[str, Trends]:
+    """Return the trends of the ``wanted`` among a range's ``services``.
+
+    All have the same steps, so the lines of a service that stopped end early.
+    """
     unit_ms = max(chart_unit_ms(sel.end_ms - sel.start_ms), step_of(sel))
     step_ms = unit_ms * max(1, round((sel.end_ms - sel.start_ms) / (_TREND_STEPS * unit_ms)))
     first_ms = min((service.start_ms for service in services), default=sel.start_ms)
     sel = replace(sel, start_ms=first_ms - (first_ms - sel.start_ms) % step_ms)
+    if len(wanted) < len(services):
+        sel = narrowed(sel, any_of(LABEL_SERVICE_NAME, [service.name for service in wanted]))
     edges_ms = np.arange(sel.start_ms, sel.end_ms + step_ms + 1, step_ms)
 
     def read(selection: Selection, types: Sequence[ProfileType]) -> dict[str, NDArray[np.float64]]:
         """Return each service's totals, with one row per type and one column per step."""
         sums: dict[str, NDArray[np.float64]] = defaultdict(lambda: np.zeros((len(types), len(edges_ms) - 1)))
-        if any(CALLS in service.types.every for service in services):
+        if any(CALLS in service.types.every for service in wanted):
             by_type = reader.log.value(totals_by_type(reader.querier, selection, types, step_ms, (LABEL_SERVICE_NAME,)))
             for row, totals in enumerate(by_type):
                 by_group = np.zeros((len(totals.groups), len(edges_ms) - 1))
@@ -196,7 +203,7 @@ def read_trends(reader: PageReader, sel: Selection, services: Collection[Service
     timed = replace(sel, matchers=(*sel.matchers, *reader.calls.kinds(sel).with_latency))
     counts, durations = read(sel, (CALLS, FAILURES, BUCKET_CALLS)), read(timed, (CALL_DURATION, CALLS))
     trends = {}
-    for service in services:
+    for service in wanted:
         calls, failures, calls_with_outcome = counts[service.name]
         # A partial step would look like a drop.
         end_ms = _complete_until_ms(service.activity, sel.end_ms)

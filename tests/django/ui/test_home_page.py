@@ -103,3 +103,12 @@ def test_without_redis_the_page_shows_the_other_findings_and_the_outage(client: 
     assert "shop 1.5 got slower" in found
     assert "Redis cannot be reached" in found
     assert "Nothing needs attention" not in found
+
+
+def test_of_many_findings_the_first_are_listed_and_a_link_shows_all(client: Client, inbox: FixedInbox) -> None:
+    findings = [Finding(kind=FindingKind.RELEASE, subject=str(number), text="slower", path="/") for number in range(50)]
+    store_findings("anonymous", time.time_ns() // 1_000_000, findings)
+    first = page(client)
+    assert (first.count('class="finding"'), "<summary>40 more</summary>" in first) == (30, True)
+    assert '<a href="/overview?all=1">Show all</a>' in first
+    assert html_of(client.get("/overview?all=1").content).count('class="finding"') == 50

@@ -10,7 +10,11 @@ from zoneinfo import ZoneInfo
 import pytest
 from django.test import Client
 
+from ingest.insights.findings.findings import Finding
+from ingest.insights.findings.kinds import FindingKind
+from ingest.ui.services import MAX_ROWS
 from ingest.ui.time_zone import COOKIE
+from tests.support.findings.stored_incidents import store_findings
 from tests.support.querying.memory_sources import NOW_MS
 from tests.support.querying.service_fleet import START_MS, Fleet, rolled_back
 from tests.support.singletons import override
@@ -65,3 +69,27 @@ def test_a_rollback_is_named_with_its_time_in_the_chosen_zone(client: Client, co
 
 def test_an_invalid_range_is_rejected_with_a_message(shown: Callable[..., str]) -> None:
     assert "is not a time" in shown(until="soon")
+
+
+@pytest.mark.slow
+def test_of_many_services_the_troubled_and_the_largest_are_listed_and_the_filter_finds_each(client: Client) -> None:
+    fleet, services = Fleet(), [f"shop{number:02}" for number in range(MAX_ROWS + 3)]
+    for cores, service in enumerate(reversed(services), start=1):
+        fleet.ran(service, cores, last_minutes=60 if service == services[-2] else 30)
+    smallest = Finding(kind=FindingKind.RELEASE, service=services[-1], subject="", text="got slower", path="/")
+    store_findings("anonymous", NOW_MS, [smallest])
+
+    def page(**parameters: str) -> str:
+        return html_of(client.get("/overview", {"from": START_MS, "until": NOW_MS, **parameters}).content)
+
+    def rows(html: str) -> set[str]:
+        return set(re.findall(r"<tr data-text.*?</tr>", html))
+
+    with override(querier=fleet.sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()):
+        first, whole, filtered = page(), page(all="1"), page(q=services[-3].upper())
+        assert names(page(q="none")) == []
+    assert names(whole) == [services[-1], *services[:-1]]
+    assert names(first) == names(whole)[:MAX_ROWS]
+    assert f"the first {MAX_ROWS} of {len(services)}" in first
+    assert names(filtered) == [services[-3]]
+    assert rows(first) | rows(filtered) < rows(whole), "the figures and sparklines are the same"

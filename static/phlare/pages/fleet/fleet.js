@@ -14,23 +14,43 @@ import { withParameters } from '../../lib/urls.js';
 const { from, until } = $('range').dataset;
 const isHome = document.body.dataset.page === 'home';
 const REFRESH_MS = isHome ? 30_000 : 60_000,
-  TIMEOUT_MS = 120_000;
+  TIMEOUT_MS = 120_000,
+  TYPING_MS = 250;
 const urlParameters = () => Object.fromEntries(new URLSearchParams(location.search));
 const path = isHome ? document.querySelector('.page-tabs a').pathname : location.pathname; // `/` takes no parameters
 const link = (changes) => withParameters(path, { ...urlParameters(), ...changes });
 const pageLoader = new Loader($('deferred') ?? $('main'));
-let verdictLoader;
+let verdictLoader, filterLoader, filterTimer;
 let shown; // the absolute range of the content
 
 function filter({ target }) {
+  history.replaceState(null, '', link({ q: target.value }));
+  if ($('unlisted')) {
+    filterLoader?.cancel();
+    clearTimeout(filterTimer);
+    filterTimer = setTimeout(loadMatches, TYPING_MS);
+    return;
+  }
   const words = target.value.toLowerCase().split(/\s+/);
   for (const row of document.querySelectorAll('[data-text]')) {
     const text = row.dataset.text.toLowerCase();
     row.hidden = !words.every((word) => text.includes(word));
   }
-  history.replaceState(null, '', link({ q: target.value }));
   for (const anchor of document.querySelectorAll('thead a'))
     anchor.href = link({ sort: new URLSearchParams(anchor.search).get('sort') });
+}
+
+/** Have the server apply the filter, because the table has only the first of many services. */
+async function loadMatches() {
+  filterLoader = new Loader($('services'), { what: 'Filtering' });
+  const page = await filterLoader.run(fetchPage).catch(() => null);
+  if (page === undefined) return; // cancelled
+  if (!page?.querySelector('#services')) {
+    $('unlisted').textContent = 'The filter could not be applied. Try again.';
+    return;
+  }
+  $('services').replaceWith(page.querySelector('#services'));
+  $('unlisted').replaceChildren(...(page.querySelector('#unlisted')?.childNodes ?? []));
 }
 
 /**

@@ -30,7 +30,7 @@ def read(interval_s, lives):
     reader = PageReader(*traffic.stored(), "")
     sel = replace(traffic.selection("{}", (NOW_S - 3600, NOW_S)), profile_type=None)
     services = read_services(reader, sel)
-    return read_recent(reader, sel, services)["shop"], read_trends(reader, sel, services)["shop"]
+    return read_recent(reader, sel, services)["shop"], read_trends(reader, sel, services, services)["shop"]
 
 
 @pytest.mark.parametrize("interval_s", [10, 15, 60])
@@ -65,7 +65,7 @@ def read_tenant(tenant):
     reader = PageReader(querier, CallReader(querier, lambda _: Traffic().counters, lambda _: Limits()), "")
     sel = Selection((TENANT,), (), None, NOW_MS - HOUR_MS, NOW_MS)
     services = read_services(reader, sel)
-    return read_recent(reader, sel, services), read_trends(reader, sel, services)
+    return read_recent(reader, sel, services), read_trends(reader, sel, services, services)
 
 
 def test_a_stopped_service_has_its_last_memory_and_only_an_idle_one_has_no_load():
