@@ -61,7 +61,7 @@ def sync_rights(request: HttpRequest, rights: UserRights) -> None:
             locked.save(update_fields=["is_staff", "is_superuser"])
             detail = f"{user}: is_staff={rights.is_staff}, is_superuser={rights.is_superuser}"
             record_access(actor, AccessAction.CHANGE_USER, "", detail)
-        stored = {one.tenant: one for one in Membership.objects.filter(user=user)}
+        stored = {membership.tenant: membership for membership in Membership.objects.filter(user=user)}
         for tenant in sorted(stored.keys() - rights.roles.keys()):
             delete_membership(stored[tenant], actor)
         for tenant, role in rights.roles.items():

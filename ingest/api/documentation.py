@@ -87,13 +87,13 @@ def page(request: HttpRequest) -> HttpResponse:
     return render(request, "ingest/api_docs.html", {"operations": operations, "nav": "docs"})
 
 
-def _parameter(one: dict[str, Any]) -> dict[str, Any]:
+def _parameter(parameter: dict[str, Any]) -> dict[str, Any]:
     return {
-        "name": one["name"],
-        "place": one["in"],
-        "required": one.get("required", False),
-        "type": one.get("schema", {}).get("type", ""),
-        "description": _plain(one.get("description", "")),
+        "name": parameter["name"],
+        "place": parameter["in"],
+        "required": parameter.get("required", False),
+        "type": parameter.get("schema", {}).get("type", ""),
+        "description": _plain(parameter.get("description", "")),
     }
 
 

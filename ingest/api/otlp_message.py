@@ -41,7 +41,7 @@ def _write_dictionary(dictionary: otlp_pb2.ProfilesDictionary, source: profile_p
     mappings, functions, locations = ({0: 0} for _ in range(3))
     for at, mapping in enumerate(source.mapping, 1):
         mappings[mapping.id] = at
-        one = dictionary.mapping_table.add(
+        mapping_message = dictionary.mapping_table.add(
             memory_start=mapping.memory_start,
             memory_limit=mapping.memory_limit,
             file_offset=mapping.file_offset,
@@ -50,7 +50,7 @@ def _write_dictionary(dictionary: otlp_pb2.ProfilesDictionary, source: profile_p
         if mapping.build_id:
             attribute = dictionary.attribute_table.add(key_strindex=build_id_key)
             attribute.value.string_value = source.string_table[mapping.build_id]
-            one.attribute_indices.append(len(dictionary.attribute_table) - 1)
+            mapping_message.attribute_indices.append(len(dictionary.attribute_table) - 1)
     dictionary.function_table.add()
     for at, function in enumerate(source.function, 1):
         functions[function.id] = at

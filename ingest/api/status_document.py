@@ -78,9 +78,9 @@ def status_text(document: Mapping[str, Any]) -> str:
     return "".join(f"{line.rstrip()}\n" for line in lines)
 
 
-def _cells(one: Mapping[str, Any]) -> tuple[str, ...]:
-    latency = "" if one["latency_ms"] is None else f"{one['latency_ms']:.1f} ms"
-    return (one["name"], one["kind"], one["health"], latency, one["detail"])
+def _cells(entry: Mapping[str, Any]) -> tuple[str, ...]:
+    latency = "" if entry["latency_ms"] is None else f"{entry['latency_ms']:.1f} ms"
+    return (entry["name"], entry["kind"], entry["health"], latency, entry["detail"])
 
 
 def _duty_line(duty: Mapping[str, Any]) -> str:

@@ -41,9 +41,9 @@ def can_sample(pid: int, with_children: bool) -> bool:
     if not has_scheduler_statistics():
         return False
     found, symbols = False, SymbolCache()
-    for one in processes.family_of(pid) if with_children else [pid]:
+    for member_pid in processes.family_of(pid) if with_children else [pid]:
         try:
-            if (reader := open_stack_reader(one, symbols)) is not None:
+            if (reader := open_stack_reader(member_pid, symbols)) is not None:
                 reader.close()
                 found = True
         except UnsupportedPythonError:

@@ -50,4 +50,4 @@ def _since(before: CpuTimes, last: CpuTimes) -> CpuTimes:
 
 
 def _threads(spent: Mapping[int, CpuTimes]) -> frozenset[tuple[int, int]]:
-    return frozenset((pid, number) for pid, one in spent.items() for number in one.threads)
+    return frozenset((pid, number) for pid, times in spent.items() for number in times.threads)

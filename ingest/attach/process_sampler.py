@@ -181,7 +181,7 @@ class ProcessSampler:
         if self._tick - self._native_tick > _CALL_TICKS:
             self._native_start_tick = self._tick
         self._native_tick, earliest = self._tick, self._native_start_tick - _CALL_TICKS
-        callers = [one for one in self._threads.values() if one.call and one.active_tick >= earliest]
-        caller = max(callers, key=lambda one: (one.state is RunState.BLOCKED, one.active_tick), default=None)
+        callers = [thread for thread in self._threads.values() if thread.call and thread.active_tick >= earliest]
+        caller = max(callers, key=lambda thread: (thread.state is RunState.BLOCKED, thread.active_tick), default=None)
         for state in active:
             self._ledger.sample(self, (*(caller.call if caller else ()), NATIVE_THREADS), state in _RUNNING)

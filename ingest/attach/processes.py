@@ -61,11 +61,11 @@ def all_pids() -> Iterator[int]:
 def family_of(pid: int) -> list[int]:
     """Return a process and its descendants."""
     children: dict[int, list[int]] = {}
-    for one in all_pids():
-        children.setdefault(parent_of(one), []).append(one)
+    for other_pid in all_pids():
+        children.setdefault(parent_of(other_pid), []).append(other_pid)
     found = [pid]
-    for one in found:
-        found += children.get(one, [])
+    for member in found:
+        found += children.get(member, [])
     return found
 
 

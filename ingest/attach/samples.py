@@ -28,7 +28,7 @@ def read_samples(document: bytes, pid: int) -> Samples:
     ``pid`` is the default for threads that py-spy lists without a process id.
     """
     read: dict[str, Any] = json.loads(document)
-    frames = [Frame(one["name"], one["file"] or "", one["line"] or 0) for one in read["shared"]["frames"]]
+    frames = [Frame(frame["name"], frame["file"] or "", frame["line"] or 0) for frame in read["shared"]["frames"]]
     samples: Samples = {}
     for profile in read["profiles"]:
         if (thread := _THREAD.match(profile["name"])) is None:

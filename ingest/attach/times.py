@@ -23,7 +23,7 @@ def processor_time(samples: Samples, spent: Mapping[int, CpuTimes], period_ns: i
     If a thread or process ended before its counters were read, each of its samples counts as one sampling period.
     """
     times: Counter[Stack] = Counter()
-    left = {pid: one.total_ns for pid, one in spent.items()}
+    left = {pid: times.total_ns for pid, times in spent.items()}
     is_known = {thread: thread[0] in spent and thread[1] in spent[thread[0]].threads for thread in samples}
     # Process the measured threads first. The CPU time that remains for their process then limits the estimates for its
     # other threads.

@@ -85,14 +85,14 @@ def attach(
         return windows(Sampler(_py_spy(), target, rate, children, wall, native), every, stop)
 
     with stopped_by_ctrl_c(stop), outbox.sending(stop):
-        for one in _lives(pid, command, owner, stop) if follow else [pid]:
+        for life_pid in _lives(pid, command, owner, stop) if follow else [pid]:
             try:
-                for window in sample(one):
+                for window in sample(life_pid):
                     if window.times:
                         outbox.add(encode(window, time_type, NS_PER_SECOND // rate))
                     _show(window, time_type, outbox.delay, context.as_json)
             except SamplerError as error:
-                raise click.ClickException(_why(one, str(error), children)) from error
+                raise click.ClickException(_why(life_pid, str(error), children)) from error
     if outbox.delay:
         raise click.ClickException(f"The last profiles were not sent. {outbox.delay}")
 

@@ -116,8 +116,8 @@ def compare(
     selection = dict(QueryOptions(right.selector, profile_type, right.start, right.until).parameters(server))
     parameters = [
         (f"{side}_{name}", value)
-        for side, one in (("left", left), ("right", right))
-        for name, value in (("query", one.selector), ("from", one.start), ("until", one.until))
+        for side, selection in (("left", left), ("right", right))
+        for name, value in (("query", selection.selector), ("from", selection.start), ("until", selection.until))
     ]
     if "profile_type" in selection:
         parameters.append(("profile_type", selection["profile_type"]))

@@ -44,9 +44,9 @@ class Limit:
         sides = {"+": {1}, "-": {-1}, "": {1, -1}}[self.sign]
         if result["verdict"] == "faster":  # the shares of all other functions have grown
             sides.discard(1)
-        changes = [*result.get("handlers", ()), *(one for one in result["findings"] if one["is_certain"])]
+        changes = [*result.get("handlers", ()), *(finding for finding in result["findings"] if finding["is_certain"])]
         changes += [result["memory"]] if result.get("memory") else []
-        return [one for one in changes if any(side * _code_points(one) >= self.points for side in sides)]
+        return [change for change in changes if any(side * _code_points(change) >= self.points for side in sides)]
 
     def __str__(self) -> str:
         return f"{self.sign}{self.points:g}pp"
@@ -97,10 +97,12 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     if scripts := result.get("scripts", [])[:_MAX_ROWS]:
         lines += ["", f"| script | {' | '.join(_PER_RUN)} |", f"| --- |{' ---: |' * len(_PER_RUN)}"]
         lines += [f"| {' | '.join([_code(script['name']), *_run_costs(script)])} |" for script in scripts]
-    certain = [one for one in result["findings"] if one["is_certain"]][:_MAX_ROWS]
+    certain = [finding for finding in result["findings"] if finding["is_certain"]][:_MAX_ROWS]
     if certain:
         lines += ["", "| function | base | head | points | |", "| --- | ---: | ---: | ---: | --- |"]
-        lines += [f"| {' | '.join([_code(one['function']), *_numbers(one), _why(one)])} |" for one in certain]
+        lines += [
+            f"| {' | '.join([_code(finding['function']), *_numbers(finding), _why(finding)])} |" for finding in certain
+        ]
     return "\n".join(lines)
 
 
@@ -117,14 +119,14 @@ def as_junit(result: Mapping[str, Any], limit: Limit) -> str:
     case = ElementTree.SubElement(suite, "testcase", {"classname": "phlare", "name": f"no change of {limit}"})
     if exceeded:
         failure = ElementTree.SubElement(case, "failure", {"message": printable(result["sentence"])})
-        failure.text = as_text({**result, "findings": [one for one in exceeded if "function" in one]}, limit)
+        failure.text = as_text({**result, "findings": [change for change in exceeded if "function" in change]}, limit)
     elif why_open is not None:
         ElementTree.SubElement(case, "skipped", {"message": printable(why_open)})
-    for one in skipped:
+    for skip in skipped:
         case = ElementTree.SubElement(
-            suite, "testcase", {"classname": "phlare", "name": printable(_title(one) or _ALL)}
+            suite, "testcase", {"classname": "phlare", "name": printable(_title(skip) or _ALL)}
         )
-        ElementTree.SubElement(case, "skipped", {"message": printable(one["reason"])})
+        ElementTree.SubElement(case, "skipped", {"message": printable(skip["reason"])})
     return ElementTree.tostring(suite, "unicode", xml_declaration=False)
 
 
@@ -135,8 +137,12 @@ FORMATS: Final[Mapping[str, Callable[[Mapping[str, Any], Limit], str]]] = {
 }
 
 
-def _numbers(one: Mapping[str, Any]) -> list[str]:
-    return [f"{100 * one['left_share']:.1f} %", f"{100 * one['right_share']:.1f} %", f"{one['points']:+.1f}"]
+def _numbers(finding: Mapping[str, Any]) -> list[str]:
+    return [
+        f"{100 * finding['left_share']:.1f} %",
+        f"{100 * finding['right_share']:.1f} %",
+        f"{finding['points']:+.1f}",
+    ]
 
 
 def _costs(handlers: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str]]]:
@@ -177,12 +183,12 @@ def _run_costs(script: Mapping[str, Any]) -> list[str]:
     return [*(str(side["calls"]) for side in sides), *seconds]
 
 
-def _code_points(one: Mapping[str, Any]) -> float:
+def _code_points(change: Mapping[str, Any]) -> float:
     """Return a function's change in percentage points, excluding the part that is due to a change of load.
 
     If the result comes from an older server that does not report the load's part, the whole change is returned.
     """
-    return float(one["points"] - one.get("load_points", 0.0))
+    return float(change["points"] - change.get("load_points", 0.0))
 
 
 def _summary(result: Mapping[str, Any]) -> list[str]:
@@ -195,8 +201,8 @@ def _remarks(result: Mapping[str, Any]) -> list[str]:
     return [text for text in (result["why_unsure"], result.get("caveat")) if text]
 
 
-def _title(one: Mapping[str, Any]) -> str:
-    return handler_title(*(one.get(name, "") for name in ("label", "name", "method", "variant")))
+def _title(entry: Mapping[str, Any]) -> str:
+    return handler_title(*(entry.get(name, "") for name in ("label", "name", "method", "variant")))
 
 
 def _why(one: Mapping[str, Any]) -> str:
@@ -207,7 +213,7 @@ def _why(one: Mapping[str, Any]) -> str:
 
 def _marked_sentence(text: str, result: Mapping[str, Any]) -> str:
     """Return the summary with the function name and its caller formatted as Markdown code."""
-    first = next((one for one in result["findings"] if text.startswith(f"{one['function']} ")), None)
+    first = next((finding for finding in result["findings"] if text.startswith(f"{finding['function']} ")), None)
     if first is None or result.get("per_call") or result.get("handlers") or result["verdict"] == "load":
         return printable(text) if result["verdict"] in ("equal", "unsure") else _code(text)
     rest = text[len(first["function"]) :]
@@ -215,7 +221,7 @@ def _marked_sentence(text: str, result: Mapping[str, Any]) -> str:
     before, called, after = rest.partition(f" in {within['caller']}" if within else "called from ")
     if within and called:
         rest = f"{before} in {_code(within['caller'])}{after}"
-    elif called and (caller := next((one for one in first["callers"] if after.startswith(one)), "")):
+    elif called and (caller := next((name for name in first["callers"] if after.startswith(name)), "")):
         rest = f"{before}{called}{_code(caller)}{after[len(caller) :]}"
     return _code(first["function"]) + rest
 

@@ -65,8 +65,8 @@ def costs(
     click.echo(f"Averages from {times} UTC; {result['cores']:.3f} cores in {services}.", err=True)
     if result["sources"].get("approximate"):
         click.echo(APPROXIMATE_NOTICE, err=True)
-    for one in result["sources"]["missing"]:
-        click.echo(f"Left out: {printable(one['name'])} {printable(one['reason'])}.", err=True)
+    for source in result["sources"]["missing"]:
+        click.echo(f"Left out: {printable(source['name'])} {printable(source['reason'])}.", err=True)
 
 
 def _table(name: str, rows: list[dict[str, Any]]) -> str:

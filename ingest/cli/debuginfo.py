@@ -38,11 +38,11 @@ def upload(context: Context, files: tuple[Path, ...]) -> None:
     server = context.server()
     results, exit_code = [], 0
     for path in files:
-        one, code = _upload(server, path)
-        results.append(one)
+        outcome, code = _upload(server, path)
+        results.append(outcome)
         exit_code = max(exit_code, code)
         if not context.as_json:
-            click.echo(printable(f"{one['file']}: {_message(one)}"), err=bool(one["problem"]))
+            click.echo(printable(f"{outcome['file']}: {_message(outcome)}"), err=bool(outcome["problem"]))
     if context.as_json:
         print_json({"files": results})
     if exit_code:
@@ -60,7 +60,7 @@ def list_binaries(context: Context) -> None:
     if context.as_json:
         print_json(response)
     else:
-        rows = [[printable(str(one[column])) for column in _COLUMNS] for one in response["binaries"]]
+        rows = [[printable(str(binary[column])) for column in _COLUMNS] for binary in response["binaries"]]
         click.echo(table(list(_COLUMNS), rows))
 
 
@@ -121,7 +121,7 @@ def _offer(server: Server, build_id: str, name: str) -> tuple[str, str]:
     return state, str(response.document().get("reason", "")) if state == DebugState.UNUSABLE else ""
 
 
-def _message(one: dict[str, Any]) -> str:
-    if one["problem"]:
-        return str(one["problem"])
-    return "its functions are now symbolized" if one["state"] == "ready" else "uploaded; a worker will read it"
+def _message(outcome: dict[str, Any]) -> str:
+    if outcome["problem"]:
+        return str(outcome["problem"])
+    return "its functions are now symbolized" if outcome["state"] == "ready" else "uploaded; a worker will read it"

@@ -97,7 +97,7 @@ def doctor(context: Context, flush: bool, admin_token: str) -> None:
         if not context.as_json:
             _show(finding)
     if context.as_json:
-        print_json({"healthy": _is_healthy(found), "findings": [asdict(one) for one in found]})
+        print_json({"healthy": _is_healthy(found), "findings": [asdict(finding) for finding in found]})
     if not _is_healthy(found):
         raise SystemExit(1)
 
@@ -231,7 +231,7 @@ def _ring(server: Server) -> CheckResult:
     if response.status != 200:
         raise response.rejection
     members = response.document().get("instances", [])
-    unavailable = [one["id"] for one in members if not _accepts_writes(one)]
+    unavailable = [member["id"] for member in members if not _accepts_writes(member)]
     if not members:
         return CheckResult(
             "ring", CheckStatus.FAILED, "no ingester has joined", "Start ingesters; see docs/how-to/deployment.md."
@@ -303,7 +303,7 @@ def judge_reading(hop: str, graph: dict[str, object], value: int) -> CheckResult
     """Check that the total of the test profile's flame graph equals ``value``."""
     total, sources = graph.get("total"), graph.get("sources")
     missing = sources.get("missing", []) if isinstance(sources, dict) else []
-    unavailable = ", ".join(str(one.get("name")) for one in missing[:5])
+    unavailable = ", ".join(str(source.get("name")) for source in missing[:5])
     if total != value:
         count = "is missing" if not total else f"has the total {total} and not the expected {value}"
         advice = f"No response from: {unavailable}." if unavailable else "See the log of the web server."
@@ -337,17 +337,17 @@ def _bucket(server: Server, profile: _TestProfile, admin_token: str) -> CheckRes
 
 
 def _is_healthy(found: list[CheckResult]) -> bool:
-    return all(one.verdict is not CheckStatus.FAILED for one in found)
+    return all(finding.verdict is not CheckStatus.FAILED for finding in found)
 
 
 def judge_data(findings: list[dict[str, Any]]) -> Iterator[CheckResult]:
     """Yield a warning or a note for each problem that the push inbox has found in accepted profiles."""
-    for one in findings:
-        names = list(dict.fromkeys(service["service_name"] for service in one["services"]))
+    for finding in findings:
+        names = list(dict.fromkeys(service["service_name"] for service in finding["services"]))
         rest = len(names) - _SHOWN_SERVICES
         services = ", ".join(names[:_SHOWN_SERVICES]) + (f" and {rest} more" if rest > 0 else "")
-        verdict = CheckStatus.WARNING if one["topic"] == "fault" else CheckStatus.NOTE
-        yield CheckResult("agents", verdict, f"{one['title']}: {services}", one["advice"])
+        verdict = CheckStatus.WARNING if finding["topic"] == "fault" else CheckStatus.NOTE
+        yield CheckResult("agents", verdict, f"{finding['title']}: {services}", finding["advice"])
 
 
 def judge_labels(document: Mapping[str, Any]) -> Iterator[CheckResult]:

@@ -62,18 +62,18 @@ def without_sampler(found: Iterable[ProfiledProcess]) -> list[UnprofiledForks]:
 
     The result is grouped by parent.
     """
-    by_pid = {one.pid: one for one in found}
+    by_pid = {process.pid: process for process in found}
     forks: dict[int, list[ProfiledProcess]] = {}
-    for one in by_pid.values():
-        parent = by_pid.get(one.parent)
-        if parent is not None and parent.has_sampler and not one.has_sampler and one.cpu_ns >= _MIN_NS:
-            forks.setdefault(one.parent, []).append(one)
+    for process in by_pid.values():
+        parent = by_pid.get(process.parent)
+        if parent is not None and parent.has_sampler and not process.has_sampler and process.cpu_ns >= _MIN_NS:
+            forks.setdefault(process.parent, []).append(process)
     return [
         UnprofiledForks(
             program_name(processes.command_of(parent), processes.folder_of(parent)),
             parent,
             len(children),
-            sum(one.cpu_ns for one in children),
+            sum(process.cpu_ns for process in children),
         )
         for parent, children in forks.items()
     ]

@@ -43,11 +43,18 @@ def history(
         return
     unit, by_hour = result["unit"], result["step_ms"] % (24 * MS_PER_HOUR) != 0
     rows = [
-        [_format_time(point["timestamp_ms"], by_hour), *([line["labels"].get(by, "-")] if by else []),
-         share(point["total_value"], point["whole"]), amount(point["total_value"], unit),
-         share(point["self_value"], point["whole"]), amount(point["self_value"], unit), str(point["profiles"])]
-        for line in result["series"] for point in line["points"]
-    ]  # fmt: skip
+        [
+            _format_time(point["timestamp_ms"], by_hour),
+            *([line["labels"].get(by, "-")] if by else []),
+            share(point["total_value"], point["whole"]),
+            amount(point["total_value"], unit),
+            share(point["self_value"], point["whole"]),
+            amount(point["self_value"], unit),
+            str(point["profiles"]),
+        ]
+        for line in result["series"]
+        for point in line["points"]
+    ]
     head = ["UTC", *([by] if by else []), "total", "", "self", "", "profiles"]
     if rows:
         click.echo(table(head, rows, right=range(len(head) - 5, len(head))))
@@ -80,12 +87,17 @@ def where(context: Context, function: str, prefix: bool, service: str, start: st
         print_json(result)
         return
     found = result["occurrences"]
-    names = list(dict.fromkeys(name for one in found for name in one["labels"]))
+    names = list(dict.fromkeys(name for series in found for name in series["labels"]))
     rows = [
-        [*([one["function"]] if prefix else []), *(one["labels"].get(name, "-") for name in names),
-         _format_time(one["from_ms"], by_hour=True), _format_time(one["until_ms"], by_hour=True), str(one["profiles"])]
-        for one in found
-    ]  # fmt: skip
+        [
+            *([series["function"]] if prefix else []),
+            *(series["labels"].get(name, "-") for name in names),
+            _format_time(series["from_ms"], by_hour=True),
+            _format_time(series["until_ms"], by_hour=True),
+            str(series["profiles"]),
+        ]
+        for series in found
+    ]
     head = [*(["function"] if prefix else []), *map(printable, names), "first (UTC)", "last (UTC)", "profiles"]
     click.echo(
         table(head, rows, right=[len(head) - 1])

@@ -34,7 +34,9 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[in
 
 def printable(text: str, keep: str = "") -> str:
     """Escape the non-printable characters of untrusted text, except the characters in ``keep``."""
-    return "".join(one if one.isprintable() or one in keep else _escaped(ord(one)) for one in text)
+    return "".join(
+        character if character.isprintable() or character in keep else _escaped(ord(character)) for character in text
+    )
 
 
 def _escaped(code: int) -> str:

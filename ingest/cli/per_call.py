@@ -19,7 +19,7 @@ def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json
     """
     basis = server.get("/api/v1/calls/denominator", list(parameters.items()))
     calls = server.get("/api/v1/calls", list(parameters.items())) if basis["has_table"] else None
-    handlers = [HandlerCost.from_json(one) for one in calls["handlers"][:limit]] if calls else []
+    handlers = [HandlerCost.from_json(document) for document in calls["handlers"][:limit]] if calls else []
     if basis["calls"] is None and not handlers:
         raise click.ClickException(printable(" ".join(basis["notes"])))
     top = None
@@ -35,14 +35,14 @@ def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json
         _functions(top, basis) if top else "",
     ]
     click.echo("\n\n".join(filter(None, tables)))
-    rough = [ROUGH_NOTE] if any(one.is_rough for one in handlers) else []
+    rough = [ROUGH_NOTE] if any(handler.is_rough for handler in handlers) else []
     for note in dict.fromkeys([*(calls["notes"] if calls else ()), *rough, *basis["notes"]]):
         click.echo(printable(note), err=True)
 
 
 def _handlers(handlers: list[HandlerCost], release: dict[str, Any] | None) -> str:
     change = printable(f"from {release['before']} to {release['value']}") if release else ""
-    rows = [[*one.figures, one.title, one.change_text] for one in handlers]
+    rows = [[*handler.figures, handler.title, handler.change_text] for handler in handlers]
     return table(["calls/s", *MEAN_TITLES, "route or task", change], rows, right=range(1 + len(MEAN_TITLES)))
 
 
@@ -54,13 +54,13 @@ def _functions(top: dict[str, Any], basis: dict[str, Any]) -> str:
     whole = top["total"]
     rows = [
         [
-            per_call(one["self"]),
-            share(one["self"], whole),
-            per_call(one["total"]),
-            share(one["total"], whole),
-            one["name"],
+            per_call(function["self"]),
+            share(function["self"], whole),
+            per_call(function["total"]),
+            share(function["total"], whole),
+            function["name"],
         ]
-        for one in top["functions"]
+        for function in top["functions"]
     ]
     headline = f"{per_call(whole)} per call in {counted(round(basis['calls']), 'call')}"
     return f"{headline}\n{table(['self', '', 'total', '', 'function'], rows, right=range(4))}"

@@ -87,8 +87,8 @@ def push(
         if not context.as_json:
             _show(results[-1])
     if context.as_json:
-        print_json({"files": [_document(one) for one in results]})
-    if any(one.reason for one in results):
+        print_json({"files": [_document(result) for result in results]})
+    if any(result.reason for result in results):
         raise SystemExit(1)
 
 
@@ -121,9 +121,9 @@ def verdict(file: str, response: ServerResponse) -> FileResult:
         first = {"reason": "empty_profile", "message": "No sample has a value, so nothing was stored."}
     return FileResult(
         file,
-        sum(len(one["profile_ids"]) for one in stored),
-        sum(one["series"] for one in stored),
-        sum(one["samples"] for one in stored),
+        sum(len(response["profile_ids"]) for response in stored),
+        sum(response["series"] for response in stored),
+        sum(response["samples"] for response in stored),
         str(document.get("format", "")),
         str(first.get("reason", "")),
         str(first.get("message", "")),
@@ -146,19 +146,19 @@ def _with_progress(files: tuple[Path, ...], is_quiet: bool) -> Iterator[Path]:
     yield from tqdm(files, unit="file", disable=hidden, file=sys.stderr)
 
 
-def _show(one: FileResult) -> None:
+def _show(result: FileResult) -> None:
     parts = []
-    if one.stored:
-        stored, samples = counted(one.stored, "profile"), counted(one.samples, "sample")
-        parts.append(f"{stored} in {one.series} series, {samples}, as {one.format}")
-    if one.dropped:
-        parts.append(f"left out: {', '.join(f'{count} {what}' for what, count in one.dropped.items())}")
-    if one.reason:
-        parts.append(f"{one.reason}: {one.message}")
-    tqdm.write(printable(f"{one.file}: {'; '.join(parts)}"), file=sys.stderr if one.reason else sys.stdout)
-    for note in one.notes:
-        tqdm.write(printable(f"{one.file}: note: {note}"), file=sys.stderr)
+    if result.stored:
+        stored, samples = counted(result.stored, "profile"), counted(result.samples, "sample")
+        parts.append(f"{stored} in {result.series} series, {samples}, as {result.format}")
+    if result.dropped:
+        parts.append(f"left out: {', '.join(f'{count} {what}' for what, count in result.dropped.items())}")
+    if result.reason:
+        parts.append(f"{result.reason}: {result.message}")
+    tqdm.write(printable(f"{result.file}: {'; '.join(parts)}"), file=sys.stderr if result.reason else sys.stdout)
+    for note in result.notes:
+        tqdm.write(printable(f"{result.file}: note: {note}"), file=sys.stderr)
 
 
-def _document(one: FileResult) -> dict[str, Any]:
-    return {name: getattr(one, name) for name in one.__slots__}
+def _document(result: FileResult) -> dict[str, Any]:
+    return {name: getattr(result, name) for name in result.__slots__}

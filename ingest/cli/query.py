@@ -38,8 +38,8 @@ def types(context: Context, start: str, until: str) -> None:
     if context.as_json:
         print_json(result)
         return
-    for one in result["profile_types"]:
-        click.echo(printable(one["id"]))
+    for profile_type in result["profile_types"]:
+        click.echo(printable(profile_type["id"]))
     _warn_if_incomplete(result)
 
 
@@ -87,10 +87,15 @@ def top(context: Context, chosen: QueryOptions, limit: int, per_call: bool) -> N
     result = _top(server, chosen, parameters | {"by_file": "true"})
     whole, unit = result["total"], result["unit"]
     rows = [
-        [amount(one["self"], unit), share(one["self"], whole), amount(one["total"], unit), share(one["total"], whole),
-         one["name"]]
-        for one in result["functions"]
-    ]  # fmt: skip
+        [
+            amount(function["self"], unit),
+            share(function["self"], whole),
+            amount(function["total"], unit),
+            share(function["total"], whole),
+            function["name"],
+        ]
+        for function in result["functions"]
+    ]
     held = "in use on average, from" if result.get("in_use") else "in"
     profiles = counted(result["profiles"], "profile")
     click.echo(f"{amount(whole, unit)} {held} {profiles}, {counted(result['count'], 'function')}")
@@ -244,19 +249,21 @@ def _warn_if_empty(server: Server, chosen: QueryOptions, profiles: object) -> No
         return
     known = chosen.resolved(server).types(server)
     if known and not any(chosen.profile_type in type_id for type_id in known):
-        listed = ", ".join(printable(one) for one in known)
+        listed = ", ".join(printable(known_name) for known_name in known)
         click.echo(f"No profile has the type {printable(chosen.profile_type)}. Available types: {listed}", err=True)
 
 
 def _show_diff(result: dict[str, Any]) -> None:
     unit, left, right = result["unit"], result["left_total"], result["right_total"]
 
-    def shares(one: dict[str, Any], part: str) -> list[str]:
-        before, after = one[f"left_{part}"], one[f"right_{part}"]
+    def shares(function: dict[str, Any], part: str) -> list[str]:
+        before, after = function[f"left_{part}"], function[f"right_{part}"]
         points = 100 * (after / (right or 1) - before / (left or 1))
         return [share(before, left), share(after, right), f"{points:+.1f}"]
 
-    rows = [[*shares(one, "total"), *shares(one, "self"), one["name"]] for one in result["functions"]]
+    rows = [
+        [*shares(function, "total"), *shares(function, "self"), function["name"]] for function in result["functions"]
+    ]
     click.echo(f"baseline {amount(left, unit)}, compared {amount(right, unit)}, {result['profiles']} profiles")
     head = ["total before", "after", "points", "self before", "after", "points", "function"]
     click.echo(table(head, rows, right=(0, 1, 2, 3, 4, 5)))
@@ -272,7 +279,7 @@ def _file_name(disposition: str, default: str) -> str:
 def _warn_if_incomplete(result: dict[str, Any]) -> None:
     sources = result.get("sources", {})
     if not sources.get("complete", True):
-        unavailable = ", ".join(printable(str(one["name"])) for one in sources.get("missing", []))
+        unavailable = ", ".join(printable(str(source["name"])) for source in sources.get("missing", []))
         click.echo(f"The result is incomplete: {unavailable} did not respond.", err=True)
     if sources.get("approximate"):
         click.echo(APPROXIMATE_NOTICE, err=True)

@@ -137,10 +137,16 @@ def _default_type(known: Sequence[str]) -> str:
 
 def _without_alternates(types: Sequence[str]) -> list[str]:
     """Return the types without the second type of an uploaded file: another time unit, or perf's sample count."""
-    in_nanoseconds = {one.partition(":nanoseconds:")[0] for one in types if ":nanoseconds:" in one}
-    main = [one for one in types if ":nanoseconds:" in one or one.rsplit(":", 3)[0] not in in_nanoseconds]
-    if len(main) == 2 and len({one.partition(":")[0] for one in main}) == 1:
-        return [one for one in main if not one.endswith(":samples:count::")]
+    in_nanoseconds = {
+        profile_type.partition(":nanoseconds:")[0] for profile_type in types if ":nanoseconds:" in profile_type
+    }
+    main = [
+        profile_type
+        for profile_type in types
+        if ":nanoseconds:" in profile_type or profile_type.rsplit(":", 3)[0] not in in_nanoseconds
+    ]
+    if len(main) == 2 and len({profile_type.partition(":")[0] for profile_type in main}) == 1:
+        return [profile_type for profile_type in main if not profile_type.endswith(":samples:count::")]
     return main
 
 

@@ -147,7 +147,7 @@ def _plain(cell: Any) -> Any:
     if isinstance(cell, Mapping):
         return {str(_plain(name)): _plain(value) for name, value in cell.items()}
     if isinstance(cell, list | tuple):
-        return [_plain(one) for one in cell]
+        return [_plain(element) for element in cell]
     if isinstance(cell, float) and not isfinite(cell):
         return "NaN" if isnan(cell) else "+Inf" if cell > 0 else "-Inf"
     return cell if cell is None or isinstance(cell, bool | int | float | str) else str(cell)

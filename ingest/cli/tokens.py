@@ -60,7 +60,7 @@ def list_tokens(context: Context) -> None:
     if context.as_json:
         print_json(response)
         return
-    rows = [[_text(one.get(column)) for column in _COLUMNS] for one in response["tokens"]]
+    rows = [[_text(token.get(column)) for column in _COLUMNS] for token in response["tokens"]]
     click.echo(table(list(_COLUMNS), rows))
 
 

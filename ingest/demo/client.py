@@ -154,7 +154,7 @@ def parse_url(url: str) -> SplitResult:
 
 def _accepted(response_body: bytes, attempt: int) -> DemoPushResult:
     document = _document(response_body)
-    reasons = tuple(str(one.get("reason", "unknown")) for one in document.get("rejected", []))
+    reasons = tuple(str(rejection.get("reason", "unknown")) for rejection in document.get("rejected", []))
     return DemoPushResult(bool(document.get("stored")) or bool(document.get("empty")), reasons, attempts=attempt)
 
 

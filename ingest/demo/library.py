@@ -70,18 +70,19 @@ def load_recordings(directory: Path = RECORDINGS_DIR) -> tuple[DemoRecording, ..
     """Return all recordings in the order of the index."""
     described = json.loads((directory / "index.json").read_text())
     return tuple(
-        DemoRecording(**{name: _frozen(value) for name, value in one.items()}, directory=directory) for one in described
+        DemoRecording(**{name: _frozen(value) for name, value in description.items()}, directory=directory)
+        for description in described
     )
 
 
 def _add_leak(heap: profile_pb2.Profile, leak: Leak) -> None:
     """Scale the samples that end in the leaking function. The last sample type must be the bytes in use."""
-    functions = {one.id for one in heap.function if heap.string_table[one.name] == leak.function}
-    locations = {one.id for one in heap.location if one.line[0].function_id in functions}
-    samples = [one for one in heap.sample if one.location_id[0] in locations]
-    factor = 1 + leak.size_bytes / sum(one.value[-1] for one in samples)
-    for one in samples:
-        one.value[:] = [round(factor * value) for value in one.value]
+    functions = {function.id for function in heap.function if heap.string_table[function.name] == leak.function}
+    locations = {location.id for location in heap.location if location.line[0].function_id in functions}
+    samples = [sample for sample in heap.sample if sample.location_id[0] in locations]
+    factor = 1 + leak.size_bytes / sum(sample.value[-1] for sample in samples)
+    for sample in samples:
+        sample.value[:] = [round(factor * value) for value in sample.value]
 
 
 def _frozen(value: Any) -> Any:

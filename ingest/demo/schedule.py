@@ -145,4 +145,4 @@ def _by_load(recordings: Iterable[DemoRecording]) -> dict[str, list[DemoRecordin
     by_kind: dict[str, list[DemoRecording]] = defaultdict(list)
     for recording in recordings:
         by_kind[recording.kind].append(recording)
-    return {kind: sorted(found, key=lambda one: one.load) for kind, found in by_kind.items()}
+    return {kind: sorted(found, key=lambda recording: recording.load) for kind, found in by_kind.items()}

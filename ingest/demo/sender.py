@@ -64,8 +64,12 @@ def send_all(
     in_flight: dict[Future[DemoPushResult], Push] = {}
     with ThreadPoolExecutor(threads, thread_name_prefix="push") as pool:
         while True:
-            while not stop.is_set() and len(in_flight) < threads * _AHEAD and (one := next(waiting, None)) is not None:
-                in_flight[pool.submit(push, one)] = one
+            while (
+                not stop.is_set()
+                and len(in_flight) < threads * _AHEAD
+                and (upcoming := next(waiting, None)) is not None
+            ):
+                in_flight[pool.submit(push, upcoming)] = upcoming
             if not in_flight:
                 return
             done, _ = wait(in_flight, return_when=FIRST_COMPLETED)

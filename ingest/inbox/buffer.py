@@ -111,7 +111,7 @@ class InboxBuffer:
             user_agent = user_agent[:MAX_AGENT_CHARS]
         suspects = item.suspects
         if user_agent == DEMO_CLIENT and item.time_ns // 1_000_000 <= self._clock_ms():
-            suspects = tuple(one for one in suspects if one is not Suspect.CLOCK_SKEW)
+            suspects = tuple(suspect for suspect in suspects if suspect is not Suspect.CLOCK_SKEW)
         cause = Cause(tenant, endpoint, user_agent, labels, verdict, reason, suspects, dropped)
         if len(item.profile_ids) > 1:
             item = item._replace(profile_ids=())  # there is one id per series, so do not retain many

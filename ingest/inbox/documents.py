@@ -179,5 +179,5 @@ def _printable(value: Any) -> Any:
         case str():
             return value.encode("utf-8", "backslashreplace").decode()
         case dict():
-            return {_printable(key): _printable(one) for key, one in value.items()}
+            return {_printable(key): _printable(item) for key, item in value.items()}
     return value

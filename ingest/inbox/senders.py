@@ -162,7 +162,7 @@ def findings_of(senders: Iterable[Sender]) -> list[SenderFinding]:
         for note in sender.notes:
             finding = SenderFinding(note.topic, _TITLES[note.topic], note.advice, [])
             found.setdefault((note.topic, note.advice), finding).notes.append((sender, note.text))
-    return sorted(found.values(), key=lambda one: list(_TITLES).index(one.topic))
+    return sorted(found.values(), key=lambda entry: list(_TITLES).index(entry.topic))
 
 
 def _quiet(work: Work, span_ms: int) -> str:

@@ -191,8 +191,8 @@ def metric_name(selector: ast.VectorSelector) -> str:
     return selector.name or next(iter(named), "")
 
 
-def _matcher(one: ast.Matcher) -> Matcher:
-    return Matcher(one.name, next(text for operator, text in OPERATORS if operator == one.op), one.value)
+def _matcher(parsed: ast.Matcher) -> Matcher:
+    return Matcher(parsed.name, next(text for operator, text in OPERATORS if operator == parsed.op), parsed.value)
 
 
 def matching(modifier: ast.BinModifier | None) -> Matching:

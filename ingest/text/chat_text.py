@@ -76,15 +76,15 @@ def _shortened(line: str, max_characters: int) -> str:
 
 
 def _for_slack(text: str) -> str:
-    return _escaped(text, lambda one: html.escape(one, quote=False))
+    return _escaped(text, lambda part: html.escape(part, quote=False))
 
 
 def _for_others(text: str) -> str:
-    return _escaped(text, lambda one: one)
+    return _escaped(text, lambda part: part)
 
 
 def _escaped(text: str, escape: Escape) -> str:
-    line = " ".join("".join(one if one.isprintable() else " " for one in text).split())
+    line = " ".join("".join(character if character.isprintable() else " " for character in text).split())
     if _PLAIN.fullmatch(line) and not _EMPHASIS.search(line):
         return line
     inert = _ACTING.sub(lambda found: found[0] + _WORD_JOINER, line.replace("`", "'"))

@@ -42,7 +42,7 @@ def readings(text: str) -> tuple[str, ...]:
 
 def in_plain_digits(text: str) -> tuple[str, ...]:
     """Convert non-ASCII digits to ASCII, and expand exponent notation. The parsers accept neither form."""
-    digits = "".join(str(decimal(one)) if one.isdecimal() else one for one in text)
+    digits = "".join(str(decimal(character)) if character.isdecimal() else character for character in text)
     return (_EXPONENT.sub(lambda found: f"{Decimal(found[0]):f}", digits),)
 
 

@@ -26,5 +26,7 @@ def outcome_lines(document: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _figures(row: Mapping[str, Any], noun: str) -> str:
-    statuses = ", ".join(f"{one['count']} {one['status']} {one['reason']}".rstrip() for one in row["statuses"])
+    statuses = ", ".join(
+        f"{outcome['count']} {outcome['status']} {outcome['reason']}".rstrip() for outcome in row["statuses"]
+    )
     return f"{counted(row['count'], noun)}, {row['rejected']} rejected, {row['failed']} failed ({statuses})"

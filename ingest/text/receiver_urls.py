@@ -38,7 +38,7 @@ _REQUIRED: Final = {
 
 def parse_receiver_url(text: str) -> tuple[ServerUrl, MessageFormat]:
     """Return a receiver's address and format. Raises InvalidUrlError."""
-    message_format = max((one for one in MessageFormat if text.lower().startswith(one)), key=len)
+    message_format = max((candidate for candidate in MessageFormat if text.lower().startswith(candidate)), key=len)
     if message_format is MessageFormat.MAIL:
         address = parse_address(text, ("smtp", "smtps"))
         if not "".join(address.credentials).isascii():

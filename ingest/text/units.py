@@ -200,7 +200,7 @@ def no_duration(text: str) -> str:
 def no_time(text: str, zone: tzinfo = UTC) -> str:
     """Return the error message for input that :func:`parse_time_ns` rejects."""
     forms = f"now-1h30m, 2h ago, 2026-01-31 08:00 ({zone} unless it has a zone) or Unix time"
-    return _rejection(text, "time", forms, lambda one: parse_time_ns(one, 0), readings, _days)
+    return _rejection(text, "time", forms, lambda candidate: parse_time_ns(candidate, 0), readings, _days)
 
 
 def _rejection(
@@ -214,7 +214,7 @@ def _rejection(
     text = trimmed(text)
     shown = repr(text[:_SHOWN_CHARS])
     for way in (*ways, in_plain_digits) if len(text) <= _MAX_CHARS else ():
-        meant = [one for one in way(text) if parse(one) is not None]
+        meant = [reading for reading in way(text) if parse(reading) is not None]
         if len(meant) > 1:
             return f"{shown} is ambiguous: write {' or '.join(meant)}."
         if meant:
@@ -230,7 +230,7 @@ def _only_reading(text: str) -> str | None:
 
 def _spans(text: str) -> tuple[str, ...]:
     """Return each possible interpretation of a duration. A number without a unit gets the unit ``s``."""
-    return tuple(f"{one}s" if _NUMBER.fullmatch(one) else one for one in readings(text))
+    return tuple(f"{reading}s" if _NUMBER.fullmatch(reading) else reading for reading in readings(text))
 
 
 def _months_or_minutes(text: str) -> tuple[str, ...]:

@@ -48,7 +48,7 @@ class ServerUrl:
 
 def parse_address(text: str, schemes: tuple[str, str] = _SCHEMES) -> ServerUrl:
     """Parse a URL, by default of HTTP or HTTPS. Raises InvalidUrlError."""
-    if any(one.isspace() or not one.isprintable() for one in text):
+    if any(character.isspace() or not character.isprintable() for character in text):
         raise InvalidUrlError("the URL contains a space")
     try:
         parts = urlsplit(text)
@@ -77,7 +77,7 @@ def _sign_in(parts: SplitResult) -> Mapping[str, str]:
 def _secrets(parts: SplitResult) -> tuple[str, ...]:
     """Return the strings to redact, longest first, because one secret may contain another secret."""
     words = [*parts.path.split("/"), *parts.query.replace("=", "&").split("&")]
-    candidates = [one for one in words if not (one.isalpha() and len(one) <= _LONGEST_WORD)]
+    candidates = [word for word in words if not (word.isalpha() and len(word) <= _LONGEST_WORD)]
     candidates += [parts.username or "", parts.password or ""]
     found = {form for part in candidates for form in (part, unquote(part)) if len(form) >= _MIN_SECRET}
     return tuple(sorted(found, key=len, reverse=True))

@@ -167,7 +167,7 @@ def doubtful_labels(config: AgentConfig) -> list[Problem]:
 def _packages(env: Variables) -> tuple[str, ...]:
     name = "PHLARE_AGENT_PACKAGES"
     packages = env.env_list(name)
-    for invalid in (one for one in packages if not one.isidentifier()):
+    for invalid in (package for package in packages if not package.isidentifier()):
         message = f"{name}: {invalid!r} is not the import name of a top-level package."
         env.problems.append(Problem(ProblemId.NOT_A_CHOICE, name, message, "Example: shop,shop_billing"))
     return tuple(filter(str.isidentifier, packages))

@@ -61,7 +61,9 @@ def _name_of_greenlet(greenlet: Any) -> str:
 
 def follow_rename(task: Any) -> None:
     """Store the new name of an asyncio task in its context."""
-    context = next(one for one in gc.get_referents(task) if type(one) is Context)  # 3.11 has no Task.get_context
+    context = next(
+        referent for referent in gc.get_referents(task) if type(referent) is Context
+    )  # 3.11 has no Task.get_context
     labels = context.get(current, NO_LABELS)
     if (renamed := labels.for_task(public_name(task.get_name()))) is labels:
         return

@@ -66,7 +66,8 @@ def find_blocks(place: BucketLocation) -> BucketListing:
     except OSError as error:
         raise ArchiveError(f"{place.folder} cannot be read: {error}") from error
     return BucketListing(
-        tuple(one for one in read if isinstance(one, StoredBlock)), tuple(one for one in read if isinstance(one, str))
+        tuple(outcome for outcome in read if isinstance(outcome, StoredBlock)),
+        tuple(outcome for outcome in read if isinstance(outcome, str)),
     )
 
 
@@ -122,4 +123,4 @@ def _overlapping(ordered: Sequence[StoredBlock]) -> Iterator[str]:
     for _, block in pairwise(ordered):
         if block.min_time_ns <= latest.max_time_ns:
             yield from (latest.ulid, block.ulid)
-        latest = max(latest, block, key=lambda one: one.max_time_ns)
+        latest = max(latest, block, key=lambda candidate: candidate.max_time_ns)

@@ -173,10 +173,12 @@ class Variables:
     def in_force(self) -> tuple[EffectiveVariable, ...]:
         """Return the effective value of every declared variable, with secrets and URL passwords redacted."""
         found = []
-        for one in self.declared.values():
-            text = self._get(one.name)
-            shown = (_SET if text else "") if one.unit == "secret" else _without_passwords(text or one.default)
-            found.append(EffectiveVariable(one.name, shown, one.default, bool(text)))
+        for variable in self.declared.values():
+            text = self._get(variable.name)
+            shown = (
+                (_SET if text else "") if variable.unit == "secret" else _without_passwords(text or variable.default)
+            )
+            found.append(EffectiveVariable(variable.name, shown, variable.default, bool(text)))
         return tuple(found)
 
     def unknown_variables(self) -> Iterator[Problem]:

@@ -69,15 +69,17 @@ class ConnectionPool:
         now = self._clock_seconds()
         with self._lock:
             self._lent.discard(connection)
-            old = [one for since, one in self._idle if now - since > TTL_SECONDS]
-            self._idle = [(since, one) for since, one in self._idle if now - since <= TTL_SECONDS]
+            old = [idle_connection for since, idle_connection in self._idle if now - since > TTL_SECONDS]
+            self._idle = [
+                (since, idle_connection) for since, idle_connection in self._idle if now - since <= TTL_SECONDS
+            ]
             if is_reusable:
                 self._idle.append((now, connection))
             else:
                 old.append(connection)
             self._wake_next()
-        for one in old:
-            one.close()
+        for idle_connection in old:
+            idle_connection.close()
 
     def _reserve(self) -> Connection | None:
         """Wait for a free slot in the pool and reserve the slot.

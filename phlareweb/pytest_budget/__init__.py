@@ -73,8 +73,8 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
         if function and not watches[function].calls:
             failures.append(_never_ran(function))
             continue
-        one = _of_function(function, watches[function], inside) if function else test
-        failure, warning = one.judge(milliseconds)
+        measurement = _of_function(function, watches[function], inside) if function else test
+        failure, warning = measurement.judge(milliseconds)
         failures += [failure] if failure else []
         if warning:
             item.warn(pytest.PytestWarning(warning))

@@ -62,7 +62,7 @@ class Stopwatch:
             co_qualname=usual.co_qualname,
             co_firstlineno=usual.co_firstlineno,
             co_flags=measuring.co_flags | usual.co_flags & CO_ITERABLE_COROUTINE,
-            co_consts=tuple(constants.get(one, one) for one in measuring.co_consts),
+            co_consts=tuple(constants.get(constant, constant) for constant in measuring.co_consts),
         )
         self._measuring[id(usual)] = code
         return code
@@ -162,8 +162,8 @@ def measured(names: Collection[str]) -> Iterator[Mapping[str, Stopwatch]]:
         if id(code) in measuring:
             return measuring[id(code)][1]
         result = code
-        if any(replaced(one) is not one for one in code.co_consts if type(one) is CodeType):
-            constants = (replaced(one) if type(one) is CodeType else one for one in code.co_consts)
+        if any(replaced(constant) is not constant for constant in code.co_consts if type(constant) is CodeType):
+            constants = (replaced(constant) if type(constant) is CodeType else constant for constant in code.co_consts)
             result = code.replace(co_consts=tuple(constants))
         watch = watches.get(code.co_name) or watches.get(code.co_qualname)
         if watch is not None and not code.co_flags & CO_ASYNC_GENERATOR:
@@ -219,7 +219,7 @@ def _functions() -> list[FunctionType]:
     is_frozen = gc.get_freeze_count() > 0
     gc.unfreeze()  # gc.get_objects() omits frozen objects
     # Compare types directly, because `isinstance` would evaluate lazy objects.
-    found: list[Any] = [one for one in gc.get_objects() if type(one) is FunctionType]
+    found: list[Any] = [candidate for candidate in gc.get_objects() if type(candidate) is FunctionType]
     if is_frozen:
         gc.freeze()
     return [function for function in found if function.__globals__ is not globals()]
@@ -227,7 +227,7 @@ def _functions() -> list[FunctionType]:
 
 def _code_in(code: CodeType) -> CodeType:
     """Return the code object of the first function defined in ``code``."""
-    return next(one for one in code.co_consts if isinstance(one, CodeType))
+    return next(constant for constant in code.co_consts if isinstance(constant, CodeType))
 
 
 def _parameters(code: CodeType) -> tuple[list[str], list[str]]:

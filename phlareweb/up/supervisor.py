@@ -98,8 +98,8 @@ class Supervisor:
     def _newly_ready(self) -> list[str]:
         """Return the starting processes that now pass their probe. A one-off task without a probe is never returned."""
         starting = (self._plan[name] for name in self._supervision.names_in(ProcessState.STARTING))
-        probed = (one for one in starting if not (one.rules.is_task and one.probe is Probe.RUNS))
-        return [one.rules.name for one in probed if self._probes[one.probe]()]
+        probed = (process for process in starting if not (process.rules.is_task and process.probe is Probe.RUNS))
+        return [process.rules.name for process in probed if self._probes[process.probe]()]
 
     def _patience_seconds(self) -> float:
         states = set(self._supervision.states().values())

@@ -56,7 +56,7 @@ class DamageMonitor:
         Returns whether any block was listed as damaged. Not thread-safe.
         """
         damaged = unreadable(self._client)
-        due_seconds = {one.ulid: self._due_seconds.get(one.ulid, 0.0) for one in damaged}
+        due_seconds = {block.ulid: self._due_seconds.get(block.ulid, 0.0) for block in damaged}
         self._due_seconds = due_seconds
         for block in damaged:
             reason = block.reason

@@ -119,7 +119,7 @@ def deletions_in(tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...
 def metric_deletions_in(tenant: str, start_ns: int, end_ns: int) -> tuple[Deletion, ...]:
     """Return the deletions that overlap a time range and apply to metrics. Raises django.db.DatabaseError."""
     found = deletions_in(tenant, start_ns, end_ns)
-    return tuple(one for one in found if names_metrics(matchers_from_json(one.matchers)))
+    return tuple(deletion for deletion in found if names_metrics(matchers_from_json(deletion.matchers)))
 
 
 def as_deletion(row: ProfileDeletion) -> Deletion:

@@ -53,10 +53,10 @@ class OrmCatalogue(GuardedReader, Catalogue):
         Blocks that already have a row are skipped, so a block that is being deleted does not reappear.
         """
         every = [(BlockMeta.from_json(json.dumps(meta).encode(), str(meta["ulid"])), prefix) for meta, prefix in metas]
-        blocks = [one for one in every if not one[0].is_of_samples]
+        blocks = [entry for entry in every if not entry[0].is_of_samples]
         try:
             renew()
-            metrics = [one for one in every if one[0].is_of_samples]
+            metrics = [entry for entry in every if entry[0].is_of_samples]
             add_metric_blocks(metrics)
             known = BlockRecord.objects.filter(ulid__in=[block.ulid for block, _ in blocks])
             known_ulids = set(known.values_list("ulid", flat=True))

@@ -128,17 +128,17 @@ class OrmCompaction(CompactionCatalogue):
         found: dict[str, dict[str, CompactionCandidate]] = {}
         with database(CompactionDatabaseError):
             every = ProfileDeletion.objects.filter(removed_ms=0)
-            waiting = [one for one in every if not self._of_metrics or is_of_metrics(one)]
+            waiting = [candidate for candidate in every if not self._of_metrics or is_of_metrics(candidate)]
             jobs = CompactionJob.objects.values_list("sources", flat=True) if waiting else []
             busy = {ulid for sources in jobs for ulid in sources}
-            for one in waiting:
-                if now_ms - one.created_ms >= settings.INGEST.held_seconds * 1000 and not _is_left(one):
-                    ProfileDeletion.objects.filter(id=one.id).update(removed_ms=now_ms)
+            for deletion in waiting:
+                if now_ms - deletion.created_ms >= settings.INGEST.held_seconds * 1000 and not _is_left(deletion):
+                    ProfileDeletion.objects.filter(id=deletion.id).update(removed_ms=now_ms)
                 is_left = Q(level__gt=1) | Q(max_time_ns__gt=F("min_time_ns") + NS_PER_DAY)
-                blocks = _may_hold(self._records, one).filter(is_left, state=BlockState.KEPT)
+                blocks = _may_hold(self._records, deletion).filter(is_left, state=BlockState.KEPT)
                 for row in blocks.order_by("-max_time_ns")[:_MAX_BLOCKS].values_list(*_CANDIDATE):
                     if row[0] not in busy:
-                        found.setdefault(one.tenant, {})[row[0]] = CompactionCandidate(*row)
+                        found.setdefault(deletion.tenant, {})[row[0]] = CompactionCandidate(*row)
         return {tenant: list(blocks.values()) for tenant, blocks in found.items()}
 
     def to_rebuild(self) -> Mapping[str, tuple[Sequence[RolledUpBlock], Collection[str]]]:
@@ -352,7 +352,9 @@ class OrmCompaction(CompactionCatalogue):
         for block in self._records.objects.filter(ulid__in=ulids):
             extent = block.tenant, block.min_time_ns, block.max_time_ns + 1
             relevant = set(self._deletions(*extent))
-            overlapping = [(position, one) for position, one in positioned_deletions(*extent) if one in relevant]
+            overlapping = [
+                (position, deletion) for position, deletion in positioned_deletions(*extent) if deletion in relevant
+            ]
             watermark = watermark_of(overlapping, set(claim.deletions))
             for records in (self._records, RollupRecord):
                 records.objects.filter(ulid=block.ulid).update(deletions_ms=watermark)

@@ -79,7 +79,7 @@ def tenants_with_blocks(*, also_of_metrics: bool = False) -> Sequence[str]:
     """Return the sorted names of the tenants that have blocks. Raises django.db.DatabaseError."""
     records = (BlockRecord, MetricBlockRecord) if also_of_metrics else (BlockRecord,)
     return sorted(
-        {name for one in records for name in one.objects.order_by().values_list("tenant", flat=True).distinct()}
+        {name for model in records for name in model.objects.order_by().values_list("tenant", flat=True).distinct()}
     )
 
 

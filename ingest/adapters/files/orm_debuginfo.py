@@ -74,7 +74,7 @@ class OrmDebugFiles(DebugFiles):
     def named(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:
         with database(UnavailableError):
             rows = DebugFileRecord.objects.filter(tenant__in=tenants, has_names=True, build_id__in=list(build_ids))
-            return {one.build_id: (one.tenant, one.changed_at_ms) for one in rows}
+            return {row.build_id: (row.tenant, row.changed_at_ms) for row in rows}
 
     def has_names(self, tenants: Collection[str]) -> bool:
         with database(UnavailableError):

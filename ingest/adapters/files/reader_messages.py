@@ -56,11 +56,11 @@ def decode_response(function: Callable[..., Any], data: bytes) -> Any:
 @cache
 def _types(function: Callable[..., Any]) -> tuple[msgspec.msgpack.Decoder[Any], msgspec.msgpack.Decoder[Any]]:
     hints = get_type_hints(function)
-    (result_type,) = [one for one in get_args(hints.pop("return")) if one is not Rejection]
+    (result_type,) = [hint for hint in get_args(hints.pop("return")) if hint is not Rejection]
     _, *arguments = hints.values()
     # The type checker cannot follow types that are built at run time.
     arguments_type: Any = tuple[tuple(arguments)]  # type: ignore[misc]
-    return tuple(msgspec.msgpack.Decoder(one, dec_hook=_to_array) for one in (arguments_type, result_type))  # type: ignore[return-value]
+    return tuple(msgspec.msgpack.Decoder(hint, dec_hook=_to_array) for hint in (arguments_type, result_type))  # type: ignore[return-value]
 
 
 def _from_array(value: Any) -> Any:

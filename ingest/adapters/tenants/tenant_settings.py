@@ -161,7 +161,7 @@ class TenantSettings(PolledCache[TenantRecords]):
         return None if known is None else RecordsSnapshot(known.records, known.revision.now_ms)
 
     def _take(self, copy: RecordsSnapshot[TenantRecords]) -> None:
-        names = {one.name for one in fields(Limits)}  # a newer version may have written unknown fields
+        names = {change.name for change in fields(Limits)}  # a newer version may have written unknown fields
         limits = {
             tenant: {name: value for name, value in own.items() if name in names}
             for tenant, own in copy.records.limits.items()
@@ -182,7 +182,9 @@ def _in_force(
         own: dict[str, Any] = {**records.limits.get(tenant, {}), SHARD_SIZE: size}
         limits[tenant] = replace(defaults, **own)
     default = replace(defaults, ingestion_tenant_shard_size=size_at((), records.sizes.get("", ()), now_ms))
-    later = [one.effective_ms for changes in records.sizes.values() for one in changes if one.effective_ms > now_ms]
+    later = [
+        change.effective_ms for changes in records.sizes.values() for change in changes if change.effective_ms > now_ms
+    ]
     return _Snapshot(revision, records, read_at_seconds, default, limits, min(later, default=None))
 
 

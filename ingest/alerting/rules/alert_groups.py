@@ -109,8 +109,8 @@ def group_alerts(stored_groups: Iterable[StoredRuleGroup], silences: Sequence[Si
     return sorted(groups, key=lambda group: _most_urgent_first(group.alerts[0]))
 
 
-def _most_urgent_first(one: ActiveAlert) -> tuple[int, int, Texts]:
-    return -one.status, -one.level, one.alert.labels
+def _most_urgent_first(alert: ActiveAlert) -> tuple[int, int, Texts]:
+    return -alert.status, -alert.level, alert.alert.labels
 
 
 def common_pairs(sets: Sequence[Texts]) -> dict[str, str]:

@@ -113,15 +113,15 @@ def _found(entry: AdHocUpload, profiles: tuple[UploadedProfile, ...], chosen: st
         raise invalid(
             f"The sample type {chosen[:80]} is not in the file. The file's types are: {', '.join(names)[:500]}."
         )
-    one = _of_type(profiles, chosen or names[0])
-    document = flamebearer(build_flamegraph(one.profile, nodes), one.profile_type)
+    selected = _of_type(profiles, chosen or names[0])
+    document = flamebearer(build_flamegraph(selected.profile, nodes), selected.profile_type)
     return RpcResponse(
         MessageBody(
             messages.AdHocProfilesGetResponse(
                 id=entry.key,
                 name=entry.name,
                 uploaded_at=entry.uploaded_at_ms,
-                profile_type=one.profile_type.sample_type,
+                profile_type=selected.profile_type.sample_type,
                 profile_types=names,
                 flamebearer_profile=msgspec.json.encode(document).decode(),
             )

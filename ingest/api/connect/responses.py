@@ -105,9 +105,11 @@ class TimelineBody:
         """Return the response as a message."""
         response = querier_pb2.SelectSeriesResponse()
         for line in self.series:
-            one = response.series.add(labels=[types_pb2.LabelPair(name=name, value=text) for name, text in line.labels])
+            series = response.series.add(
+                labels=[types_pb2.LabelPair(name=name, value=text) for name, text in line.labels]
+            )
             for timestamp_ms, value in zip(line.timestamps_ms, line.values, strict=True):
-                one.points.add(value=value, timestamp=timestamp_ms)
+                series.points.add(value=value, timestamp=timestamp_ms)
         return response
 
     def proto(self) -> bytes:

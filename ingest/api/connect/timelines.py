@@ -94,11 +94,11 @@ def select_heatmap(call: RpcCall, request: querier_pb2.SelectHeatmapRequest) -> 
     response = querier_pb2.SelectHeatmapResponse()
     floors = [float(floor) for floor in result.value.floors]
     for line in result.value.series:
-        one = response.series.add()
-        _add_labels(one, line.labels)
+        series_message = response.series.add()
+        _add_labels(series_message, line.labels)
         for slot in line.slots:
             counts = [min(count, _MAX_INT32) for count in slot.counts]
-            target = one.slots.add(timestamp=slot.timestamp_ms, y_min=floors, counts=counts)
+            target = series_message.slots.add(timestamp=slot.timestamp_ms, y_min=floors, counts=counts)
             for exemplar in slot.exemplars:
                 _add_exemplar(target, exemplar)
     return RpcResponse(MessageBody(response), result.sources, profiles_header(result))
@@ -118,14 +118,14 @@ def _step_ms(step_seconds: float) -> int:
 
 
 def _add_exemplar(target: Any, exemplar: ProfileExemplar) -> None:
-    one = target.exemplars.add(
+    message = target.exemplars.add(
         timestamp=exemplar.time_ms, profile_id=str(uuid.UUID(bytes=exemplar.profile_id)), value=exemplar.value
     )
     if exemplar.span:
-        one.span_id = f"{exemplar.span:016x}"
+        message.span_id = f"{exemplar.span:016x}"
     if any(exemplar.trace):
-        one.trace_id = exemplar.trace.hex()
-    _add_labels(one, exemplar.labels)
+        message.trace_id = exemplar.trace.hex()
+    _add_labels(message, exemplar.labels)
 
 
 def _add_labels(target: Any, labels: Labels) -> None:

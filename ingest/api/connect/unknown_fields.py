@@ -64,11 +64,11 @@ def check_unknown_fields(message: Message, codec: Codec, body: bytes) -> tuple[t
     found = list(_in_message(message, ()))
     if codec is Codec.JSON:
         found += _in_json(msgspec.json.decode(body), message.DESCRIPTOR, ())
-    if one := next((unknown for unknown in found if unknown.is_format), None):
-        text = f"{one.name} {repr(one.value)[:_MAX_SHOWN_CHARS]} is not implemented. Omit it to get a flame graph."
+    if field := next((unknown for unknown in found if unknown.is_format), None):
+        text = f"{field.name} {repr(field.value)[:_MAX_SHOWN_CHARS]} is not implemented. Omit it to get a flame graph."
         raise ConnectError(ConnectCode.UNIMPLEMENTED, text)
-    if one := next((unknown for unknown in found if unknown.is_filter), None):
-        raise invalid(f"This method cannot filter by {one.name[:_MAX_SHOWN_CHARS]!r}. Remove it from the request.")
+    if field := next((unknown for unknown in found if unknown.is_filter), None):
+        raise invalid(f"This method cannot filter by {field.name[:_MAX_SHOWN_CHARS]!r}. Remove it from the request.")
     return ignored_header(unknown.name for unknown in found)
 
 

@@ -177,9 +177,9 @@ def typed(selection: Selection, wanted: str) -> Selection:
     return Selection(selection.tenants, selection.matchers, chosen, selection.start_ms, selection.end_ms)
 
 
-def short_type(one: ProfileType) -> str:
+def short_type(profile_type: ProfileType) -> str:
     """Return the short name of a profile type for tool output. The name is also valid input for :func:`typed`."""
-    return shown(f"{one.name}:{one.sample_type}")
+    return shown(f"{profile_type.name}:{profile_type.sample_type}")
 
 
 def about(selection: Selection) -> str:
@@ -254,11 +254,18 @@ def _nothing_there(selection: Selection) -> str:
     )
 
 
-def _type_priority(one: ProfileType) -> tuple[bool | str, ...]:
+def _type_priority(profile_type: ProfileType) -> tuple[bool | str, ...]:
     """Return the sort key of a profile type.
 
     The order is CPU time, other kinds of time, memory in use, all other types, and finally call counts.
     """
-    is_time = one.sample_unit == "nanoseconds" and one.name not in COUNT_NAMES
-    is_cpu, is_in_use = is_time and one.sample_type == "cpu", one.sample_type == "inuse_space"
-    return not is_cpu, not is_time, not is_in_use, one.name in COUNT_NAMES, one not in MAIN_COUNTS, one.id
+    is_time = profile_type.sample_unit == "nanoseconds" and profile_type.name not in COUNT_NAMES
+    is_cpu, is_in_use = is_time and profile_type.sample_type == "cpu", profile_type.sample_type == "inuse_space"
+    return (
+        not is_cpu,
+        not is_time,
+        not is_in_use,
+        profile_type.name in COUNT_NAMES,
+        profile_type not in MAIN_COUNTS,
+        profile_type.id,
+    )

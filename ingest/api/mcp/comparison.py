@@ -97,14 +97,14 @@ def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
     return replace(after, matchers=matchers, profile_type=None, start_ms=max(1, start_ms), end_ms=end_ms)
 
 
-def _row(one: FunctionChange) -> str:
-    sure = "cause" if one.is_cause else "certain" if one.code_points else "load"
-    if not one.is_certain:
+def _row(change: FunctionChange) -> str:
+    sure = "cause" if change.is_cause else "certain" if change.code_points else "load"
+    if not change.is_certain:
         sure = "may be chance"
-    callers = f", called by {', '.join(map(shown, one.callers))}" if one.callers else ""
+    callers = f", called by {', '.join(map(shown, change.callers))}" if change.callers else ""
     return (
-        f"{100 * one.left_share:5.1f}% {100 * one.right_share:5.1f}%  {sure}: "
-        f"{shown(one.function)} ({one.change}){callers}"
+        f"{100 * change.left_share:5.1f}% {100 * change.right_share:5.1f}%  {sure}: "
+        f"{shown(change.function)} ({change.change}){callers}"
     )
 
 

@@ -180,11 +180,11 @@ class CostsView(ApiView):
         )
 
 
-def _row(one: Cost) -> dict[str, Any]:
+def _row(cost: Cost) -> dict[str, Any]:
     price = settings.INGEST.core_hour_price
     return {
-        **asdict(one),
-        "library": one.library or UNKNOWN_LIBRARY,
-        "self_per_month": monthly(one.self_cores, price) if price else None,
-        "total_per_month": monthly(one.total_cores, price) if price else None,
+        **asdict(cost),
+        "library": cost.library or UNKNOWN_LIBRARY,
+        "self_per_month": monthly(cost.self_cores, price) if price else None,
+        "total_per_month": monthly(cost.total_cores, price) if price else None,
     }

@@ -95,17 +95,17 @@ class OverviewView(ApiView):
         )
 
 
-def _service(one: ServiceUsage, cores_of_all: float) -> dict[str, Any]:
+def _service(usage: ServiceUsage, cores_of_all: float) -> dict[str, Any]:
     return {
-        "name": one.name,
-        "cores": one.cores,
-        "cpu_type": one.cpu_type,
-        "memory": one.memory,
-        "memory_type": one.memory_type,
-        "cores_by_step": one.cores_by_step,
-        "memory_by_step": one.memory_by_step,
-        "release": one.release,
-        "previous_release": one.previous_release,
-        "rollback": one.rollback,
-        "reasons": one.reasons(cores_of_all),
+        "name": usage.name,
+        "cores": usage.cores,
+        "cpu_type": usage.cpu_type,
+        "memory": usage.memory,
+        "memory_type": usage.memory_type,
+        "cores_by_step": usage.cores_by_step,
+        "memory_by_step": usage.memory_by_step,
+        "release": usage.release,
+        "previous_release": usage.previous_release,
+        "rollback": usage.rollback,
+        "reasons": usage.reasons(cores_of_all),
     }

@@ -190,13 +190,17 @@ class TimelineView(ApiView):
         return self.result_response(result, **about_values(query["profile_type"]), step_ms=step_ms, series=lines)
 
 
-def _line(one: TimeSeries) -> dict[str, Any]:
-    line: dict[str, Any] = {"labels": dict(one.labels), "timestamps_ms": one.timestamps_ms, "values": one.values}
-    if one.average is not None:
+def _line(series: TimeSeries) -> dict[str, Any]:
+    line: dict[str, Any] = {
+        "labels": dict(series.labels),
+        "timestamps_ms": series.timestamps_ms,
+        "values": series.values,
+    }
+    if series.average is not None:
         line |= {
-            "average": one.average.value,
-            "covered_ms": one.average.covered_ms,
-            "contribution": one.average.contribution,
+            "average": series.average.value,
+            "covered_ms": series.average.covered_ms,
+            "contribution": series.average.contribution,
         }
     return line
 
@@ -234,11 +238,11 @@ class HeatmapView(ApiView):
         )
 
 
-def _exemplar(one: ProfileExemplar) -> dict[str, Any]:
+def _exemplar(exemplar: ProfileExemplar) -> dict[str, Any]:
     return {
-        "time_ms": one.time_ms,
-        "profile_id": str(uuid.UUID(bytes=one.profile_id)),
-        "span_id": f"{one.span:016x}" if one.span else "",
-        "value": one.value,
-        "labels": dict(one.labels),
+        "time_ms": exemplar.time_ms,
+        "profile_id": str(uuid.UUID(bytes=exemplar.profile_id)),
+        "span_id": f"{exemplar.span:016x}" if exemplar.span else "",
+        "value": exemplar.value,
+        "labels": dict(exemplar.labels),
     }

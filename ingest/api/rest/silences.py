@@ -88,12 +88,12 @@ class SilenceView(ApiView):
         return HttpResponse(status=204)
 
 
-def silence_document(one: Silence) -> dict[str, Any]:
+def silence_document(silence: Silence) -> dict[str, Any]:
     """Return a silence as :class:`SilenceResponse` describes it."""
     return {
-        "id": one.id,
-        "selector": selector_text(one.matchers),
-        "until_ms": one.until_ms,
-        "created_by": one.created_by,
-        "comment": one.comment,
+        "id": silence.id,
+        "selector": selector_text(silence.matchers),
+        "until_ms": silence.until_ms,
+        "created_by": silence.created_by,
+        "comment": silence.comment,
     }

@@ -424,14 +424,14 @@ def _split_form(parts: list[FormPart] | Rejection) -> tuple[bytes | Rejection, d
     return named[0].content, fields
 
 
-def _graph(one: InspectedGraph) -> dict[str, Any]:
+def _graph(graph: InspectedGraph) -> dict[str, Any]:
     return {
-        "labels": dict(one.labels),
-        "profile_type": one.profile_type,
-        "unit": one.unit,
-        "samples": one.samples,
-        "names": one.graph.names,
-        "levels": one.graph.levels,
-        "total": one.graph.total,
-        "max_self": one.graph.max_self,
+        "labels": dict(graph.labels),
+        "profile_type": graph.profile_type,
+        "unit": graph.unit,
+        "samples": graph.samples,
+        "names": graph.graph.names,
+        "levels": graph.graph.levels,
+        "total": graph.graph.total,
+        "max_self": graph.graph.max_self,
     }

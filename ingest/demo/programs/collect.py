@@ -125,7 +125,9 @@ def _simplify(profile: profile_pb2.Profile, source: Source) -> None:
     del profile.sample_type[types:]
     for sample in profile.sample:
         del sample.value[types:]
-        for label in [one for one in sample.label if profile.string_table[one.key] not in CALL_LABELS]:
+        for label in [
+            candidate for candidate in sample.label if profile.string_table[candidate.key] not in CALL_LABELS
+        ]:
             sample.label.remove(label)
 
 
@@ -139,7 +141,9 @@ def _in_nanoseconds(profile: profile_pb2.Profile) -> None:
 
 def _describe(source: Source, number: int, profile: profile_pb2.Profile) -> dict[str, Any]:
     name, strings = f"{source.kind}_{number}", profile.string_table
-    labels = {(strings[label.key], strings[label.str]) for one in profile.sample for label in one.label if label.str}
+    labels = {
+        (strings[label.key], strings[label.str]) for sample in profile.sample for label in sample.label if label.str
+    }
     return {
         "name": name,
         "kind": source.kind,
@@ -150,8 +154,10 @@ def _describe(source: Source, number: int, profile: profile_pb2.Profile) -> dict
         "labels": {"__name__": source.name, **dict(source.labels)},
         "sample_labels": sorted(f"{key}={value}" for key, value in labels if key != "span_id"),
         "samples": len(profile.sample),
-        "sample_types": [f"{strings[one.type]}/{strings[one.unit]}" for one in profile.sample_type],
-        "totals": [sum(one.value[i] for one in profile.sample) for i in range(len(profile.sample_type))],
+        "sample_types": [
+            f"{strings[sample_type.type]}/{strings[sample_type.unit]}" for sample_type in profile.sample_type
+        ],
+        "totals": [sum(sample.value[i] for sample in profile.sample) for i in range(len(profile.sample_type))],
         **({"sent_with": f"{source.sent_with}_{number}"} if source.sent_with else {}),
     }
 

@@ -29,7 +29,9 @@ def has_few_samples(querier: Querier, sel: Selection, site: CallSite) -> bool:
     if sel.profile_type not in SAMPLE_COUNTS:
         return False
     counts = querier.merge_by_location(replace(sel, profile_type=SAMPLE_COUNTS[sel.profile_type])).value
-    is_below = np.array([one == site for one in node_sites(counts.symbols, np.arange(counts.symbols.node_count))])
+    is_below = np.array(
+        [node_site == site for node_site in node_sites(counts.symbols, np.arange(counts.symbols.node_count))]
+    )
     ancestors = counts.symbols.node_parent
     while ancestors.any():  # pointer jumping: each iteration looks twice as far up
         is_below |= is_below[ancestors]

@@ -56,7 +56,10 @@ class Silence(NamedTuple):
         # Another service is not silent if it has merely lost a replica, or has resumed.
         others_alive = {witness.service for witness in witnesses} - {service}
         together = (uploader for uploader in then if abs(uploader.last_ms - own_ms) <= UPLOAD_INTERVAL_MS)
-        return cls([one for one in together if one.is_running and one.service not in others_alive], witnesses)
+        return cls(
+            [uploader for uploader in together if uploader.is_running and uploader.service not in others_alive],
+            witnesses,
+        )
 
     @property
     def is_confined(self) -> bool:

@@ -96,12 +96,14 @@ class CallComparer:
         self._querier, self._calls, self._log, self._packages = querier, calls, log, packages
         self._selections, self._counted, self._cpu = selections, counted, selections[1].profile_type
         # A label that selects the sides, as in a test of two variants, does not tell handlers apart.
-        differing = {one.name for one in {*selections[0].matchers} ^ {*selections[1].matchers}}
+        differing = {matcher.name for matcher in {*selections[0].matchers} ^ {*selections[1].matchers}}
         self._ignored = {name: "" for name in (LABEL_METHOD, LABEL_VARIANT) if name in differing or not by_method}
-        self._known = {one.handler for side in counted for one in side.series if one.handler is not None}
-        self._handlers = sorted({one._replace(**self._ignored) for one in self._known})
-        numbers = {one: at for at, one in enumerate(self._handlers)}
-        self._column: dict[Handler | None, int] = {one: numbers[one._replace(**self._ignored)] for one in self._known}
+        self._known = {series.handler for side in counted for series in side.series if series.handler is not None}
+        self._handlers = sorted({handler._replace(**self._ignored) for handler in self._known})
+        numbers = {handler: at for at, handler in enumerate(self._handlers)}
+        self._column: dict[Handler | None, int] = {
+            handler: numbers[handler._replace(**self._ignored)] for handler in self._known
+        }
         self._kinds = {
             line.handler._replace(**self._ignored): line.kind
             for side in counted
@@ -110,13 +112,15 @@ class CallComparer:
         }
         self._outside_service: frozenset[Handler] = frozenset()
         self._measures, self._one_sided = self._comparable_measures()
-        self._sides = querier.both(*(partial(self._side, *one) for one in zip(selections, counted, strict=True)))
+        self._sides = querier.both(
+            *(partial(self._side, *arguments) for arguments in zip(selections, counted, strict=True))
+        )
 
     def compare(self, smallest_change: float, finds_causes: bool = True) -> CallComparison:
         """Judge each route and task."""
         left, right = self._sides
         proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
-        if proposal.comparison.changes and max(one.instances for one in self._counted) > 1:
+        if proposal.comparison.changes and max(side.instances for side in self._counted) > 1:
             left, right = map(self._with_instances, self._sides, self._selections, self._counted)
             proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         self._outside_service = proposal.outside_service
@@ -144,10 +148,10 @@ class CallComparer:
             return None
         cpu_ns = np.zeros((2, len(self._handlers) + 1))
         for at, side in enumerate(self._counted):
-            for one in side.series:
-                cpu_ns[at, self._column.get(one.handler, -1)] += 0.0 if one.cost is None else one.cost.sum()
-        means = np.array([one.mean(Measure.CPU) for one in self._sides])
-        return HandlerCpu(self._handlers, cpu_ns, np.array([one.calls for one in self._sides]), means)
+            for series in side.series:
+                cpu_ns[at, self._column.get(series.handler, -1)] += 0.0 if series.cost is None else series.cost.sum()
+        means = np.array([side.mean(Measure.CPU) for side in self._sides])
+        return HandlerCpu(self._handlers, cpu_ns, np.array([side.calls for side in self._sides]), means)
 
     def function_cpu(self, function: str) -> F64:
         """Return a function's estimated CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
@@ -337,14 +341,14 @@ class CallComparer:
     def _selecting(self, handler: Handler) -> tuple[tuple[Matcher, ...], list[bool]]:
         """Return the matchers for a handler or the whole service, and a mask of the handlers that they select."""
         matchers = handler.matchers if self._ignored else handler.exact_matchers
-        is_chosen = [one == handler for one in self._handlers]
+        is_chosen = [other == handler for other in self._handlers]
         if not any(is_chosen):
             # All requests, or else all tasks. Idle threads have wall time too, and must be left out.
-            inside = [one for one in self._handlers if one not in self._outside_service]
-            label = min((one.label for one in inside), key=lambda name: name != LABEL_ROUTE)
-            left_out = {one.name for one in self._outside_service} - {one.name for one in inside}
+            inside = [other for other in self._handlers if other not in self._outside_service]
+            label = min((other.label for other in inside), key=lambda name: name != LABEL_ROUTE)
+            left_out = {other.name for other in self._outside_service} - {other.name for other in inside}
             matchers = (Matcher(label, "!=", ""), *none_of(label, left_out))
-            is_chosen = [one.label == label and one.name not in left_out for one in self._handlers]
+            is_chosen = [other.label == label and other.name not in left_out for other in self._handlers]
         return matchers, is_chosen
 
     def _spread(self, handler: Handler, function: str) -> WorkSpread:

@@ -37,13 +37,13 @@ class SourceIndex:
         key = site.function, site.file
         if site.line and key not in self._versions:
             self._versions[key] = [
-                {one.line: one.text for one in listing.lines if one.text is not None}
+                {source_line.line: source_line.text for source_line in listing.lines if source_line.text is not None}
                 for profile in self._profiles
                 for listing in listings_of_function(profile, site.function, 0)
                 if listing.file == site.file
             ]
-        found = [one for one in self._versions.get(key, ()) if site.line in one]
-        return max(found, key=len) if len({one[site.line] for one in found}) == 1 else {}
+        found = [version for version in self._versions.get(key, ()) if site.line in version]
+        return max(found, key=len) if len({version[site.line] for version in found}) == 1 else {}
 
 
 def line_rows(now: Sequence[StackCost], before: Sequence[StackCost], own_only: bool, wanted: str = "") -> list[LineRow]:

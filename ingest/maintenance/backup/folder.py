@@ -47,7 +47,7 @@ class BackupContents:
         manifest = self.manifest
         if manifest is None or not manifest.began_at:
             return None
-        return None if any(one.manifest == manifest for one in self.generations) else manifest
+        return None if any(generation.manifest == manifest for generation in self.generations) else manifest
 
 
 def read_contents(folder: Path) -> BackupContents:

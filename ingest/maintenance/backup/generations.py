@@ -73,13 +73,15 @@ def retained(generations: Sequence[Generation]) -> list[Generation]:
     If the installation's database was replaced, the last generation with the old database never expires, because no
     later generation has that database's tenants, tokens and rules.
     """
-    last_of_day = {datetime.fromisoformat(one.manifest.began_at).date(): one.number for one in generations}
-    numbers = {
-        *(one.number for one in generations[-RETAINED_RUNS:]),
-        *sorted(last_of_day.values())[-RETAINED_DAYS:],
-        *{one.database_id: one.number for one in generations}.values(),
+    last_of_day = {
+        datetime.fromisoformat(generation.manifest.began_at).date(): generation.number for generation in generations
     }
-    return [one for one in generations if one.number in numbers]
+    numbers = {
+        *(generation.number for generation in generations[-RETAINED_RUNS:]),
+        *sorted(last_of_day.values())[-RETAINED_DAYS:],
+        *{generation.database_id: generation.number for generation in generations}.values(),
+    }
+    return [generation for generation in generations if generation.number in numbers]
 
 
 def remove(backup: Path, generation: Generation, trash: Path) -> None:

@@ -150,8 +150,11 @@ def _choose(
 
     The generation is None if the last backup run has no generation, as in backups made by earlier versions.
     """
-    by_number = {one.number: one for one in contents.generations}
-    listed = ", ".join(f"{one.number} ({one.manifest.began_at})" for one in contents.generations) or "none"
+    by_number = {generation.number: generation for generation in contents.generations}
+    listed = (
+        ", ".join(f"{generation.number} ({generation.manifest.began_at})" for generation in contents.generations)
+        or "none"
+    )
     if contents.manifest is None:
         raise BackupError(f"There is no backup in {folder}.")
     if number is not None and number not in by_number:

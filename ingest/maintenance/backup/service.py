@@ -113,7 +113,9 @@ def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], pro
             source.database.copy(draft / DATABASE_FILES[source.database.kind])
             for name, content in source.files.items():
                 (draft / name).write_bytes(content)
-            update = MirrorUpdate(ObjectStore(folder), source.bucket, [one.objects for one in earlier], scratch)
+            update = MirrorUpdate(
+                ObjectStore(folder), source.bucket, [generation.objects for generation in earlier], scratch
+            )
             objects = update.copy(source.database.blocks, progress)
             if objects.problems:
                 return BackupResult(objects, None)
@@ -124,9 +126,11 @@ def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], pro
             generation = _commit(folder, draft, manifest, identity.bucket_id, identity.database_id, objects)
             _publish(folder, generation, scratch)
             retained = generations.retained([*earlier, generation])
-            for expired in (one for one in earlier if one.number not in {kept.number for kept in retained}):
+            for expired in (
+                generation for generation in earlier if generation.number not in {kept.number for kept in retained}
+            ):
                 generations.remove(folder, expired, scratch)
-            update.prune([one.objects for one in retained])
+            update.prune([generation.objects for generation in retained])
     return BackupResult(objects, generation, failing_tenants)
 
 
@@ -149,7 +153,7 @@ def _check_not_emptied(folder: Path, contents: BackupContents, profiles: int) ->
     An old-format backup records no bucket id. Without this check, a new installation with the same secret key would be
     mistaken for the installation that made the backup.
     """
-    has_identity = any(one.bucket_id for one in contents.generations)
+    has_identity = any(generation.bucket_id for generation in contents.generations)
     if not has_identity and contents.manifest is not None and contents.manifest.profiles and not profiles:
         raise BackupError(
             f"The backup in {folder} has {contents.manifest.profiles} profiles, but this server has none. "

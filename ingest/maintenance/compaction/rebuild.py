@@ -63,12 +63,12 @@ def _overlapping(blocks: Iterable[RolledUpBlock]) -> Iterator[list[RolledUpBlock
     """Yield the groups of blocks that overlap in time, oldest first."""
     group: list[RolledUpBlock] = []
     last_ns = 0
-    for one in sorted(blocks, key=lambda one: (one.block.min_time_ns, one.block.ulid)):
-        if group and one.block.min_time_ns > last_ns:
+    for candidate in sorted(blocks, key=lambda candidate: (candidate.block.min_time_ns, candidate.block.ulid)):
+        if group and candidate.block.min_time_ns > last_ns:
             yield group
             group = []
-        last_ns = max(last_ns, one.block.max_time_ns) if group else one.block.max_time_ns
-        group.append(one)
+        last_ns = max(last_ns, candidate.block.max_time_ns) if group else candidate.block.max_time_ns
+        group.append(candidate)
     if group:
         yield group
 
@@ -79,8 +79,8 @@ def _jobs_for(group: list[RolledUpBlock], bounds: PlanLimits) -> list[list[Compa
     The whole group becomes one job if it fits within the job size limit and its blocks were not all committed together.
     In all other cases, each block with an outdated roll-up gets its own job.
     """
-    blocks = [one.block for one in group]
+    blocks = [candidate.block for candidate in group]
     fits = len(blocks) <= MAX_SOURCES and sum(block.size_bytes for block in blocks) <= bounds.job_bytes
-    if fits and len({one.committed_ms for one in group}) > 1:
+    if fits and len({candidate.committed_ms for candidate in group}) > 1:
         return [blocks]
-    return [[one.block] for one in group if one.is_outdated]
+    return [[candidate.block] for candidate in group if candidate.is_outdated]

@@ -55,11 +55,11 @@ class DiscoveredSources:
                 "include them, import a Prometheus snapshot"
             )
         if not blocks:
-            below = [one for one in sorted([*folder.glob("*/"), *folder.glob("snapshots/*/")]) if _blocks_in(one)]
+            below = [path for path in sorted([*folder.glob("*/"), *folder.glob("snapshots/*/")]) if _blocks_in(path)]
             # Do not recurse: that could import several tenants of a bucket into one.
             hint = f"; specify one of the subfolders that have blocks, such as {below[0]}" if below else ""
             raise UnreadableSourceError(f"{folder} has no TSDB blocks{hint}")
 
 
 def _blocks_in(folder: Path) -> list[Path]:
-    return sorted(one for one in folder.iterdir() if _ULID.fullmatch(one.name) and one.is_dir())
+    return sorted(path for path in folder.iterdir() if _ULID.fullmatch(path.name) and path.is_dir())

@@ -96,9 +96,9 @@ class OpenMetricsFile:
         numbers = series.indices.to_numpy()
         labels = []
         for number, text in enumerate(series.dictionary.to_pylist()):
-            if (one := _labels(text)) is None:
+            if (parsed := _labels(text)) is None:
                 raise fault(int(np.argmax(numbers == number)))
-            labels.append(one)
+            labels.append(parsed)
         values, seconds = (found.field(name).cast(pa.float64()).to_numpy() for name in ("value", "time"))
         times_ms = np.rint(seconds.clip(-_MAX_SECONDS, _MAX_SECONDS) * 1000).astype(np.int64)
         order = np.argsort(numbers, kind="stable")

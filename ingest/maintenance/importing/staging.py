@@ -53,8 +53,8 @@ class Staging:
     def add(self, samples: Samples[Any]) -> None:
         """Buffer sorted samples. When the buffer is full, write it to disk as a sorted run."""
         self._waiting.append(samples)
-        series = sum(len(one.series) for one in self._waiting)
-        if sum(one.weight for one in self._waiting) >= self._limits.samples or series >= self._limits.series:
+        series = sum(len(samples.series) for samples in self._waiting)
+        if sum(samples.weight for samples in self._waiting) >= self._limits.samples or series >= self._limits.series:
             self._write()
 
     def days(self, rule_for: Callable[[Labels], str]) -> Iterator[tuple[Sequence[BlockMeta], float]]:
@@ -78,9 +78,9 @@ class Staging:
 
     def _write(self) -> None:
         kinds, self._waiting = merged_by_kind(self._waiting), []
-        days = [one.times_ms // MS_PER_DAY for one in kinds]
+        days = [samples.times_ms // MS_PER_DAY for samples in kinds]
         for day in np.flatnonzero(np.bincount(np.concatenate(days))).tolist():
-            of_day = [one.where(of_each == day) for one, of_each in zip(kinds, days, strict=True)]
+            of_day = [samples.where(of_each == day) for samples, of_each in zip(kinds, days, strict=True)]
             self._runs[day].append(write_samples(of_day, replace(self._identity, ulid=self._new_ulid()), self._folder))
 
     def _merged(

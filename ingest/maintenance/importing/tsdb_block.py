@@ -59,7 +59,7 @@ class TsdbBlock:
         self.name = str(folder)
         self.size_bytes = sum(path.stat().st_size for path in folder.glob("chunks/*"))
         # Use Thanos' external labels, but not Mimir's tenant and shard labels, which start with two underscores.
-        self.labels: Labels = tuple(one for one in (self._meta.thanos.labels or {}).items() if one[0][:2] != "__")
+        self.labels: Labels = tuple(pair for pair in (self._meta.thanos.labels or {}).items() if pair[0][:2] != "__")
 
     @property
     def is_deletable(self) -> bool:

@@ -169,7 +169,7 @@ class _File:
     def of(self, chosen: Flags | slice) -> _File:
         """Return the chosen subset of the chunks."""
         columns = (self.numbers, self.places, self.starts, self.ends)
-        return _File(self.path, self.data, *(np.ascontiguousarray(one[chosen]) for one in columns))
+        return _File(self.path, self.data, *(np.ascontiguousarray(column[chosen]) for column in columns))
 
     def check(self, found: tuple[int, int]) -> None:
         """Raise UnreadableSourceError if a kernel's result reports an error."""
@@ -269,7 +269,7 @@ def read_tombstones(path: Path) -> Mapping[int, Sequence[tuple[int, int]]]:
         raise UnreadableSourceError(f"{path}: the entries are malformed")
     found = defaultdict(list)
     for reference, *zigzag in numbers[:count].view(np.uint64).reshape(-1, 3).tolist():
-        first, last = (one >> 1 ^ -(one & 1) for one in zigzag)
+        first, last = (encoded >> 1 ^ -(encoded & 1) for encoded in zigzag)
         found[reference].append((first, last))
     return dict(found)
 

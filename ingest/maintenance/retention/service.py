@@ -211,7 +211,7 @@ class Retention:
         return {state: now_ns - self._waits.of(state) for state in BlockState}
 
     def _move(self, steps: Sequence[RetentionStep], action: RetentionAction, now_ns: int) -> int:
-        blocks = [one.block for one in steps if one.action is action]
+        blocks = [step.block for step in steps if step.action is action]
         return self._moved(blocks, action, now_ns) if blocks else 0
 
     def _moved(self, blocks: Sequence[CatalogueBlock], action: RetentionAction, now_ns: int) -> int:
@@ -220,14 +220,14 @@ class Retention:
         return self._records.move(blocks, to, now_ns)
 
     def _remove(
-        self, one: RetentionStep, periods: Periods, now_ns: int, deleted: list[CatalogueBlock], done: RetentionResult
+        self, step: RetentionStep, periods: Periods, now_ns: int, deleted: list[CatalogueBlock], done: RetentionResult
     ) -> bool:
         """Delete one block's objects or remove its catalogue row. Return whether to continue with this tenant's other
         blocks.
         """
-        block = one.block
+        block = step.block
         try:
-            if one.action is RetentionAction.FORGET:
+            if step.action is RetentionAction.FORGET:
                 self._forget(block)
                 return True
             if block.state is BlockState.MARKED:

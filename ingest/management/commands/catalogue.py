@@ -70,9 +70,11 @@ class Command(BaseCommand):
                 f"{'' if row.state == BlockState.KEPT else f'  {row.state}'}"
             )
         metrics = MetricBlockRecord.objects.filter(tenant=tenant) if tenant else MetricBlockRecord.objects.all()
-        for one in metrics.iterator():
-            state = "" if one.state == BlockState.KEPT else f"  {one.state}"
-            self.stdout.write(f"{one.ulid}  {one.tenant}  metrics  {one.size_bytes} B{state}")
+        for metric_block in metrics.iterator():
+            state = "" if metric_block.state == BlockState.KEPT else f"  {metric_block.state}"
+            self.stdout.write(
+                f"{metric_block.ulid}  {metric_block.tenant}  metrics  {metric_block.size_bytes} B{state}"
+            )
         self.stdout.write(f"{rows.count() + metrics.count()} blocks")
 
     def _rebuild(self) -> None:

@@ -90,12 +90,12 @@ class Command(BaseCommand):
 def _commands(differences: Sequence[RetentionDifference]) -> str:
     """Return the ``manage.py`` commands that restore the recorded retention settings, one command per line."""
     settings = []
-    for one in differences:
-        period_ns, rules = one.recorded.period_ns, one.recorded.rules
-        if period_ns != one.current.period_ns:
+    for difference in differences:
+        period_ns, rules = difference.recorded.period_ns, difference.recorded.rules
+        if period_ns != difference.current.period_ns:
             period = "default" if period_ns is None else format_duration(period_ns / 1e9)
-            settings.append((one.tenant, "retention-period", period))
-        if rules != one.current.rules:
-            settings.append((one.tenant, "retention-rules", "default" if rules is None else rules))
+            settings.append((difference.tenant, "retention-period", period))
+        if rules != difference.current.rules:
+            settings.append((difference.tenant, "retention-rules", "default" if rules is None else rules))
     lines = "".join(f"\n  phlareweb tenant set {shlex.join(words)}" for words in settings)
     return "\n".join(map(printable, lines.split("\n")))

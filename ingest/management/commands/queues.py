@@ -64,12 +64,14 @@ class Command(CommandWithExamples):
                 f"Redis {name} is not in PHLARE_QUEUE_REDIS_URLS of this command, so its queues are missing from "
                 "the output."
             )
-            for name in sorted({one.queue_redis for one in members} - everywhere.keys())
+            for name in sorted({member.queue_redis for member in members} - everywhere.keys())
         ]
         rows: list[tuple[str, ...]] = [("INGESTER", "PUSHES", "READS", "OLDEST PUSH", "IN THE RING", "REDIS")]
         for name, waiting in everywhere.items():
             try:
-                infos = waiting.infos({one.id for one in members if one.queue_redis == name} | waiting.instances())
+                infos = waiting.infos(
+                    {member.id for member in members if member.queue_redis == name} | waiting.instances()
+                )
             except QueuesUnreachableError as error:
                 problems.append(f"Redis {name} is unavailable: {error}")
                 continue

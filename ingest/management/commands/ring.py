@@ -216,7 +216,9 @@ class Command(BaseCommand):
             silence_ms=config.silence_ms,
             roster=loaded.roster,
         )
-        not_ready = {one.id: why_not_ready(_last_status(store.client, one.id)) for one in status.instances}
+        not_ready = {
+            instance.id: why_not_ready(_last_status(store.client, instance.id)) for instance in status.instances
+        }
         facts = _facts()
         verdict, risks = judge(facts), stop_risks(facts)
         if as_json:
@@ -271,14 +273,16 @@ def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:
 
 def _table(status: RingStatus, conditions_by_id: Mapping[str, Condition]) -> list[str]:
     """Format the ring as a summary line and a table of instances."""
-    healthy = sum(one.healthy and conditions_by_id.get(one.id) is not Condition.STALLED for one in status.instances)
+    healthy = sum(
+        instance.healthy and conditions_by_id.get(instance.id) is not Condition.STALLED for instance in status.instances
+    )
     headline = (
         f"Ring {status.name}: {healthy} of {status.member_count} instances healthy, "
         f"replication {status.replication_factor}, revision {status.revision}"
     )
     header = ("INSTANCE", "ZONE", "STATE", "HEARTBEAT", "TOKENS", "OWNS", "REGISTERED", "READ-ONLY", "ADDRESS")
     rows = [header, *(_cells(instance) for instance in status.instances)]
-    rows += [(one.id, one.zone or "-", ABSENT, *["-"] * (len(header) - 3)) for one in status.absent]
+    rows += [(instance.id, instance.zone or "-", ABSENT, *["-"] * (len(header) - 3)) for instance in status.absent]
     widths = [max(len(row[column]) for row in rows) for column in range(len(header))]
     lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     return [headline, *lines]

@@ -98,7 +98,7 @@ class Command(CommandWithExamples):
             raise CommandError(f"{file}: {text.message}")
         groups = parse_file(text)
         rules = sum(len(group.rules) for group in groups)
-        stored = [one.group for one in groups_of((tenant,), namespace)]
+        stored = [stored_group.group for stored_group in groups_of((tenant,), namespace)]
         needs_confirmation = settings.INGEST.confirm_empty_rules and not is_confirmed
         if not rules and needs_confirmation and (lost := sum(len(group.rules) for group in stored)):
             _confirm(f"{file} has no rules: loading it deletes {counted(lost, 'rule')} of the namespace {namespace}.")
@@ -138,7 +138,7 @@ def _confirm(warning: str) -> None:
 
 def _describe_receiver(record: ReceiverState) -> str:
     """Describe a receiver's state and the time of its last notification."""
-    state, message = record.state({one.tenant for one in record.refused})
+    state, message = record.state({rejection.tenant for rejection in record.refused})
     notified = (
         f"{datetime.fromtimestamp(record.told_ms / 1000, UTC):%Y-%m-%d %H:%M:%S} UTC" if record.told_ms else "never"
     )

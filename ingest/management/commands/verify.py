@@ -56,12 +56,17 @@ class Command(BaseCommand):
                 f"The verification could not be completed: {printable(str(error))}", returncode=_NOT_DONE
             ) from error
         report_damage(
-            {one.folder: one.detail for one in found if one.kind in (BlockProblemKind.LOST, BlockProblemKind.DAMAGED)}
+            {
+                problem.folder: problem.detail
+                for problem in found
+                if problem.kind in (BlockProblemKind.LOST, BlockProblemKind.DAMAGED)
+            }
         )
         looked = verifier.looked
         if options["json"]:
             rows = [
-                {"kind": one.kind, "folder": one.folder, "detail": one.detail, "advice": one.advice} for one in found
+                {"kind": problem.kind, "folder": problem.folder, "detail": problem.detail, "advice": problem.advice}
+                for problem in found
             ]
             self.stdout.write(json_text({"blocks": looked.blocks, "bytes": looked.size_bytes, "findings": rows}))
         else:

@@ -75,11 +75,13 @@ class CallerFinder:
         """Return one stack for each Python caller of a native thread. Without a caller, return only ``[native
         threads]``.
         """
-        callers = [one for one in candidates if self._is_caller(one)]
+        callers = [caller for caller in candidates if self._is_caller(caller)]
         if not callers:
             return [_UNATTRIBUTED_NATIVE]
-        recent = [one for one in callers if one.idle_ns < _LONG_IDLE_NS] or [min(callers, key=lambda one: one.idle_ns)]
-        return [((NATIVE_THREADS, *one.key[0]), one.key[1]) for one in recent]
+        recent = [caller for caller in callers if caller.idle_ns < _LONG_IDLE_NS] or [
+            min(callers, key=lambda caller: caller.idle_ns)
+        ]
+        return [((NATIVE_THREADS, *caller.key[0]), caller.key[1]) for caller in recent]
 
     def _is_caller(self, candidate: PossibleCaller) -> bool:
         line = candidate.key[0][0]

@@ -166,8 +166,12 @@ class CallLedger:
         """Give the calls that are still running their latest name. ``unfinished`` is the result of :meth:`preview`."""
         self._intervals += 1
         if names := {call: self.name_of(call) for call in unfinished if call not in self._ended}:
-            for one in (interval, *later):
-                names |= {_call_of(row): _name_of(row) for row in (*one.queries, *one.events) if _call_of(row) in names}
+            for pending in (interval, *later):
+                names |= {
+                    _call_of(row): _name_of(row)
+                    for row in (*pending.queries, *pending.events)
+                    if _call_of(row) in names
+                }
             self._names.update(names)
             self._running |= dict.fromkeys(names, self._intervals)
 

@@ -265,4 +265,4 @@ def _string(data: bytes, character_size: int) -> str:
     if character_size not in (2, 4):
         return data.decode("latin-1")
     points = memoryview(data).cast("H" if character_size == 2 else "I").tolist()
-    return "".join([chr(one) if one < 0xD800 or 0xDFFF < one <= 0x10FFFF else "\ufffd" for one in points])
+    return "".join([chr(point) if point < 0xD800 or 0xDFFF < point <= 0x10FFFF else "\ufffd" for point in points])

@@ -44,7 +44,7 @@ class ExemplarSelector:
 
     def offer_slow(self, call: Exemplar) -> None:
         """Retain a call if it is among the slowest of its handler."""
-        slowest = sorted([*self._slowest[call.labels], call], key=lambda one: -one.duration_ns)
+        slowest = sorted([*self._slowest[call.labels], call], key=lambda exemplar: -exemplar.duration_ns)
         self._slowest[call.labels] = slowest[:MAX_EXEMPLARS_PER_HANDLER]
 
     def offer_failed(self, call: Exemplar) -> None:

@@ -44,13 +44,13 @@ def aligned(series: Sequence[tuple[LabelPairs, ProcessProfile]]) -> list[tuple[L
     """
     starts: dict[LabelPairs, int] = {}
     ends: dict[LabelPairs, int] = {}
-    for labels, one in series:
-        if not one.schema.is_gauge:
-            starts[labels] = min(starts.get(labels, one.start_ns), one.start_ns)
-            ends[labels] = max(ends.get(labels, one.end_ns), one.end_ns)
+    for labels, profile in series:
+        if not profile.schema.is_gauge:
+            starts[labels] = min(starts.get(labels, profile.start_ns), profile.start_ns)
+            ends[labels] = max(ends.get(labels, profile.end_ns), profile.end_ns)
     return [
-        (labels, one if one.schema.is_gauge else one._replace(start_ns=starts[labels], end_ns=ends[labels]))
-        for labels, one in series
+        (labels, profile if profile.schema.is_gauge else profile._replace(start_ns=starts[labels], end_ns=ends[labels]))
+        for labels, profile in series
     ]
 
 

@@ -263,12 +263,21 @@ class ProcessTable:
             families[process.message.origin_pid].append(process)
         now_ns = time.monotonic_ns()
         for family in (families[origin] for origin in {process.message.origin_pid for process in wanted}):
-            for process, gauges in zip(family, memory_gauges([(one.memory, one.heap) for one in family]), strict=True):
+            for process, gauges in zip(
+                family, memory_gauges([(member.memory, member.heap) for member in family]), strict=True
+            ):
                 if process in wanted:
                     # The server would take overlapping snapshots for those of two processes.
                     start_ns = max(now_ns - _SNAPSHOT_NS, process.first_seen_ns, process.snapshot_ns)
                     process.snapshot_ns = now_ns
-                    yield process, [ProcessProfile(kind, start_ns, now_ns, one) for kind, one in gauges.items() if one]
+                    yield (
+                        process,
+                        [
+                            ProcessProfile(kind, start_ns, now_ns, samples)
+                            for kind, samples in gauges.items()
+                            if samples
+                        ],
+                    )
 
     def _add(self, message: ProcessMessage, source: SourceRequest) -> ProfiledProcess:
         ancestor = self._profiled_ancestor(message)

@@ -52,7 +52,7 @@ class UploadQueue:
             dropped_before = self.dropped
             self._requests.append(_Request(body))
             self._pacer.add_request()
-            while len(self._requests) > MAX_REQUESTS or sum(len(one.body) for one in self._requests) > MAX_BYTES:
+            while len(self._requests) > MAX_REQUESTS or sum(len(queued.body) for queued in self._requests) > MAX_BYTES:
                 self._requests.popleft()
                 self.dropped += 1
             self._changed.notify_all()
@@ -89,7 +89,7 @@ class UploadQueue:
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._requests)
-                request = min(self._requests, key=lambda one: max(one.failures, _QUIET_ATTEMPTS - 1))
+                request = min(self._requests, key=lambda queued: max(queued.failures, _QUIET_ATTEMPTS - 1))
                 self._attempt_start = started = time.monotonic()
                 self._pacer.start_attempt()
             error = self._attempt(request.body)

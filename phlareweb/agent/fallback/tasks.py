@@ -96,15 +96,15 @@ class TaskSampler:
             for ranked in by_call.values():
                 best = max(rank for rank, _, _ in ranked)
                 chosen = [(stack, labels) for rank, stack, labels in ranked if rank == best]
-                self._samples.extend([(*one, elapsed_ns * step // len(chosen), step) for one in chosen])
+                self._samples.extend([(*sample, elapsed_ns * step // len(chosen), step) for sample in chosen])
 
     def _waits_for_tasks(self, task: Any) -> bool:
         """Return whether a task awaits another task, or the result of ``gather`` or ``shield``."""
         future: Any = getattr(task, "_fut_waiter", None)
         if type(future) is not self._loops.asyncio.Future:
             return isinstance(future, self._loops.asyncio.Future)
-        callbacks = (one for one, _ in future._callbacks or () if type(one) is FunctionType)
-        return any(one.__qualname__.startswith("shield.") for one in callbacks)
+        callbacks = (callback for callback, _ in future._callbacks or () if type(callback) is FunctionType)
+        return any(callback.__qualname__.startswith("shield.") for callback in callbacks)
 
     def _subset(self, tasks: list[Any]) -> tuple[list[Any], int]:
         step = len(tasks) // _MAX_TASKS + 1
@@ -113,7 +113,7 @@ class TaskSampler:
 
 def _context_of(task: Any) -> Context:
     # Python 3.11 has no Task.get_context.
-    return next((one for one in gc.get_referents(task) if type(one) is Context), None) or Context()
+    return next((referent for referent in gc.get_referents(task) if type(referent) is Context), None) or Context()
 
 
 def _awaiting_frames(awaited: Any) -> Iterator[FrameType]:

@@ -67,8 +67,8 @@ class ThreadSampler:
         self._threads: dict[int, _Thread] = {}  #: by the kernel's id
         self._sampled_at_ns = now_ns()
         self._explained_ns = clock_ns(time.CLOCK_PROCESS_CPUTIME_ID)
-        for one in threading.enumerate():
-            self._add(one.native_id or 0, one.ident or 0, thread_label(one))
+        for thread in threading.enumerate():
+            self._add(thread.native_id or 0, thread.ident or 0, thread_label(thread))
         # In a fork, `threading` may have the id of the parent's thread. Under gevent, it has that of a greenlet.
         self.register("MainThread").ident = self._get_ident()
         self.note_labels()

@@ -50,7 +50,7 @@ def _hook_dispatcher(profiler: ProcessProfiler, module: Any) -> None:
     def enter_mount(dispatcher: Any, environ: Any) -> None:
         if running := running_request():
             path = environ.get("PATH_INFO", "") + "/"
-            running.enter_mount(max((one for one in dispatcher.mounts if path.startswith(f"{one}/")), default=""))
+            running.enter_mount(max((mount for mount in dispatcher.mounts if path.startswith(f"{mount}/")), default=""))
 
     dispatch = wrapper(module.DispatcherMiddleware.__call__, before=enter_mount)
     module.DispatcherMiddleware.__call__ = wsgi_boundary(profiler, dispatch)

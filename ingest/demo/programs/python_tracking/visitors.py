@@ -38,7 +38,7 @@ def visit(port: int, request: str) -> None:
 
 def main(port: int, seconds: float) -> None:
     rng, started, due = random.Random(17), time.monotonic(), 0.0
-    requests = (one for _ in count() for one in rng.sample(list(MIX), sum(MIX.values()), counts=MIX.values()))
+    requests = (request for _ in count() for request in rng.sample(list(MIX), sum(MIX.values()), counts=MIX.values()))
     with ThreadPoolExecutor(8) as pool:
         for number in count(1):
             if due >= seconds:

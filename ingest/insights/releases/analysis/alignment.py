@@ -30,7 +30,7 @@ _LINKS: Final = frozenset({"[child task]", "[worker thread]"})
 
 def aligned(left: StackProfile, right: StackProfile) -> tuple[StackProfile, StackProfile]:
     """Return two profiles by name in the form that both profilers could have recorded. Totals do not change."""
-    was, now = (set(function_names(one.symbols)) for one in (left, right))
+    was, now = (set(function_names(profile.symbols)) for profile in (left, right))
     dropped = {*filter(_WRAPPER.match, was | now), *_template_frames(was, now), *_template_frames(now, was)}
     if dropped:
         left, right = _without(left, dropped), _without(right, dropped)

@@ -58,15 +58,15 @@ def with_new_work(
     proposal: Proposal, read: StackReader, stack_ns: WeightReader, spread: Callable[[Handler, str], WorkSpread]
 ) -> Proposal:
     """Add the suspects whose stacks show new work to the changes. ``spread`` says where a function ran."""
-    changes = {one.handler: one for one in proposal.comparison.changes or ()}
-    for one in proposal.suspects:
-        before, after = read(one.handler, Measure.CPU)
-        cause = new_work(one, before, after, stack_ns)
-        if cause is not None and spread(one.handler, cause.site.function).is_general:
-            sizes = {**changes.get(one.handler, one).sizes, **one.sizes}
-            changes[one.handler] = replace(one, sizes=sizes, causes={Measure.CPU: cause})
+    changes = {proposed.handler: proposed for proposed in proposal.comparison.changes or ()}
+    for suspect in proposal.suspects:
+        before, after = read(suspect.handler, Measure.CPU)
+        cause = new_work(suspect, before, after, stack_ns)
+        if cause is not None and spread(suspect.handler, cause.site.function).is_general:
+            sizes = {**changes.get(suspect.handler, suspect).sizes, **suspect.sizes}
+            changes[suspect.handler] = replace(suspect, sizes=sizes, causes={Measure.CPU: cause})
             proposal = replace(proposal, comparison=replace(proposal.comparison, changes=tuple(changes.values())))
-            if one.handler == WHOLE_SERVICE:
+            if suspect.handler == WHOLE_SERVICE:
                 break
     return proposal
 
@@ -87,14 +87,14 @@ def confirmed(
     found: list[HandlerChange] = []
     traced, limits, skipped = 0, proposal.comparison.limits, proposal.comparison.not_compared
     discounted: list[DiscountedChange] = []
-    for one in sorted(_worst_first(proposal.comparison.changes), key=_tracing_order):
-        sign, change = one.signs.get(Measure.DURATION, 0), None
-        host_factor = max(1.0, proposal.host_factors.get(one.handler, 1.0) ** sign)
-        if sign and _stands_out(one, sign, host_factor) and not _is_sum_of(one, found):
+    for proposed in sorted(_worst_first(proposal.comparison.changes), key=_tracing_order):
+        sign, change = proposed.signs.get(Measure.DURATION, 0), None
+        host_factor = max(1.0, proposal.host_factors.get(proposed.handler, 1.0) ** sign)
+        if sign and _stands_out(proposed, sign, host_factor) and not _is_sum_of(proposed, found):
             traced += 1
-            has_budget = traced <= _MAX_TRACED or one.handler == WHOLE_SERVICE
+            has_budget = traced <= _MAX_TRACED or proposed.handler == WHOLE_SERVICE
             change = _with_duration(
-                one,
+                proposed,
                 sign,
                 host_factor,
                 read if has_budget else lambda *_: ({}, {}),
@@ -102,16 +102,21 @@ def confirmed(
                 stack_ns,
                 have_moved_waits(),
             )
-            if sign > 0 and one.handler == WHOLE_SERVICE and (change is None or _repeats_wait(change, found, read)):
+            if (
+                sign > 0
+                and proposed.handler == WHOLE_SERVICE
+                and (change is None or _repeats_wait(change, found, read))
+            ):
                 change, limits = None, (*limits, _BUSY_HOST.format(proposal.duration_factor))
-            elif change is None and _is_only_much_longer(one, host_factor):
-                skipped = (*skipped, UncomparedHandler(one.handler, _UNEXPLAINED))
-        if sign > 0 and change is None and one.handler != WHOLE_SERVICE:
-            discounted += _discounted(one, host_factor)
+            elif change is None and _is_only_much_longer(proposed, host_factor):
+                skipped = (*skipped, UncomparedHandler(proposed.handler, _UNEXPLAINED))
+        if sign > 0 and change is None and proposed.handler != WHOLE_SERVICE:
+            discounted += _discounted(proposed, host_factor)
         found.append(
-            change or replace(one, sizes={name: size for name, size in one.sizes.items() if name not in _TIMES})
+            change
+            or replace(proposed, sizes={name: size for name, size in proposed.sizes.items() if name not in _TIMES})
         )
-    changes = _worst_first([one for one in found if one.sizes])
+    changes = _worst_first([candidate for candidate in found if candidate.sizes])
     return replace(
         proposal.comparison, changes=changes, not_compared=skipped, limits=limits, discounted=tuple(discounted)
     )
@@ -130,22 +135,25 @@ def with_causes(
         for change in first
     ]
     traced = [_with_destination(change, read) for change in traced]
-    is_even = any(one.handler == WHOLE_SERVICE and one.signs.get(Measure.CPU) == 1 and not one.causes for one in traced)
+    is_even = any(
+        change.handler == WHOLE_SERVICE and change.signs.get(Measure.CPU) == 1 and not change.causes
+        for change in traced
+    )
     limits = (_EVEN_RISE, *comparison.limits) if is_even else comparison.limits
     return replace(comparison, changes=(*traced, *rest), limits=limits)
 
 
-def _tracing_order(one: HandlerChange) -> tuple[bool, bool]:
+def _tracing_order(change: HandlerChange) -> tuple[bool, bool]:
     """The whole service depends on the verdicts on its handlers, and rare ones must not use up ``_MAX_TRACED``."""
-    return one.handler == WHOLE_SERVICE, min(one.left.calls, one.right.calls) < MIN_CALLS
+    return change.handler == WHOLE_SERVICE, min(change.left.calls, change.right.calls) < MIN_CALLS
 
 
-def _discounted(one: HandlerChange, host_factor: float) -> Iterator[DiscountedChange]:
+def _discounted(change: HandlerChange, host_factor: float) -> Iterator[DiscountedChange]:
     """Yield a significant increase in duration that was put down to the host, if it is large."""
-    before, after = (side.mean(Measure.DURATION) for side in (one.left, one.right))
+    before, after = (side.mean(Measure.DURATION) for side in (change.left, change.right))
     if after >= CLEAR_FACTOR * before:
         reason = _LIKE_OTHERS if host_factor >= 1 + MIN_CHANGE else _NO_LONGER_WAIT
-        yield DiscountedChange(one.handler, Measure.DURATION, before, after, reason)
+        yield DiscountedChange(change.handler, Measure.DURATION, before, after, reason)
 
 
 def _with_destination(change: HandlerChange, read: StackReader) -> HandlerChange:
@@ -156,9 +164,9 @@ def _with_destination(change: HandlerChange, read: StackReader) -> HandlerChange
     return replace(change, slower_destination=slower_destination(added_ns, calls, times))
 
 
-def _stands_out(one: HandlerChange, sign: int, host_factor: float) -> bool:
+def _stands_out(change: HandlerChange, sign: int, host_factor: float) -> bool:
     """Return whether a handler's duration changed clearly more than the durations of the other handlers."""
-    short, long = (one.left, one.right)[::sign]
+    short, long = (change.left, change.right)[::sign]
     pairs = (short.mean(Measure.DURATION), long.mean(Measure.DURATION)), (short.median_ns, long.median_ns)
     return has_longer_tail(short, long, host_factor) or any(
         before and after and after - host_factor * before >= max(MIN_DURATION_NS, MIN_CHANGE * host_factor * before)
@@ -186,7 +194,7 @@ def _repeats_wait(service: HandlerChange, others: Sequence[HandlerChange], read:
         _, wall = read(one.handler, Measure.DURATION)
         return one.right.calls * sum(ns for path, ns in wall.items() if path.own == cause.site)
 
-    reported_ns = sum(wait_ns(one) for one in others if one.causes.get(Measure.DURATION) == cause)
+    reported_ns = sum(wait_ns(other) for other in others if other.causes.get(Measure.DURATION) == cause)
     return reported_ns >= REPORTED_WAIT_FRACTION * wait_ns(service)
 
 
