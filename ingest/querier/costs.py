@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import Any, Final, Literal
 
 import pyarrow as pa
@@ -92,9 +93,9 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
     may_be_sampled = not types.value or not {CALLS, CPU_SURPLUS}.isdisjoint(types.value)
     reads: dict[tuple[Selection, CostFilter], QueryResult[tuple[CostsReply, ...]]] = {}
 
+    @cache
     def stored(of_type: Selection, view: CostFilter) -> Costs:
-        if (of_type, view) not in reads:
-            reads[of_type, view] = querier.costs(of_type, view)
+        reads[of_type, view] = querier.costs(of_type, view)
         return added(decode_costs(reply.table) for reply in reads[of_type, view].value)
 
     def costs(of_type: Selection, view: CostFilter) -> Costs:
