@@ -9,6 +9,7 @@ import pytest
 from ingest.querier.ports import BUCKET
 from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import MissingSource
+from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.time_units import NS_PER_DAY
 from tests.support.querying.compacting_cluster import OWNERS, CompactingCluster, profile
 
@@ -87,3 +88,18 @@ def test_the_blocks_of_a_repair_that_ends_between_two_queries_are_found(cluster:
         cluster.ring = without_c
         counted, result = cluster.read(0, END_NS)
     assert (counted, result.sources.complete) == (BOTH | {"p3": 1}, True)
+
+
+def test_a_response_outlasts_the_deletion_of_the_blocks_that_it_has_listed(
+    cluster: CompactingCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def read_slice(request: ReadRequest) -> ReadReply:
+        missing = [f"{block.part_id} is missing" for block in request.blocks if block.part_id in cluster.replaced]
+        return ReadReply(damaged=missing) if missing else CompactingCluster.read_slice(cluster, request)
+
+    monkeypatch.setattr(cluster, "read_slice", read_slice)
+    with sharing_reads():
+        cluster.read(0, END_NS)
+        cluster.compact(set(cluster.kept), END_NS)
+        counted, result = cluster.read(0, END_NS)
+    assert (counted, result.sources.complete) == (BOTH, True)
