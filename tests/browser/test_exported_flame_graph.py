@@ -81,7 +81,7 @@ def test_the_report_of_a_run_has_its_table_and_graphs_and_executes_no_name(page:
     show(page, tmp_path, "run.html", report.page(tag, cpu, 0))
 
     expect(page.locator("h1")).to_have_text(tag)
-    expect(page.locator("tr").first).to_have_text(f"3 swait('{tag}'){tag} (job.py:1)waiting 3 s")
+    expect(page.locator("tr").first).to_have_text(f"3 swait('{tag}'){tag} (job.py:1): waiting 3 s")
     page.get_by_role("searchbox").fill("(job.py:1)")
     expect(page.locator("#found")).to_contain_text("1 function")
     page.get_by_role("combobox").select_option("CPU time")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -48,6 +49,8 @@ _MIN_PART_SHARE: Final = 0.001
 _MAX_ROWS: Final = 20
 #: Only this many of a line's costs decide its library call, because each needs a stack.
 _MAX_FOLLOWED_COSTS: Final = 16
+#: A private or nested function, such as the wrapper of a decorator. Its name is not the one that the line has used.
+_INTERNAL_FUNCTION: Final = re.compile(r"<|(?:^|\.)_(?!_\w+__$)")
 #: A line is listed if it has this share of either column.
 _MIN_SHARE: Final = 0.005
 #: Only the largest lines of a function are paired, because the effort is quadratic.
@@ -196,12 +199,12 @@ def is_own_work(leaf: LineRow, row: LineRow) -> bool:
 
 
 def _library_call(cost: StackCost) -> str:
-    """Return the outermost function that a cost's line has called. The wrappers of decorators are skipped."""
+    """Return the outermost public function that a cost's line has called."""
     inside = list(takewhile(lambda frame: frame.statement != cost.line, cost.stack()))[::-1]
     called = [frame for frame in inside if frame.line and not frame.is_in_profiler]
     if called and called[0].file.startswith(IMPORTER_FILES):
         return next((frame.qualified_name for frame in called if frame.function == MODULE), "import ...")
-    named = [frame for frame in called if "<" not in frame.function] or called
+    named = [frame for frame in called if not _INTERNAL_FUNCTION.search(frame.function)] or called
     return named[0].qualified_name if named else ""
 
 

@@ -116,7 +116,14 @@ def caller_totals(parts: Iterable[WeightedStacks]) -> dict[tuple[CallSite, ...],
     totals: dict[tuple[CallSite, ...], float] = defaultdict(float)
     for part in parts:
         own, inverse = np.unique(part.index.own[part.leaves], return_inverse=True)
-        for callers, value in zip(part.index.callers(own), np.bincount(inverse, part.values).tolist(), strict=True):
+        columns = (
+            node_sites(part.index.symbols, own),
+            part.index.callers(own),
+            np.bincount(inverse, part.values).tolist(),
+        )
+        for site, callers, value in zip(*columns, strict=True):
+            if site != site.statement:  # a comprehension or lambda is not called from its own line, but a part of it
+                callers = tuple(caller for caller in callers if caller.statement != site.statement)
             totals[callers] += value
     return totals
 

@@ -121,3 +121,4 @@ def test_the_summary_agrees_with_the_server(tmp_path: Path, seed: int) -> None:
             figures = call_figures(document["calls"], None).partition(", queries")[0]
             [local] = [rows for heading, rows in tables.items() if heading.startswith(f"{title}: {figures}")]
             assert comparable(local) == comparable(rows) != []
+            assert not [caller for line in document["lines"] for caller in line["callers"] if ":10)" in caller["name"]]

@@ -66,7 +66,7 @@ manager, client = start_new_kernel(stderr=open("/dev/null", "w"))
 for cell in [
     "import time\\ndef score():\\n    while time.thread_time() < end: sum(n * n for n in range(20_000))",
     "end = time.thread_time() + 0.5\\nscore()",
-    "first = 1\\nsecond = 2\\ntime.sleep(2)  # a private remark",
+    "time.sleep(0.5)\\n" * 4 + "time.sleep(1)  # a private remark",
 ]:
     assert client.execute_interactive(cell)["content"]["status"] == "ok"
 client.stop_channels()
@@ -227,7 +227,8 @@ def test_a_notebook_shows_its_cells_and_uploads_their_text_only_on_request(
     lines = launcher.run(NOTEBOOK, "--url", receiver.url, *options).lines
 
     texts = {row.place: row.below[:1] for row in rows_of(lines, "3 notebook cells took")}
-    assert texts["<module> (In[3]:3)"] == ["| time.sleep(2)  # a private remark"]
+    assert [texts[f"<module> (In[3]:{line})"] for line in range(1, 5)] == [["| time.sleep(0.5)"]] * 4
+    assert texts["<module> (In[3]:5)"] == ["| time.sleep(1)  # a private remark"]
     assert texts["score (In[1]:3)"][0].startswith("| while time.thread_time()")
     wait_for(lambda: receiver.total("calls", task="notebook cell") == 3, 30, "the cells arrive")
     assert any("a private remark" in text for text in receiver.texts) == bool(options)

@@ -55,7 +55,7 @@ def test_an_import_is_named_and_its_inner_functions_are_not() -> None:
 
 def test_the_library_call_is_the_public_function_in_which_the_line_spends_most() -> None:
     line, wrapper = ("load", "/app/job.py", 7), ("timed.<locals>.wrapper", f"{LIBRARY}httpx/_utils.py", 3)
-    call = (("Client.get", f"{LIBRARY}httpx/_client.py", 900), wrapper, line)
+    call = (("Client.get", f"{LIBRARY}httpx/_client.py", 900), ("_retry", wrapper[1], 9), wrapper, line)
     wall = {((name, "/usr/lib/python3.12/ssl.py", 5), *call): 2 * SECOND for name in ("read", "write")}
     assert summary_of(wall | {(line,): 3 * SECOND})[1:] == [
         "      in httpx.Client.get",
