@@ -69,7 +69,8 @@ def folder(tmp_path: Path) -> Path:
     (tmp_path / "cpu.pb.gz").write_bytes(go_cpu.restamped(0))
     recording = JFR.read_bytes()
     (tmp_path / "recording.jfr").write_bytes(gzip.decompress(recording) if JFR.suffix == ".gz" else recording)
-    (tmp_path / "app.py").write_text("print(sum(range(10**7)))\n", encoding="utf-8")
+    for script in ("app.py", "job.py"):
+        (tmp_path / script).write_text("print(sum(range(10**7)))\n", encoding="utf-8")
     (tmp_path / "app.collapsed").write_text("main;serve;query 30\nmain;idle 5\n", encoding="utf-8")
     return tmp_path
 

@@ -1,7 +1,7 @@
 """Follows the tutorial: saves its files and runs its commands verbatim.
 
-The shared cluster stands in for the first block, which installs the package and starts a server;
-tests/integration/package covers that.
+The shared cluster stands in for the blocks that install the package and start a server;
+tests/integration/package covers those.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.agent.terminal import run_in_terminal
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -24,7 +25,7 @@ TUTORIAL = (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
 def test_the_tutorial_finds_a_slow_line_and_one_that_hangs(shared_cluster: Cluster, tmp_path: Path) -> None:
     for name, code in re.findall(r"as `(\S+)`:\n\n```python\n(.*?)```", TUTORIAL, re.DOTALL):
         (tmp_path / name).write_text(code, encoding="utf-8")
-    _install, first_release, slower_release, gate, repair, hang, deaths = re.findall(
+    _install, script, _server, first_release, slower_release, gate, repair, hang, deaths = re.findall(
         r"```sh\n(.*?)```", TUTORIAL, re.DOTALL
     )
     (line,) = set(re.findall(r"shop\.py:\d+", TUTORIAL))
@@ -38,6 +39,11 @@ def test_the_tutorial_finds_a_slow_line_and_one_that_hangs(shared_cluster: Clust
         done = subprocess.run(["bash", "-euc", script], cwd=tmp_path, env=variables, capture_output=True, text=True)
         assert done.returncode == exit_code, script + done.stdout + done.stderr
         return done.stdout
+
+    shown = "\n".join(run_in_terminal(["bash", "-euc", script], variables, tmp_path).lines)
+    waiting, busy = re.findall(r"s (\w+ \(job\.py:\d+\)).*\n(.*)", TUTORIAL)
+    for place, text in (waiting, busy):
+        assert re.search(f"{re.escape(place)}.*\n{re.escape(text)}", shown), shown
 
     run(first_release)
     run(slower_release)
