@@ -10,6 +10,7 @@ request can be large if it lists individual rows.
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -254,9 +255,11 @@ class RedisSources(Sources, QuorumSources):
         replies: dict[str, ReadReply | str],
     ) -> None:
         waiting = set(fanout.labels)
+        waiting_by_source = Counter(map(_source_of, waiting))  # a long range has thousands of slices
         in_grace = False
         while waiting:
-            if not in_grace and replies and can_do_without({_source_of(label) for label in waiting}):
+            pending = {source for source, count in waiting_by_source.items() if count}
+            if not in_grace and replies and can_do_without(pending):
                 in_grace = True
                 until_seconds = min(until_seconds, time.monotonic() + GRACE_SECONDS)
             left_seconds = until_seconds - time.monotonic()
@@ -265,7 +268,9 @@ class RedisSources(Sources, QuorumSources):
             reply = self._next_reply(fanout, left_seconds)
             if reply is None:
                 return
-            waiting.discard(reply.source)
+            if reply.source in waiting:
+                waiting.remove(reply.source)
+                waiting_by_source[_source_of(reply.source)] -= 1
             current().add(fanout.blocks.get(reply.source, 0))
             replies[reply.source] = result = reply.error or decode_reply(reply.body)
             if fanout.slice_series and _source_of(reply.source) == BUCKET and isinstance(result, ReadReply):
