@@ -6,7 +6,8 @@ The profiler sends one stack per bucket, with the single frame ``<= N ns``. The 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -33,6 +34,15 @@ class DurationHistogram:
     """The durations of some calls."""
 
     buckets: Mapping[int, DurationBucket] = field(default_factory=dict)  #: by upper bound in ns; none is empty
+
+    @classmethod
+    def together(cls, histograms: Iterable[DurationHistogram]) -> DurationHistogram:
+        """Add up many histograms, without the copy that each ``+`` makes."""
+        by_bound: dict[int, list[DurationBucket]] = defaultdict(list)
+        for histogram in histograms:
+            for bound, bucket in histogram.buckets.items():
+                by_bound[bound].append(bucket)
+        return cls({bound: DurationBucket(*map(sum, zip(*own, strict=True))) for bound, own in by_bound.items()})
 
     def __add__(self, other: DurationHistogram) -> DurationHistogram:
         if not (self.buckets and other.buckets):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
@@ -47,6 +47,12 @@ class CallSummary:
         """Return the number of calls and the means. An unknown mean is None."""
         means = {info.json_name: self.mean_or_none(measure) for measure, info in MEASURE_TABLE.items()}
         return {"calls": self.calls, **means, "wait_ns": self.wait_ns}
+
+    @classmethod
+    def together(cls, summaries: Collection[CallSummary]) -> CallSummary:
+        """Like :func:`sum`, but faster for many histograms."""
+        plain = (cls(part.calls, part.measures, warm_up_calls=part.warm_up_calls) for part in summaries)
+        return replace(sum(plain, cls()), histogram=DurationHistogram.together(part.histogram for part in summaries))
 
     def __add__(self, other: CallSummary) -> CallSummary:
         measures = dict(self.measures)

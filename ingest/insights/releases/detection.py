@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import pairwise, takewhile
+from itertools import islice, pairwise, takewhile
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -92,11 +92,11 @@ def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
         def filled_it(other: _Run, run: _Run = run) -> bool:
             return other.value != run.value and other.end_ms > run.quiet_since_ms
 
-        oldest = next((earlier for earlier in runs[:at] if filled_it(earlier)), None)
+        oldest = next((earlier for earlier in islice(runs, at) if filled_it(earlier)), None)
         if oldest is not None and oldest.start_ms <= run.start_ms - quiet_ms:
             newest = next(runs[number] for number in range(at - 1, -1, -1) if filled_it(runs[number]))
             if newest.start_ms < initial_ms:
-                initial = takewhile(lambda span: span.start_ms < initial_ms, runs[:at])
+                initial = takewhile(lambda span: span.start_ms < initial_ms, islice(runs, at))
                 newest = max(filter(filled_it, initial), key=attrgetter("end_ms", "start_ms"))
             yield run, newest.value
 

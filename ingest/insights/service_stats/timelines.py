@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -71,11 +72,11 @@ class CallTimeline:
             self._sel, measures, by=reader.by_release, step_ms=grid.step_ms, only_latency=only_latency
         )
         self._summaries = reader.log.value(read)
-        #: The calls of all releases in each step of the grid.
-        self.steps = [CallSummary()] * grid.steps
+        by_step: dict[int, list[CallSummary]] = defaultdict(list)
         for (_, step), summary in self._summaries.items():
-            if step < grid.steps:
-                self.steps[step] += summary
+            by_step[step].append(summary)
+        #: The calls of all releases in each step of the grid.
+        self.steps = [CallSummary.together(by_step[step]) for step in range(grid.steps)]
 
     def summary(self, release: str) -> CallSummary:
         """Return the calls of a release, including those after the last whole step."""
