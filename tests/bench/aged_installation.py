@@ -105,13 +105,18 @@ def _written(content: PartContent, day: int, folder: Path) -> Block:
     """Write the content of the first day as a block of another day, with that day's releases."""
     start_ns = day * NS_PER_DAY
     series = tuple(
-        tuple((name, f"{day}.{value}" if name == "version" else value) for name, value in labels)
+        tuple((name, _release_of(day, value) if name == "version" else value) for name, value in labels)
         for labels in content.series
     )
     fingerprints = np.array(list(map(fingerprint, series)), np.uint64)
     moved = replace(content, series=series, fingerprints=fingerprints, time_ns=content.time_ns + start_ns)
     identity = BlockIdentity(_new_ulid(start_ns), DEFAULT_TENANT, COMPACTED, start_ns, 3, (_new_ulid(start_ns),))
     return Block(folder / identity.ulid, write_block(moved, identity, folder))
+
+
+def _release_of(day: int, release: str) -> str:
+    """Name a release after its day. Those of sums already have the first day, and must match those of profiles."""
+    return f"{day}.{release.removeprefix('0.')}"
 
 
 def _fillers(template: BlockMeta, day: int) -> Iterator[BlockMeta]:
