@@ -3,6 +3,9 @@
 Both run ``up`` at the same time, each on its own PostgreSQL, and on SeaweedFS with 20 ms added to each request. They
 are idle for five minutes, and then get the uploads of two workers for five minutes, which a database failover loses.
 It needs PostgreSQL and ``weed``. Fabricating the year takes several minutes, so ``--data`` retains it.
+
+The pages of a week, 30 days and the whole year come last, or alone with ``--ranges``. A *cold* view is the first of its
+range after a start, and downloads the sums. A *warm* one follows views of the same page, with another range and steps.
 """
 
 from __future__ import annotations
@@ -46,6 +49,8 @@ _LATENCY_SECONDS = 0.02
 _WORKERS = 2
 _VIEWS = ("home", "service", "endpoint")
 _REPEATS = sized(9, 1)
+#: The days of each long range, and the goal for its warm pages relative to those of the first.
+_RANGES = {"a week": (sized(7, 1), ""), "30 days": (sized(30, 2), "<= 2"), "a year": (_DAYS["year-old"], "<= 5")}
 _RECOVERY_LIMIT_SECONDS = 120
 #: Amazon S3's prices in US dollars per million requests.
 _PRICES = {"PUT": 5.0, "POST": 5.0, "LIST": 5.0, "GET": 0.4, "HEAD": 0.4, "DELETE": 0.0}
@@ -180,7 +185,7 @@ def send_load(installations: Mapping[str, Installation], uploads: Sequence[Uploa
 
 
 def measure_pages(installations: Mapping[str, Installation]) -> None:
-    """Show the CPU time of the server for the pages of the last hour, and for two pages of the whole year."""
+    """Show the CPU time of the server for the pages of the last hour."""
     for name in _VIEWS:
         turns = [
             {age: installation.server.view(name, 3600 + turn, 0) for age, installation in installations.items()}
@@ -188,18 +193,41 @@ def measure_pages(installations: Mapping[str, Installation]) -> None:
         ]
         medians = {age: median(turn[age] for turn in turns[1:]) for age in installations}
         compare(f"{name}, last hour", "CPU s", medians, "<= 1.2")
-    server, year = installations["year-old"].server, f"from=now-{_DAYS['year-old']}d"
-    for name, path in {
-        "list of services": f"/overview?{year}",
-        "service": f"/service?{year}&service={SERVICE}",
-    }.items():
-        began = time.monotonic()
-        try:
-            cpu_seconds, problem = server.query(path), ""
-        except AssertionError as error:
-            cpu_seconds, problem = 0.0, str(error)[-300:]
-        note = problem or f"{time.monotonic() - began:.1f} s, of which {cpu_seconds:.1f} s of CPU time"
-        show(f"{name}, whole year: works", not problem, "", ">= 1", note)
+
+
+def measure_cold_ranges(server: Server, name: str) -> None:
+    """Show the CPU time of one page for each long range, after a restart."""
+    for title, (days, _) in _RANGES.items():
+        server.kill_everything()
+        server.start()
+        with server.halted("beat"):
+            server.view(name, 3600, 1)  # loads the code
+            began = time.monotonic()
+            cpu_seconds = server.view(name, days * 86_400, 1)
+        show(f"{name}, {title}, cold", cpu_seconds, "CPU s", note=f"{time.monotonic() - began:.1f} s elapsed")
+
+
+def measure_warm_ranges(server: Server, name: str) -> None:
+    """Show the CPU time of one page for each long range, and its ratio to the first. The ranges take turns."""
+    with server.halted("beat"):
+        turns = [
+            [server.view(name, days * 86_400 - turn * 3600, 1) for days, _ in _RANGES.values()]
+            for turn in range(1 + _REPEATS)
+        ]
+    medians = list(map(median, zip(*turns[1:], strict=True)))
+    for (title, (_, goal)), cpu_seconds in zip(_RANGES.items(), medians, strict=True):
+        show(f"{name}, {title}, warm", cpu_seconds, "CPU s")
+        if goal:
+            show(f"{name}, {title}, warm: relative to a week", cpu_seconds / medians[0], "x", goal)
+
+
+def measure_ranges(installation: Installation, uploads: Sequence[Upload]) -> None:
+    # The current release needs calls, or the pages would have no tables.
+    for service, (turn, upload) in product(SERVICES, enumerate(reversed(uploads), 1)):
+        installation.push(upload, 0, time.time_ns() - turn * UPLOAD_SECONDS * 10**9, service)
+    for name in _VIEWS:
+        measure_cold_ranges(installation.server, name)
+        measure_warm_ranges(installation.server, name)
 
 
 def measure_failover(installations: Mapping[str, Installation]) -> None:
@@ -228,11 +256,22 @@ def measure(installations: Mapping[str, Installation], uploads: Sequence[Upload]
     measure_failover(installations)
 
 
+def measure_ages(folder: Path, store: S3Server, uploads: Sequence[Upload], checkout: Path | None) -> None:
+    with ExitStack() as stack:
+        installations, starts = {}, {}
+        for age in _DAYS:
+            installations[age] = stack.enter_context(running(folder, store, age, checkout))
+            starts[age] = installations[age].cpu_seconds()
+        compare("start", "CPU s", starts, "<= 1.2")
+        measure(installations, uploads)
+
+
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(prog="bench year", description=__doc__)
     parser.add_argument("--data", type=Path, help="folder in which the installations stay for the next run")
     parser.add_argument("--checkout", type=Path, help="measure this checkout, with its .venv")
+    parser.add_argument("--ranges", action="store_true", help="measure only the pages of long ranges")
     options = parser.parse_args()
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
     with ExitStack() as stack:
@@ -247,12 +286,10 @@ def main() -> None:
         stack.callback(store.stop)
         store.start()
         fabricate(folder, store, filer_url, uploads)
-        installations, starts = {}, {}
-        for age in _DAYS:
-            installations[age] = stack.enter_context(running(folder, store, age, options.checkout))
-            starts[age] = installations[age].cpu_seconds()
-        compare("start", "CPU s", starts, "<= 1.2")
-        measure(installations, uploads)
+        if not options.ranges:
+            measure_ages(folder, store, uploads, options.checkout)
+        with running(folder, store, "year-old", options.checkout) as installation:
+            measure_ranges(installation, uploads)
 
 
 if __name__ == "__main__":
