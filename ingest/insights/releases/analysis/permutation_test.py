@@ -24,6 +24,8 @@ from ingest.insights.releases.analysis.thresholds import MIN_SPREAD
 _MAX_PERMUTATIONS: Final = 2000
 #: Replaces a denominator of 0. The unit is one average observation.
 _NOTHING: Final = 1e-9
+#: Values that differ by this fraction count as equal.
+_ROUNDING: Final = 1e-9
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,13 +86,35 @@ def p_values(left: Ratios, right: Ratios, least: F64, least_errors: F64 | float,
     numerators = np.concatenate((left.numerators, right.numerators))
     denominators = np.concatenate((left.denominators, right.denominators))
     scale = np.maximum(denominators.mean(axis=0), _NOTHING)
+    numerators, denominators = numerators / scale, denominators / scale
     assignments = _permutations(len(left), len(right), rng)
-    difference, error = _differences(numerators / scale, denominators / scale, assignments)
-    score = np.abs(difference) / (error + MIN_SPREAD * least)
-    score[(np.abs(difference) < least) | (score < least_errors)] = 0.0
-    highest = score.max(axis=1, initial=0.0)
-    as_high: F64 = (highest[:, None] >= score[0] * (1 - 1e-9)).mean(axis=0)
-    return np.where(score[0] > 0, as_high, 1.0)
+    least_errors, result = np.broadcast_to(least_errors, least.shape), np.ones(len(least))
+    if not _scores(numerators, denominators, assignments[:1], least, least_errors).any():
+        return result
+    # Most ratios are those of small functions, which no permutation changes enough to give them a score.
+    tested = _widest_differences(numerators, denominators) >= least * (1 - _ROUNDING)
+    scores = _scores(numerators[:, tested], denominators[:, tested], assignments, least[tested], least_errors[tested])
+    highest = scores.max(axis=1, initial=0.0)
+    as_high = (highest[:, None] >= scores[0] * (1 - _ROUNDING)).mean(axis=0)
+    result[tested] = np.where(scores[0] > 0, as_high, 1.0)
+    return result
+
+
+def _scores(numerators: F64, denominators: F64, assignments: F64, least: F64, least_errors: F64) -> F64:
+    """Return each difference in standard errors, or 0 if it is below a minimum, as float64[permutations, m]."""
+    difference, error = _differences(numerators, denominators, assignments)
+    scores: F64 = np.abs(difference) / (error + MIN_SPREAD * least)
+    scores[(np.abs(difference) < least) | (scores < least_errors)] = 0.0
+    return scores
+
+
+def _widest_differences(numerators: F64, denominators: F64) -> F64:
+    """Return an upper bound for each ratio's difference between any two sets of the observations.
+
+    A ratio of sums is between the lowest and the highest ratio of its terms. Without a denominator, there is no bound.
+    """
+    each = numerators / np.maximum(denominators, _NOTHING)
+    return np.where((denominators >= _NOTHING).all(axis=0), np.ptp(each, axis=0), np.inf)
 
 
 def _permutations(left: int, right: int, rng: np.random.Generator) -> F64:
