@@ -25,18 +25,21 @@ class CallKind(StrEnum):
 
 
 class CallKinds:
-    """Classifies the calls of a tenant."""
+    """Classifies the calls of a tenant. It caches each route, so it should not outlive a request or a check's run."""
 
     def __init__(self, health_check_routes: str) -> None:
         """``health_check_routes`` is a valid regular expression for a whole route, or empty."""
         self._not_health_check = _excluding(health_check_routes)
+        self._by_route: dict[str, CallKind] = {}
 
     def of(self, labels: Mapping[str, str]) -> CallKind:
         """Return the kind of the calls with some labels."""
         if (label := labels.get(LABEL_CALL_KIND, "")) in (CallKind.STREAM, CallKind.RUN):
             return CallKind(label)
-        is_other = all(matcher.matches(labels.get(LABEL_ROUTE, "")) for matcher in self._not_health_check)
-        return CallKind.ORDINARY if is_other else CallKind.HEALTH_CHECK
+        if (kind := self._by_route.get(route := labels.get(LABEL_ROUTE, ""))) is None:
+            is_other = all(matcher.matches(route) for matcher in self._not_health_check)
+            kind = self._by_route[route] = CallKind.ORDINARY if is_other else CallKind.HEALTH_CHECK
+        return kind
 
     @property
     def with_latency(self) -> tuple[Matcher, ...]:

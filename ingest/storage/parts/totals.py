@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from itertools import count
 from typing import TypeVar
 
 import numpy as np
@@ -70,9 +71,15 @@ class Totals:
 
 def _unify_dictionaries(columns: Sequence[tuple[Sequence[Key], I64]]) -> tuple[list[Key], I64]:
     """Concatenate dictionary-encoded columns, and give them one sorted dictionary."""
-    keys = sorted(set(chain.from_iterable(own for own, _ in columns)))
-    numbers = {key: number for number, key in enumerate(keys)}
-    return keys, _concatenate(np.fromiter(map(numbers.__getitem__, own), np.int64)[codes] for own, codes in columns)
+    # Hashing and comparing label sets is most of the work. Each is hashed once, and the sort finds the given runs.
+    numbers = defaultdict[Key, int](count().__next__)
+    renumbered = [np.fromiter(map(numbers.__getitem__, own), np.int64) for own, _ in columns]
+    keys = list(numbers)
+    order = sorted(range(len(keys)), key=keys.__getitem__)
+    rank = np.empty(len(keys), np.int64)
+    rank[order] = np.arange(len(keys))
+    codes = _concatenate(rank[own][codes] for own, (_, codes) in zip(renumbered, columns, strict=True))
+    return [keys[number] for number in order], codes
 
 
 def _concatenate(columns: Iterable[I64]) -> I64:
