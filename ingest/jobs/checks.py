@@ -17,7 +17,9 @@ from typing import Final
 import structlog
 from django.conf import settings
 
+from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.adapters.cluster.duty_records import record_success
+from ingest.adapters.db.database import database
 from ingest.adapters.insights import destination_records, finding_records, incident_records
 from ingest.adapters.insights.check_metrics import observe_check
 from ingest.adapters.read_path.priority import BackgroundReads, in_background
@@ -34,6 +36,7 @@ from ingest.insights.findings.alerts import alert_subject, charted_quantity
 from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.checks import CHECKS, SERVICES, Lane
 from ingest.insights.findings.findings import Sparkline, Values
+from ingest.insights.findings.minute_cache import MinuteCache
 from ingest.insights.findings.scope import CheckSources
 from ingest.insights.findings.watch import SLICE_SECONDS, CheckRun
 from ingest.jobs import incidents
@@ -46,6 +49,8 @@ from ingest.profiles.reasons import Reason
 from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
 from ingest.querier.types import UnavailableError
+from ingest.storage.parts.deletions import Deletion
+from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
 from ingest.wiring.calls import get_verdicts
 from ingest.wiring.inbox import get_inbox
@@ -64,6 +69,8 @@ _MAX_DRAWN: Final = 20
 _TICKS_PER_ANALYSIS: Final = 4
 #: Tenants that have not pushed for this long are not analysed.
 _ACTIVE_MS: Final = 3 * 86_400_000
+#: No check caches older minutes.
+_CACHED_MS: Final = 3 * 3_600_000
 #: A service that is running pushes at least this often.
 _PUSH_INTERVAL_MS: Final = 75_000
 #: The next job of a lane waits this long for a slow one. Checks of costs can wait, and should not add up their load.
@@ -203,6 +210,11 @@ def _get_hourly_series() -> HourlySeriesCache:
     return HourlySeriesCache()
 
 
+@singleton
+def _get_minutes() -> MinuteCache:
+    return MinuteCache(time.monotonic)
+
+
 def _sources(tenant: str) -> CheckSources:
     limits = processes.get_limits(tenant)
     return CheckSources(
@@ -214,6 +226,7 @@ def _sources(tenant: str) -> CheckSources:
         processes.get_releases(),
         CallKinds(limits.health_check_routes),
         hours=_get_hourly_series(),
+        minutes=_get_minutes(),
         durations=get_duration_history(),
         verdicts=get_verdicts(),
         draw=partial(_drawn, tenant),
@@ -222,7 +235,13 @@ def _sources(tenant: str) -> CheckSources:
         links=partial(destination_records.links, tenant),
         loses_uploads=cache(partial(_loses_uploads, tenant)),
         may_be_delayed=partial(_may_be_delayed, tenant),
+        deletions=cache(partial(_recent_deletions, tenant)),
     )
+
+
+def _recent_deletions(tenant: str) -> tuple[Deletion, ...]:
+    with database(UnavailableError):
+        return deletions_in(tenant, (unix_ms() - _CACHED_MS) * NS_PER_MS, 2**63 - 1)
 
 
 def _last_pushes_ms(tenant: str) -> dict[str, int]:

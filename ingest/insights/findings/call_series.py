@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache
 from typing import Final
 
 import numpy as np
@@ -14,7 +12,8 @@ import structlog
 from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.kinds import CallKind, CallKinds
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
-from ingest.insights.calls.steps import totals_by_type
+from ingest.insights.calls.step_table import StepTable
+from ingest.insights.calls.steps import of_types
 from ingest.insights.findings.series import NO_STEPS, StepTotals
 from ingest.insights.findings.thresholds import BASELINE_STEPS, HISTORY_DAYS, MIN_RISES, RELAPSE_MS
 from ingest.insights.process_state.reader import ProcessStateReader
@@ -22,11 +21,10 @@ from ingest.insights.process_state.runs import read_runs
 from ingest.profiles.call_types import BUCKET_CALLS, CALLS, FAILURES
 from ingest.profiles.calls import HANDLER_LABELS, LABEL_TASK, Handler, handler_of
 from ingest.profiles.durations import bucket_bound_ns
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.stacks.columns import Labels
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.service import Querier
-from ingest.querier.totals import Totals
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 
@@ -44,38 +42,35 @@ def measure_types(measure: Measure) -> tuple[ProfileType, ProfileType]:
 
 #: The two types of each measure, in the order of ``MIN_RISES``.
 SERIES_TYPES: Final = tuple(profile_type for measure in MIN_RISES for profile_type in measure_types(measure))
+#: Several measures share a type, so its id may have several positions in ``SERIES_TYPES``.
+_ROWS_OF_TYPE: Final = {
+    kind.id: [row for row, other in enumerate(SERIES_TYPES) if other == kind] for kind in SERIES_TYPES
+}
+_FAILURE_TYPE_IDS: Final = frozenset(kind.id for kind in measure_types(Measure.FAILURES))
 
 
 def read_series(querier: Querier, kinds: CallKinds, sel: Selection, step_ms: int) -> dict[SeriesKey, StepTotals]:
     """Return the series of a service, over all its releases and hosts. Streams and health checks have only failures."""
-    by_type = whole(totals_by_type(querier, sel, SERIES_TYPES, step_ms, HANDLER_LABELS))
-    return series_of(by_type, kinds, sel, step_ms)
+    totals = whole(querier.totals(of_types(sel, SERIES_TYPES), step_ms, (LABEL_PROFILE_TYPE, *HANDLER_LABELS)))
+    return series_of(StepTable.of(totals, (sel.end_ms - sel.start_ms) // step_ms + 1), kinds, sel.start_ms, step_ms)
 
 
-def series_of(by_type: Sequence[Totals], kinds: CallKinds, sel: Selection, step_ms: int) -> dict[SeriesKey, StepTotals]:
-    """Return the series in one service's totals of ``SERIES_TYPES``, which are grouped by ``HANDLER_LABELS``."""
-    steps = (sel.end_ms - sel.start_ms) // step_ms + 1
-    tables: dict[Handler, F64] = defaultdict(lambda: np.zeros((len(SERIES_TYPES), steps)))
+def series_of(totals: StepTable, kinds: CallKinds, start_ms: int, step_ms: int) -> dict[SeriesKey, StepTotals]:
+    """Return the series in one service's totals of ``SERIES_TYPES``, grouped by type and ``HANDLER_LABELS``."""
+    tables: dict[Handler, F64] = defaultdict(lambda: np.zeros((len(SERIES_TYPES), totals.values.shape[1])))
     scripts = set()
-
-    @cache
-    def classify(labels: Labels) -> tuple[Handler | None, CallKind]:
-        return handler_of(dict(labels)), kinds.of(dict(labels))
-
-    for row, cells in enumerate(by_type):
-        lines = np.zeros((len(cells.groups), steps))
-        lines[cells.group, cells.step] = cells.total
-        is_of_failures = SERIES_TYPES[row] in measure_types(Measure.FAILURES)
-        for (handler, kind), line in zip(map(classify, cells.groups), lines, strict=True):
-            if handler and (is_of_failures or kind.has_latency):
+    for labels, _, line in totals.rows():
+        handler, kind, type_id = handler_of(labels), kinds.of(labels), labels[LABEL_PROFILE_TYPE]
+        if handler and (type_id in _FAILURE_TYPE_IDS or kind.has_latency):
+            for row in _ROWS_OF_TYPE[type_id]:
                 tables[handler][row] += line
-                if kind is CallKind.RUN:
-                    scripts.add(handler)
+            if kind is CallKind.RUN:
+                scripts.add(handler)
     for handler in scripts:  # a failed run may have ended early
         has_failed = tables[handler][SERIES_TYPES.index(FAILURES)] > 0
         tables[handler][SERIES_TYPES.index(CALLS), has_failed] = 0
     return {
-        (handler, measure): StepTotals.regular(sel.start_ms, step_ms, calls, totals)
+        (handler, measure): StepTotals.regular(start_ms, step_ms, calls, totals)
         for handler, table in tables.items()
         for measure, calls, totals in zip(MIN_RISES, table[::2], table[1::2], strict=True)
         if calls.any() and (measure is not Measure.DURATION or totals.any())

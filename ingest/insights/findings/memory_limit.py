@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -21,6 +22,7 @@ from ingest.insights.findings.thresholds import (
     NEARLY_FULL,
 )
 from ingest.insights.process_state.memory import CgroupMemory, read_cgroups
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
 from ingest.text.units import counted, quantity
@@ -69,10 +71,15 @@ def check_memory_limit(scope: CheckScope, last: CheckResult[None]) -> CheckResul
     reader, service, now_ms = scope.reader, scope.service, scope.now_ms
     start_ms = now_ms - (max(LIMIT_WINDOW_MINUTES) + 2) * MS_PER_MINUTE
     sel = Selection((scope.tenant,), scope.matchers, None, start_ms, now_ms)
-    current = (c for c in read_cgroups(reader, sel, _STEP_MS) if now_ms - c.usage.last_ms <= _CURRENT_MS)
+    cgroups = scope.batch.read("cgroups", sel, partial(read_cgroups, reader, step_ms=_STEP_MS), _service_of)
+    current = (cgroup for cgroup in cgroups if now_ms - cgroup.usage.last_ms <= _CURRENT_MS)
     growing = [(growth, cgroup) for cgroup in current if (growth := forecast(cgroup))]
     growing.sort(key=lambda pair: pair[0].left_ms)
     return last.followed_by(_finding(service, *pair) for pair in growing[:1])
+
+
+def _service_of(cgroup: CgroupMemory) -> str:
+    return label_value(cgroup.usage.labels, LABEL_SERVICE_NAME)
 
 
 def _finding(service: str, growth: LimitForecast, cgroup: CgroupMemory) -> Finding:

@@ -29,6 +29,7 @@ def check_releases(scope: CheckScope, last: CheckResult[Assessments]) -> CheckRe
         known,
         scope.matchers,
         verdicts=sources.verdicts,
+        batch=scope.batch,
         incidents_ms=[
             rise.since_ms
             for rise in rises

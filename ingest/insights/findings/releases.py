@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple
 
 import msgspec
@@ -28,6 +29,7 @@ from ingest.insights.findings.findings import (
 )
 from ingest.insights.findings.hosts import read_grown_host
 from ingest.insights.findings.kinds import FindingKind
+from ingest.insights.findings.service_batch import ServiceBatch
 from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_handler
@@ -35,7 +37,7 @@ from ingest.insights.releases.analysis.comparison import Comparison, ComparisonV
 from ingest.insights.releases.analysis.summary import further_causes, sentence
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Release, Releases
-from ingest.insights.releases.status import release_status
+from ingest.insights.releases.status import ReleaseStatus, read_release_times, status_in
 from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
@@ -43,7 +45,7 @@ from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.service import Querier
 from ingest.querier.shared_reads import sharing_reads
-from ingest.querier.types import Selection, whole
+from ingest.querier.types import QueryResult, Selection, whole
 from ingest.text.statements import short_statement
 from ingest.text.units import counted
 from ingest.time_units import MS_PER_MINUTE
@@ -61,6 +63,8 @@ _SYMPTOMS: Final = (Measure.FAILURES, Measure.DURATION, Measure.QUEUE_TIME)
 
 #: Takes a PromQL expression and a label, and returns a chart that ends now.
 Draw = Callable[[str, str], Sparkline | None]
+#: Finds the releases in a selection, by the values of a label.
+_Detect = Callable[[Selection, str], QueryResult[tuple[Release, ...]]]
 
 
 class ReleaseAssessment(msgspec.Struct, frozen=True):
@@ -131,6 +135,7 @@ def judge_releases(
     matchers: tuple[Matcher, ...] = (),
     incidents_ms: Collection[int] = (),
     verdicts: ReleaseVerdicts | None = None,
+    batch: ServiceBatch | None = None,
 ) -> dict[str, ReleaseAssessment]:
     """Assess the releases of the services that ``matchers`` select. The result is keyed by service and version.
 
@@ -138,14 +143,24 @@ def judge_releases(
     result and some profiles arrive late. It is judged only until the next of ``incidents_ms``, the times at which a
     service got worse without a deploy. Raises QueryRejectedError and UnavailableError.
     """
-    start_ms = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE
+    start_ms, batch = now_ms - LAST_RELEASE_MINUTES * MS_PER_MINUTE, batch or ServiceBatch()
     found = dict(known)
-    types = [kind for kind in whole(querier.profile_types((tenant,), start_ms, now_ms)) if kind.is_cpu_time]
+    sent = batch.read_shared("types", lambda: whole(querier.profile_types((tenant,), start_ms, now_ms)))
+    types = [kind for kind in sent if kind.is_cpu_time]
     recent = [Selection((tenant,), matchers, kind, start_ms, now_ms) for kind in types]
-    for every in recent:
-        begun = whole(releases.of(every, label)) or whole(
-            releases.successions(replace(every, start_ms=now_ms - _RECENT_MS), label)
+
+    def detected(detect: _Detect, sel: Selection) -> list[Release]:
+        return batch.read(detect, sel, lambda wider: whole(detect(wider, label)), attrgetter("service_name"))
+
+    def status(every: Selection, release: Release) -> ReleaseStatus:
+        times = batch.read(
+            "times", every, lambda wider: read_release_times(querier, wider, label).items(), itemgetter(0)
         )
+        return status_in(dict(times).get(release.service_name, {}), release)
+
+    for every in recent:
+        latest = replace(every, start_ms=now_ms - _RECENT_MS)
+        begun = detected(releases.of, every) or detected(releases.successions, latest)
         # A release may restart after a rollback: use its latest start.
         for key, release in {f"{release.service_name}\0{release.value}": release for release in begun}.items():
             last = found.get(key)
@@ -164,7 +179,7 @@ def judge_releases(
                     if verdicts is not None:
                         verdicts.judge(before, after, release.first_seen_ms)
                 if (grown := slower(comparison)) is not None:
-                    is_rollback = release_status(querier, every, label, release).is_rollback
+                    is_rollback = status(every, release).is_rollback
                     findings = list(_ReleaseFindings(querier, release, is_rollback, before, after).of(grown, draw))
                 last = msgspec.structs.replace(
                     last,
@@ -174,7 +189,7 @@ def judge_releases(
                     is_waiting=comparison.verdict is ComparisonVerdict.UNSURE,
                 )
         has_stopped = bool(last.finding or last.is_waiting) and any(
-            release_status(querier, every, label, release).is_withdrawn for every in recent
+            status(every, release).is_withdrawn for every in recent
         )
         is_waiting = last.is_waiting and not has_stopped and release.first_seen_ms >= start_ms
         return msgspec.structs.replace(last, is_withdrawn=has_stopped, is_waiting=is_waiting)

@@ -23,11 +23,13 @@ from ingest.insights.findings.call_series import (
     read_run_series,
     read_series,
 )
-from ingest.insights.findings.minute_batches import MinuteBatches
+from ingest.insights.findings.minute_batches import read_minute_series
+from ingest.insights.findings.minute_cache import MinuteReader
 from ingest.insights.findings.rise_causes import RiseExplainer
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.series import NO_STEPS, Period, StepTotals
+from ingest.insights.findings.service_batch import ServiceBatch
 from ingest.insights.findings.suppression import SuppressedChange
 from ingest.insights.findings.thresholds import BASELINE_STEPS, RELAPSE_MS
 from ingest.profiles.calls import Handler
@@ -60,14 +62,14 @@ def check_rises(scope: CheckScope, last: CheckResult[Rises]) -> CheckResult[Rise
     check = RiseCheck(
         sources.querier,
         sources.hours,
+        sources.read_minutes,
         sources.kinds,
         scope.tenant,
         sources.release_label,
         scope.service,
         scope.now_ms,
         scope.environment,
-        sources.minutes,
-        scope.next_services,
+        scope.batch,
     )
     result = check.rises(last.state or (), scope.sent.has(RUNS))
     return CheckResult(state=result.rises, is_urgent=result.is_suspect, suppressed=result.suppressed)
@@ -87,14 +89,14 @@ class RiseCheck:
 
     querier: Querier
     hours: HourlySeriesCache
+    read_minutes: MinuteReader
     kinds: CallKinds
     tenant: str
     release_label: str
     service: str
     now_ms: int
     environment: tuple[Matcher, ...] = ()
-    minutes: MinuteBatches = field(default_factory=MinuteBatches)
-    next_services: tuple[str, ...] = ()
+    batch: ServiceBatch = field(default_factory=ServiceBatch)
 
     def rises(self, known: Sequence[Rise], has_runs: bool) -> RiseResult:
         """Return the ``known`` rises in their current state and the new ones, the worst first.
@@ -141,10 +143,10 @@ class RiseCheck:
         return RiseResult(explained, is_suspect, tuple(suppressed))
 
     def _read_minutes(self, sel: Selection) -> dict[SeriesKey, StepTotals]:
-        own_start_ms = recent_start_ms(self.service, self.now_ms)
-        with_same_start = (name for name in self.next_services if recent_start_ms(name, self.now_ms) == own_start_ms)
-        of_any_service = dataclasses.replace(sel, matchers=self.environment)
-        return self.minutes.read(self.querier, self.kinds, of_any_service, self.service, with_same_start)
+        start_ms = recent_start_ms(self.service, self.now_ms)
+        with_same_start = (name for name in self.batch.next_services if recent_start_ms(name, self.now_ms) == start_ms)
+        batch = dataclasses.replace(self.batch, next_services=with_same_start)
+        return read_minute_series(self.read_minutes, batch, self.kinds, sel)
 
     def _suppressed_change(self, tracker: RiseTracker) -> SuppressedChange | None:
         if not tracker.suppressed or not all(rise.is_over for rise in tracker.rises):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Generic, TypeVar
 
@@ -10,10 +10,12 @@ import msgspec
 
 from ingest.alerting.rules.alerts import NEVER_NOTIFY
 from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.calls.step_table import StepTable
 from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.findings import Finding, Sparkline
-from ingest.insights.findings.minute_batches import MinuteBatches
+from ingest.insights.findings.minute_cache import MinuteCache, MinuteQuery
 from ingest.insights.findings.releases import Draw
+from ingest.insights.findings.service_batch import ServiceBatch
 from ingest.insights.findings.suppression import SuppressedChange
 from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.reader import ProcessStateReader
@@ -79,7 +81,7 @@ class CheckSources:
     releases: Releases
     kinds: CallKinds
     hours: HourlySeriesCache = field(default_factory=HourlySeriesCache)
-    minutes: MinuteBatches = field(default_factory=MinuteBatches)  #: for one run, unlike the caches
+    minutes: MinuteCache = field(default_factory=lambda: MinuteCache(lambda: 0.0))
     durations: DurationHistory = field(default_factory=DurationHistory)
     verdicts: ReleaseVerdicts | None = None
     draw: Draw = lambda _expr, _label: None
@@ -90,6 +92,12 @@ class CheckSources:
     loses_uploads: Callable[[], bool] = lambda: False
     #: Whether a service's pushes still arrive, possibly with old or invalid profiles.
     may_be_delayed: Callable[[str], bool] = lambda _service: False
+    #: Identifies the deletions that may affect the last hours.
+    deletions: Callable[[], Hashable] = tuple
+
+    def read_minutes(self, sel: Selection, query: MinuteQuery) -> dict[str, StepTable]:
+        """See :meth:`MinuteCache.read`."""
+        return self.minutes.read(self.querier, sel, query, self.deletions())
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +114,8 @@ class CheckScope:
     #: When the check resumed after its last interruption, during which this server may have received nothing.
     resumed_ms: int = 0
     succeeded_ms: int = 0  #: the time of the last run that had a result
-    next_services: tuple[str, ...] = ()  #: those that this run checks later, with the same ``environment``
+    #: Reads ahead for the services that this run checks later, with the same ``environment``.
+    batch: ServiceBatch = field(default_factory=ServiceBatch)
 
     @property
     def tenant(self) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -16,6 +16,7 @@ from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.findings import Finding, Link, Sparkline, endpoint, explore
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.scope import CheckResult, CheckScope
+from ingest.insights.findings.service_batch import ServiceBatch
 from ingest.insights.findings.thresholds import (
     MIN_STALL_STEPS,
     MIN_STALLED,
@@ -32,7 +33,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
-from ingest.querier.types import Selection, whole
+from ingest.querier.types import Selection, TimeSeries, whole
 from ingest.text.units import counted, quantity
 from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
@@ -50,9 +51,13 @@ _CHART_STEPS: Final = 4
 def check_stalls(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:
     """Return a finding if a service's event loop stalls again and again."""
     querier, label = scope.sources.querier, scope.sources.release_label
-    check = StallCheck(querier, scope.tenant, label, scope.sent.cpu, scope.now_ms, scope.matchers)
+    check = StallCheck(querier, scope.tenant, label, scope.sent.cpu, scope.now_ms, scope.matchers, scope.batch)
     known = next((finding.condition for finding in last.findings), None)
     return last.followed_by(with_blocked_loop(scope, finding, known) for finding in check.findings())
+
+
+def _service_of(line: TimeSeries) -> str:
+    return label_value(line.labels, LABEL_SERVICE_NAME)
 
 
 class _Release(NamedTuple):
@@ -101,6 +106,7 @@ class StallCheck:
     cpu_types: Sequence[ProfileType]
     now_ms: int
     matchers: tuple[Matcher, ...] = ()  #: select the services
+    batch: ServiceBatch = field(default_factory=ServiceBatch)
 
     def findings(self) -> Iterator[Finding]:
         """Yield a finding for each service with recurring stalls.
@@ -125,8 +131,13 @@ class StallCheck:
         first_ms = end_ms - (steps - 1) * _STEP_MS
         names = tuple(filter(None, dict.fromkeys((LABEL_SERVICE_NAME, self.release_label, *INSTANCE_LABELS, *by))))
         selection = Selection((self.tenant,), self.matchers, kind, first_ms, end_ms)
+
+        def read(sel: Selection) -> Sequence[TimeSeries]:
+            return whole(self.querier.select_series(sel, _STEP_MS, names, None, average=False))
+
         found = {}
-        for line in whole(self.querier.select_series(selection, _STEP_MS, names, None, average=False)):
+        # Every service needs the counts, but only those with stalls need more.
+        for line in self.batch.read(names, selection, read, _service_of) if kind is STALLS else read(selection):
             found[tuple(pair for pair in line.labels if pair[1])] = values = np.zeros(steps)
             values[(np.array(line.timestamps_ms) - first_ms) // _STEP_MS] = line.values
         return found

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from ingest.insights.findings.checks import SERVICES, Check, Lane
 from ingest.insights.findings.scope import CheckScope, CheckSources, ServiceInventory, environment_matcher
+from ingest.insights.findings.service_batch import ServiceBatch
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState, RowChanges
 from ingest.insights.findings.suppression import merge_suppressed
 from ingest.insights.findings.usage import last_hour_ms
@@ -60,12 +61,14 @@ class CheckRun:
         waiting = defaultdict[tuple[Matcher, ...], deque[str]](deque)  # the unchecked services by environment
         for key, environment in environments.items():
             waiting[environment].append(key.service)
+        read_ahead: dict[Hashable, Any] = {}
         for key, environment in environments.items():
             if (started := monotonic()) >= deadline:
                 break
             waiting[environment].popleft()
             last = self.state.row(key)
-            row = self._run_check(last, sources, environment, tuple(waiting[environment]))
+            batch = ServiceBatch(key.service, tuple(waiting[environment]), read_ahead)
+            row = self._run_check(last, sources, environment, batch)
             if self._is_new_interval(last) or (row.result, row.problem) != (last.result, last.problem):
                 # A timeout says nothing about the cost of the next attempt.
                 changes[row.key] = replace(row, took_ms=0 if row.problem else round(1000 * (monotonic() - started)))
@@ -123,7 +126,7 @@ class CheckRun:
         last: CheckRow[Any],
         sources: CheckSources,
         environment: tuple[Matcher, ...],
-        next_services: tuple[str, ...],
+        batch: ServiceBatch,
     ) -> CheckRow[Any]:
         check, key, now_ms = self.check, last.key, self.now_ms
         is_late = 0 < last.succeeded_ms < now_ms - self.interval_ms - _INTERRUPTION_MS
@@ -137,7 +140,7 @@ class CheckRun:
             check.follows and self._row_in(check.follows, last).result.state,
             now_ms if was_interrupted else min(now_ms, last.resumed_ms),
             last.succeeded_ms,
-            next_services,
+            batch,
         )
         context = {"tenant": sources.tenant, "check": check.name, "services": [key.service]}
         failing_ms = last.failing_ms or now_ms

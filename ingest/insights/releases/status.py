@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
@@ -32,8 +33,15 @@ def release_status(querier: Querier, every: Selection, label: str, release: Rele
     ``every`` is the selection that gives this time range. Raises QueryRejectedError and UnavailableError.
     """
     sel = replace(every, matchers=(Matcher(LABEL_SERVICE_NAME, "=", release.service_name),))
-    lines = whole(querier.select_series(sel, MS_PER_MINUTE, (label,), None, False))
-    return status_in({label_value(line.labels, label): line.timestamps_ms for line in lines}, release)
+    return status_in(read_release_times(querier, sel, label).get(release.service_name, {}), release)
+
+
+def read_release_times(querier: Querier, sel: Selection, label: str) -> dict[str, dict[str, Sequence[int]]]:
+    """Return each service's input for :func:`status_in`. Raises QueryRejectedError and UnavailableError."""
+    seen = defaultdict[str, dict[str, Sequence[int]]](dict)
+    for line in whole(querier.select_series(sel, MS_PER_MINUTE, (LABEL_SERVICE_NAME, label), None, False)):
+        seen[label_value(line.labels, LABEL_SERVICE_NAME)][label_value(line.labels, label)] = line.timestamps_ms
+    return dict(seen)
 
 
 def status_in(seen: Mapping[str, Sequence[int]], release: Release) -> ReleaseStatus:

@@ -23,6 +23,7 @@ from ingest.insights.releases.detection import Releases
 from ingest.insights.service_stats.destinations import match_destinations, read_traffic
 from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.limits import Limits
+from tests.support.findings.checks import sources_of
 from tests.support.promql.scripts import LoadedSeries
 from tests.support.querying.demo_sources import demo_hour
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT
@@ -64,7 +65,8 @@ def test_the_three_regressions_and_the_blocking_call_are_named(minute: int) -> N
 def test_the_incident_is_found_with_its_start_destination_and_host(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
     querier = demo_hour(now_ms, PAYMENTS).querier()
-    check = RiseCheck(querier, HourlySeriesCache(), CallKinds(""), TENANT, "version", "payments", now_ms)
+    read_minutes = sources_of(querier).read_minutes
+    check = RiseCheck(querier, HourlySeriesCache(), read_minutes, CallKinds(""), TENANT, "version", "payments", now_ms)
 
     rises = check.rises((), has_runs=False).rises
 
@@ -99,7 +101,8 @@ def test_the_demo_shows_one_cascade_and_notifies_no_one(minute: int) -> None:
     now_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
     querier, findings = demo_hour(now_ms, [*PAYMENTS, *TRACKING]).querier(), []
     for service in ("gateway", "payments", "tracking"):
-        check = RiseCheck(querier, HourlySeriesCache(), CallKinds(""), TENANT, "version", service, now_ms)
+        read_minutes = sources_of(querier).read_minutes
+        check = RiseCheck(querier, HourlySeriesCache(), read_minutes, CallKinds(""), TENANT, "version", service, now_ms)
         findings += rise_findings(service, check.rises((), has_runs=False).rises)
     reader = ProcessStateReader(querier)
     links = match_destinations(read_traffic(reader, TENANT, now_ms))

@@ -1,4 +1,4 @@
-"""The two checks of this package. Each takes up to two queries per minute and tenant, unless something is missing."""
+"""The two checks of this package. Each takes a few queries per minute and tenant, unless something is missing."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from ingest.insights.findings.scope import CheckResult, CheckScope
-from ingest.insights.findings.shortfalls.counts import ALL_TYPES, RATE_TYPES, WorkCounts, read_counts
+from ingest.insights.findings.shortfalls.counts import RATE_TYPES, WorkCounts, read_counts, read_recent_counts
 from ingest.insights.findings.shortfalls.jobs import WatchedJob, recent_jobs, watch_jobs
 from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.findings.shortfalls.thresholds import WINDOW_MINUTES
@@ -56,7 +56,9 @@ def check_shortfalls(scope: CheckScope, last: CheckResult[ShortfallState]) -> Ch
         if not shortfall.is_running and sources.may_be_delayed(shortfall.work.service):
             yield SuppressionRule.UPLOADS_DELAYED
 
-    counts = read_counts(scope.reader, sources.kinds, window, MS_PER_MINUTE, ALL_TYPES, sources.release_label)
+    counts = read_recent_counts(
+        sources.read_minutes, sources.kinds, scope.reader.bounded(window), sources.release_label
+    )
     state, suppressed = track_shortfalls(
         last.state or ShortfallState(), counts, read_history, sources.links(), upload_rules
     )

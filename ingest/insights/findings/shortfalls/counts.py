@@ -1,4 +1,4 @@
-"""Reads the counts of calls, attempts and sent tasks, in one query. Health checks are not work, and are left out."""
+"""Reads the counts of calls, attempts and sent tasks. Health checks are not work, and are left out."""
 
 from __future__ import annotations
 
@@ -12,6 +12,9 @@ import numpy as np
 
 from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.kinds import CallKind, CallKinds
+from ingest.insights.calls.step_table import StepTable
+from ingest.insights.calls.steps import of_types
+from ingest.insights.findings.minute_cache import MinuteQuery, MinuteReader
 from ingest.insights.findings.shortfalls.thresholds import NEAR_MINUTES
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.call_types import (
@@ -23,7 +26,7 @@ from ingest.profiles.call_types import (
     TASKS_SENT,
 )
 from ingest.profiles.calls import HANDLER_LABELS, LABEL_QUEUE, LABEL_TASK, Handler, handler_of
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.outcomes import (
     TASK_REVOKED,
@@ -53,16 +56,10 @@ K = TypeVar("K")
 
 #: What a rate needs. Profilers before 0.12 send these too.
 RATE_TYPES: Final = (CALLS, HEARTBEATS)
-ALL_TYPES: Final = (
-    *RATE_TYPES,
-    CALL_OUTCOMES,
-    DESTINATION_OUTCOMES,
-    TASKS_SENT,
-    TASKS_DELAYED,
-    TASK_EVENTS,
-    WORKER_BUSY,
-    WORKER_CAPACITY,
-)
+_WORK_TYPES: Final = (*RATE_TYPES, CALL_OUTCOMES, DESTINATION_OUTCOMES, TASKS_SENT, TASKS_DELAYED, TASK_EVENTS)
+_WORKER_TYPES: Final = (WORKER_BUSY, WORKER_CAPACITY)
+ALL_TYPES: Final = (*_WORK_TYPES, *_WORKER_TYPES)
+_TYPE_OF_ID: Final = {kind.id: kind for kind in ALL_TYPES}
 
 
 @dataclass(slots=True)
@@ -204,15 +201,26 @@ def read_counts(
     release_label: str = "",
 ) -> WorkCounts:
     """Return the counts of a selection. Raises QueryRejectedError and UnavailableError."""
-    names = LABEL_SERVICE_NAME, release_label, LABEL_WORKER_POOL, *HANDLER_LABELS
-    start_ms, tables = reader.totals(sel, types, filter(None, names), step_ms)
-    counts = WorkCounts(start_ms, sel.end_ms + 1, step_ms, release_label)
-    for kind, table in zip(types, tables, strict=True):
-        keys, indexes = np.unique(table.group * len(table.leaves) + table.leaf, return_inverse=True)
-        rows = np.zeros((len(keys), len(counts.lengths)))
-        rows[indexes, table.step] = table.total
-        for key, row in zip(keys.tolist(), rows, strict=True):
-            group, leaf = divmod(key, len(table.leaves))
-            if kinds.of(labels := dict(table.groups[group])) is not CallKind.HEALTH_CHECK:
-                counts.add(kind, labels, table.leaves[leaf], row)
+    names = LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, release_label, LABEL_WORKER_POOL, *HANDLER_LABELS
+    sel = reader.bounded(sel)
+    totals = reader.querier.totals(of_types(sel, types), step_ms, sorted({*filter(None, names)}), by_leaf=True)
+    counts = WorkCounts(sel.start_ms, sel.end_ms + 1, step_ms, release_label)
+    _add_table(counts, kinds, StepTable.of(reader.value(totals), len(counts.lengths)))
     return counts
+
+
+def read_recent_counts(read_minutes: MinuteReader, kinds: CallKinds, sel: Selection, release_label: str) -> WorkCounts:
+    """Like :func:`read_counts` for ``ALL_TYPES`` by minute, from the cache. The limits must allow the whole range."""
+    counts = WorkCounts(sel.start_ms, sel.end_ms + 1, MS_PER_MINUTE, release_label)
+    work = MinuteQuery(_WORK_TYPES, tuple(sorted({release_label, *HANDLER_LABELS} - {""})), by_leaf=True)
+    # The time of workers is not needed by route, where it would nearly double the rows.
+    for query in (work, MinuteQuery(_WORKER_TYPES, (LABEL_WORKER_POOL,))):
+        for table in read_minutes(sel, query).values():
+            _add_table(counts, kinds, table)
+    return counts
+
+
+def _add_table(counts: WorkCounts, kinds: CallKinds, table: StepTable) -> None:
+    for labels, leaf, row in table.rows():
+        if kinds.of(labels) is not CallKind.HEALTH_CHECK:
+            counts.add(_TYPE_OF_ID[labels[LABEL_PROFILE_TYPE]], labels, leaf, row)

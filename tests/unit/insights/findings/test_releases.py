@@ -36,7 +36,8 @@ class Scene:
 
     def select_series(self, sel, step_ms, group_by, limit, average):
         times = {value: [NOW_MS + at * MINUTE_MS for at in minutes] for value, minutes in self.running.items()}
-        lines = [TimeSeries((("version", value),), at, [1.0] * len(at)) for value, at in times.items()]
+        service = ("service_name", "shop")
+        lines = [TimeSeries((service, ("version", value)), at, [1.0] * len(at)) for value, at in times.items()]
         return QueryResult(tuple(lines), SourceReport(), 0)
 
     def count(self, sel):

@@ -52,7 +52,10 @@ class Scene:
         return QueryResult(self.verdict, SourceReport(), 0)
 
     def select_series(self, sel, step_ms, group_by, limit, average):
-        lines = [TimeSeries((("version", value),), [at], [1.0]) for value, at in self.last_seen_ms.items()]
+        lines = [
+            TimeSeries((("service_name", "shop"), ("version", value)), [at], [1.0])
+            for value, at in self.last_seen_ms.items()
+        ]
         return QueryResult(tuple(lines), SourceReport(), 0)
 
     def is_sent(self, tenant, release):
