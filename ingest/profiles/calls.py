@@ -85,15 +85,16 @@ def handler_of(labels: Mapping[str, str], counted: Container[Handler | None] | N
     handlers that are known to have call counts. If it is given, a task is accepted only if it is in that list or has a
     ``queue`` label, and the method and variant are ignored if only the route as a whole is counted.
     """
-    task = Handler(LABEL_TASK, labels.get(LABEL_TASK, ""))
-    if task.name and (counted is None or task in counted or labels.get(LABEL_QUEUE)):
-        return task
-    if labels.get(LABEL_ROUTE):
-        route = Handler(LABEL_ROUTE, labels[LABEL_ROUTE])
-        if not labels.get(LABEL_METHOD):
-            return route
-        split = route._replace(method=labels[LABEL_METHOD], variant=labels.get(LABEL_VARIANT, ""))
-        return route if counted is not None and split not in counted and route in counted else split
+    if name := labels.get(LABEL_TASK):
+        task = Handler(LABEL_TASK, name)
+        if counted is None or task in counted or labels.get(LABEL_QUEUE):
+            return task
+    if route := labels.get(LABEL_ROUTE):
+        if not (method := labels.get(LABEL_METHOD)):
+            return Handler(LABEL_ROUTE, route)
+        split = Handler(LABEL_ROUTE, route, method, labels.get(LABEL_VARIANT, ""))
+        is_only_route_counted = counted is not None and split not in counted and Handler(LABEL_ROUTE, route) in counted
+        return Handler(LABEL_ROUTE, route) if is_only_route_counted else split
     return Handler(LABEL_ENDPOINT, labels[LABEL_ENDPOINT]) if labels.get(LABEL_ENDPOINT) else None
 
 

@@ -27,7 +27,7 @@ from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.time_units import MS_PER_MINUTE
 
-#: For all tenants. A route or task takes about 5 kB. Services that do not fit are read in full.
+#: For all tenants. A route or task takes about 9 kB. Services that do not fit are read in full.
 CACHE_BYTES: Final = 128 << 20
 #: An entry that no check has read for this long is dropped.
 _UNUSED_SECONDS: Final = 600

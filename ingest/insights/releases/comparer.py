@@ -27,6 +27,7 @@ from ingest.profiles.process_state import RUNS
 from ingest.querier.observations import STEPS, refined_step_ms
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
+from ingest.querier.shared_reads import read_once
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
 from ingest.time_units import MS_PER_SECOND
 
@@ -152,11 +153,15 @@ class PerCallComparer:
 
     def _counted(self, sel: Selection, log: QueryLog) -> CountedCalls:
         step_ms = step_length_ms(sel, STEPS, 1)
-        counted = log.value(self._calls.series(sel, step_ms, measures=list(Measure)))
+        counted = log.value(self._series(sel, step_ms))
         filled = int(np.count_nonzero(sum(line.totals.calls for line in counted.series)))
         if 2 * filled < counted.steps and (finer_ms := refined_step_ms(step_ms, filled)) < step_ms / 2:
-            return log.value(self._calls.series(sel, finer_ms, measures=list(Measure)))
+            return log.value(self._series(sel, finer_ms))
         return counted
+
+    def _series(self, sel: Selection, step_ms: int) -> QueryResult[CountedCalls]:
+        """The check for releases compares the same sides twice, with different smallest changes."""
+        return read_once((self, sel, step_ms), lambda: self._calls.series(sel, step_ms, measures=list(Measure)))
 
 
 def _with_moved_waits(comparison: Comparison) -> Comparison:

@@ -44,7 +44,8 @@ class Ratios:
 
         The value is 0 if the denominator is 0.
         """
-        ratios: F64 = np.nan_to_num(self.merged(1).each[0])
+        numerators, denominators = self.numerators.sum(axis=0), self.denominators.sum(axis=0)
+        ratios: F64 = np.divide(numerators, denominators, out=np.zeros(len(numerators)), where=denominators > 0)
         return ratios
 
     @property
