@@ -47,6 +47,7 @@ MODULES = (
     "releases",
     "findings",
     "shortfalls",
+    "services",
     "first_page",
     "accuracy",
 )

@@ -253,13 +253,17 @@ def kept_blocks(cluster: Cluster) -> set[str]:
         return {ulid for (ulid,) in database.execute("SELECT ulid FROM ingest_blockrecord WHERE state = 'kept'")}
 
 
-def show_checks(cluster: Cluster) -> None:
-    """Show how long the latest run of each check took, for all services together."""
+def check_durations_ms(cluster: Cluster) -> Counter[str]:
+    """Return how long the latest run of each check took, for all services together."""
     took_ms = Counter[str]()
     with closing(sqlite3.connect(next(cluster.data_dir.glob("*.sqlite3")))) as database:
         for name, document in database.execute("SELECT name, document FROM ingest_checkrecord WHERE tenant != ''"):
             took_ms[name] += msgspec.msgpack.decode(document).get("took_ms", 0)
-    for name, total_ms in took_ms.most_common():
+    return took_ms
+
+
+def show_checks(cluster: Cluster) -> None:
+    for name, total_ms in check_durations_ms(cluster).most_common():
         show(f"the latest run of the check {name}", total_ms, "ms")
 
 

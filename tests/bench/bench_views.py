@@ -38,7 +38,7 @@ from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait
 from tests.support.hosts.wrong_clock import wrong_clock
 
 #: The time at which every server starts, in Unix seconds: half past an hour.
-_NOW = 1_798_785_000
+NOW = 1_798_785_000
 #: The uploads continue for this long, so that the service still runs while it is measured.
 _AHEAD_SECONDS = sized(300, 20)
 _PUSHED_SECONDS = sized(1800, 60)
@@ -104,12 +104,12 @@ def _cpu_seconds(pids: Sequence[int]) -> float:
 
 
 def _clock(data_dir: Path) -> dict[str, str]:
-    return wrong_clock(data_dir.parent, _NOW - int(time.time()))
+    return wrong_clock(data_dir.parent, NOW - int(time.time()))
 
 
 @contextmanager
 def running(data_dir: Path, checkout: Path | None = None, **settings: str) -> Iterator[Server]:
-    """Run a server whose clock starts at ``_NOW``."""
+    """Run a server whose clock starts at ``NOW``."""
     settings |= {"PHLARE_COMPACTION_ENABLED": "false", "PHLARE_QUERY_DEADLINE_SECONDS": "300"}
     server = Server(data_dir, environment=_clock(data_dir) | settings, checkout=checkout)
     server.start()
@@ -120,14 +120,19 @@ def running(data_dir: Path, checkout: Path | None = None, **settings: str) -> It
 
 
 @contextmanager
-def serving_copy(data_dir: Path, checkout: Path | None = None, **settings: str) -> Iterator[Server]:
+def copy_of(data_dir: Path) -> Iterator[Path]:
     with tempfile.TemporaryDirectory(dir=data_dir.parent) as scratch:
         copy = shutil.copytree(data_dir, Path(scratch, "data"), ignore=shutil.ignore_patterns("bucket", "*.sock"))
         shutil.copytree(data_dir / "bucket", copy / "bucket", copy_function=os.link)
-        with running(copy, checkout, **settings) as server, server.halted("beat"):
-            for name in _VIEWS:
-                server.view(name, 600, 0)
-            yield server
+        yield copy
+
+
+@contextmanager
+def serving_copy(data_dir: Path, checkout: Path | None = None, **settings: str) -> Iterator[Server]:
+    with copy_of(data_dir) as copy, running(copy, checkout, **settings) as server, server.halted("beat"):
+        for name in _VIEWS:
+            server.view(name, 600, 0)
+        yield server
 
 
 def push(cluster: Cluster, uploads: Sequence[Upload], workers: int, start: int, end: int) -> None:
@@ -142,19 +147,26 @@ def push(cluster: Cluster, uploads: Sequence[Upload], workers: int, start: int, 
         list(senders.map(send, range(workers)))
 
 
-def prepare(folder: Path, name: str, workers: int, hours: int) -> None:
-    """Fill a data directory. The current half hour is pushed, and stays in the ingester's WAL."""
-    uploads, template = load(folder / "recording"), folder / "template"
+def template_block(folder: Path, uploads: Sequence[Upload]) -> Path:
+    """Return a block with each of the uploads. It is written in ``folder`` unless it is there."""
+    template = folder / "template"
     if not template.exists():
         with running(template) as cluster:
-            push(cluster, uploads, 1, _NOW - UPLOAD_SECONDS * len(uploads), _NOW)
+            push(cluster, uploads, 1, NOW - UPLOAD_SECONDS * len(uploads), NOW)
             cluster.manage("flush")
             wait_for(lambda: any(template.glob("bucket/*/*/meta.json")), 60, "the recording is stored")
-    [meta], unfinished = template.glob("bucket/*/*/meta.json"), folder / "unfinished"
+    [meta] = template.glob("bucket/*/*/meta.json")
+    return meta.parent
+
+
+def prepare(folder: Path, name: str, workers: int, hours: int) -> None:
+    """Fill a data directory. The current half hour is pushed, and stays in the ingester's WAL."""
+    uploads = load(folder / "recording")
+    template, unfinished = template_block(folder, uploads), folder / "unfinished"
     shutil.rmtree(unfinished, ignore_errors=True)
     with running(unfinished) as cluster:
-        push(cluster, uploads, workers, _NOW - _PUSHED_SECONDS, _NOW + _AHEAD_SECONDS)
-    call(unfinished, write_history, str(meta.parent), str(workers), str(hours), str(_NOW))
+        push(cluster, uploads, workers, NOW - _PUSHED_SECONDS, NOW + _AHEAD_SECONDS)
+    call(unfinished, write_history, str(template), str(workers), str(hours), str(NOW))
     unfinished.rename(folder / name)
 
 

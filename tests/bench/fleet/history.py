@@ -109,7 +109,11 @@ def _hour(recorded: PartContent, workers: int, start: int, end: int) -> PartCont
 
 
 def resampled(
-    recorded: PartContent, seconds: np.ndarray, senders: Iterable[Mapping[str, str]], rng: np.random.Generator
+    recorded: PartContent,
+    seconds: np.ndarray,
+    senders: Iterable[Mapping[str, str]],
+    rng: np.random.Generator,
+    moved_share: float = _MOVED_SHARE,
 ) -> PartContent:
     """Return one upload per timestamp, each with the labels of its sender."""
     by_time = np.argsort(recorded.time_ns, kind="stable")
@@ -127,7 +131,7 @@ def resampled(
     value = np.ceil(recorded.sample_value[sample] * factor[of_sample]).astype(np.int64)
     node, parent = recorded.sample_node[sample], recorded.symbols.node_parent
     moving = np.flatnonzero(np.isin(types, (CPU_TIME.id, WALL_TIME.id))[kind][of_sample])
-    moving = moving[rng.random(len(moving)) < _MOVED_SHARE]
+    moving = moving[rng.random(len(moving)) < moved_share]
     while len(moving := moving[parent[node[moving]] > 0]):
         node[moving] = parent[node[moving]]
         moving = moving[rng.random(len(moving)) < 0.8]

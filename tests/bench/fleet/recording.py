@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import gzip
 import itertools
 import os
@@ -22,6 +23,8 @@ import numpy as np
 from isal import igzip
 
 from ingest.api.proto import profile_pb2, push_pb2
+from ingest.profiles.call_types import FAILURES
+from ingest.profiles.process_state import HEARTBEATS
 from tests.bench.load import with_head
 from tests.bench.size import sized
 from tests.support.cluster.cluster import free_port, wait_for
@@ -81,9 +84,9 @@ def _get(url: str) -> None:
 
 
 class Upload:
-    """The profiles that the worker sent in one upload."""
+    """The profiles that the worker sent in one upload. Heartbeats come from its parent, and are optional."""
 
-    def __init__(self, body: bytes) -> None:
+    def __init__(self, body: bytes, with_heartbeats: bool = False) -> None:
         sent = [
             ({label.name: label.value for label in series.labels}, gzip.decompress(series.samples[0].raw_profile))
             for series in push_pb2.PushRequest.FromString(body).series
@@ -94,7 +97,7 @@ class Upload:
         self.calls = 0
         ids: dict[bytes, int] = {}
         for labels, raw in sent:
-            if labels["process"] != worker:
+            if labels["process"] != worker and not (with_heartbeats and labels["__name__"] == HEARTBEATS.name):
                 continue
             profile = profile_pb2.Profile.FromString(raw)
             self._count(labels["__name__"], profile)
@@ -116,6 +119,19 @@ class Upload:
                 self.cpu_ns[route] += sample.value[0]
             self.calls += sample.value[0] * (name == "calls")
 
+    def failing(self) -> Upload:
+        """Return the same upload, in which every call has failed."""
+        raw, *ids = next(profile[1:] for profile in self._profiles if profile[0] == "calls")
+        profile = profile_pb2.Profile.FromString(raw)
+        profile.string_table.append(FAILURES.sample_type)
+        profile.sample_type[0].type = len(profile.string_table) - 1
+        del profile.sample_type[1:]
+        for sample in profile.sample:
+            del sample.value[1:]
+        failing = copy.copy(self)
+        failing._profiles = [*self._profiles, (FAILURES.name, profile.SerializeToString(), *ids)]
+        return failing
+
     def body(self, labels: Mapping[str, str], time_ns: int, renamed: Mapping[str, str]) -> bytes:
         """Return a push request with these labels and this timestamp, and with new span and trace ids.
 
@@ -134,10 +150,10 @@ class Upload:
         return request.SerializeToString()
 
 
-def load(folder: Path) -> list[Upload]:
+def load(folder: Path, with_heartbeats: bool = False) -> list[Upload]:
     """Return the recorded uploads, without those of the worker's start and exit."""
     bodies = (path.read_bytes() for path in sorted(folder.glob("*.bin")))
-    return [Upload(body) for body in list(filter(_has_calls, bodies))[2:-2]]
+    return [Upload(body, with_heartbeats) for body in list(filter(_has_calls, bodies))[2:-2]]
 
 
 def fleet_requests(uploads: Sequence[Upload], workers: int) -> Iterator[bytes]:
