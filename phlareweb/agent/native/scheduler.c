@@ -145,7 +145,8 @@ static void sample_threads(struct wall_cycle cycle) {
 }
 
 static void run_full_cycle(int64_t now, int64_t elapsed_ns) {
-    sample_threads((struct wall_cycle){ALL_THREADS, now, elapsed_ns});
+    sample_threads(
+        (struct wall_cycle){ALL_THREADS, now, elapsed_ns, state.has_dozed ? elapsed_ns - state.pause_ns : 0});
     state.background_at = now;
     state.background_due = now + jittered(BACKGROUND_PAUSE_NS);
     if (now - state.window.start >= WINDOW_NS) adapt_rates(now);
@@ -156,11 +157,11 @@ static void run_budgeted_cycle(int64_t now, int64_t elapsed_ns) {
     log_lock();
     int64_t weight_ns = wall_weight_of_calls(SAMPLER_WALL, elapsed_ns);
     log_unlock();
-    if (weight_ns) sample_threads((struct wall_cycle){THREADS_IN_CALLS, now, weight_ns});
+    if (weight_ns) sample_threads((struct wall_cycle){THREADS_IN_CALLS, now, weight_ns, 0});
 }
 
 static void run_background_cycle(int64_t now) {
-    sample_threads((struct wall_cycle){THREADS_OUTSIDE_CALLS, now, now - state.background_at});
+    sample_threads((struct wall_cycle){THREADS_OUTSIDE_CALLS, now, now - state.background_at, 0});
     adapt_rates(now);
     next_interval(now);
     bool is_idle = state.utilization < MAX_BUDGETED_IDLE_UTILIZATION;

@@ -23,6 +23,18 @@ static int64_t take_weight(struct wall_sample *last, struct wall_cycle cycle) {
     return Py_MAX(elapsed_ns, 0); /* a flush may have skipped beyond `now` */
 }
 
+/* CPU work ends a doze within a few ticks. A thread that is at work when a doze has run its course has therefore only
+ * just begun, and has spent the doze at its previous stack. Returns the time that was added to that stack. */
+static int64_t repeat_for_doze(struct thread *thread, struct wall_cycle cycle, int64_t elapsed_ns) {
+    struct wall_sample *last = &thread->wall;
+    int64_t dozed_ns = Py_MIN(cycle.dozed_ns, elapsed_ns - (thread->cpu_ns - last->cpu_ns));
+    if (dozed_ns <= 0 || !last->is_logged || last->has_call) return 0;
+    if (activity_or_state_of(thread->tid) != ACTIVITY_RUNNABLE) return 0;
+    last->repeated_ns += dozed_ns;
+    last->repeats++;
+    return dozed_ns;
+}
+
 /* Returns whether the thread has a new stack outside calls. */
 static bool sample_thread(struct thread *thread, struct wall_cycle cycle) {
     struct wall_sample *last = &thread->wall;
@@ -36,6 +48,7 @@ static bool sample_thread(struct thread *thread, struct wall_cycle cycle) {
         return false;
     }
     if (cycle.scope != ALL_THREADS && !is_in_scope(cycle, is_in_call(thread))) return false;
+    elapsed_ns -= repeat_for_doze(thread, cycle, elapsed_ns);
     log_repeated_wall_time(thread, now);
     if (!has_thread_state(thread)) {
         *last = (struct wall_sample){.at = last->at};

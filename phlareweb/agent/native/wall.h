@@ -7,6 +7,7 @@ struct wall_cycle {
     enum { ALL_THREADS, THREADS_IN_CALLS, THREADS_OUTSIDE_CALLS } scope;
 
     int64_t now, weight_ns;
+    int64_t dozed_ns; /* by how much a doze has delayed the cycle */
 };
 
 /* After `update_cpu_clocks`. Returns whether any thread has a new stack outside calls. */

@@ -33,12 +33,12 @@ def report(began, waited, cpu): print(json.dumps([waited - began, cpu]))
 PROGRAMS = {
     "plain": """
 began = time.monotonic()
-time.sleep(5)
+time.sleep(3)
 report(began, time.monotonic(), busy(0.8))
 """,
     "asyncio": """
 async def fetch():
-    await asyncio.sleep(5)
+    await asyncio.sleep(3)
 async def main():
     began = time.monotonic()
     await asyncio.gather(fetch(), fetch(), fetch())
@@ -48,7 +48,7 @@ asyncio.run(main())
     "pool": """
 if __name__ == "__main__":
     began = time.monotonic()
-    time.sleep(5)
+    time.sleep(3)
     waited = time.monotonic()
     with concurrent.futures.ProcessPoolExecutor(2) as pool:
         report(began, waited, sum(pool.map(busy, [0.6, 0.6])))
@@ -56,7 +56,7 @@ if __name__ == "__main__":
     "pytest": """
 def test_one():
     began = time.monotonic()
-    time.sleep(5)
+    time.sleep(3)
     report(began, time.monotonic(), busy(0.8))
 """,
 }
@@ -139,7 +139,7 @@ def test_the_waiting_line_and_the_busy_line_come_first(launcher: Launcher, kind:
 
     waited, cpu = json.loads(done.stdout.splitlines()[0])
     waiting, working = sorted(rows_of(done.lines, r"\S+ took")[:2], key=lambda row: row.parts.get("CPU", 0))
-    assert "sleep(5)" in waiting.below[0]
+    assert "sleep(3)" in waiting.below[0]
     assert (waiting.value, waiting.parts["sleeping"]) == pytest.approx((waited, waited), rel=0.1)
     assert (working.place, working.parts["CPU"]) == ("busy (job.py:4)", pytest.approx(cpu, rel=0.1))
 
