@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from ingest.query_executor.messages import ReadReply, decode_reply, encode_reply
 
-#: The limit of a process. A year of all pages about one service takes about 5 MiB.
+#: The limit of a process. The home page, a service's page and an endpoint's for a year take about 2 MiB.
 CACHE_BYTES: Final = 64 << 20
 #: A reply may take this share of the cache, so that it cannot evict all others.
 _MAX_SHARE: Final = 1 / 16

@@ -34,6 +34,7 @@ from ingest.query_executor.messages import (
     i64_column,
 )
 from ingest.query_executor.series_limit import TooManySeriesError
+from ingest.query_executor.slices import SLICE_SUMS
 from ingest.query_executor.timeline import steps_of
 from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.totals import Totals
@@ -41,8 +42,10 @@ from ingest.storage.sums.manifest import HOURS_PER_DAY
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
 
 #: The lengths of periods, each a multiple of the next. A period starts at a multiple of its length since 1970.
-PERIOD_DAYS: Final = (32, 8)
-#: A reply by the hour may have this many cells per day, which is 16 MiB per period. Larger ones are not cached.
+PERIOD_DAYS: Final = (32, 8, 4)
+#: A shorter run of hours is not split, because it takes a worker only one task.
+MIN_RUN_DAYS: Final = SLICE_SUMS
+#: A reply by the hour may have this many cells per day, which is 16 MiB for 32 days. Larger ones are not cached.
 MAX_CELLS_PER_DAY: Final = 1 << 14
 #: The cache entry for a reply that is too large. It saves the next query the attempt.
 _TOO_LARGE: Final = ReadReply(excess=Excess(""))
@@ -55,7 +58,7 @@ def split_into_periods(hours: range) -> Iterator[tuple[range, bool]]:
     """Yield consecutive pieces of ``hours``, each with whether it is a period. Only the first and last may be none."""
     lengths = [days * HOURS_PER_DAY for days in PERIOD_DAYS]
     start, stop = hours.start + -hours.start % lengths[-1], hours.stop - hours.stop % lengths[-1]
-    if start >= stop:
+    if start >= stop or len(hours) < MIN_RUN_DAYS * HOURS_PER_DAY:
         yield hours, False
         return
     if hours.start < start:

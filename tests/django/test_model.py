@@ -46,6 +46,7 @@ READERS = (
 def test_every_reader_equals_the_model_after_each_operation(tmp_path: Path, seed: int, monkeypatch) -> None:
     monkeypatch.setattr(builder, "MIN_STEP_ROWS", 1)
     monkeypatch.setattr(sum_periods, "PERIOD_DAYS", (2, 1))
+    monkeypatch.setattr(sum_periods, "MIN_RUN_DAYS", 1)
     if seed % 2:
         monkeypatch.setattr(compaction, "get_merger", merger_by_service)
     with in_process(tmp_path, START_MS) as deployment:

@@ -137,6 +137,7 @@ def step_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def daily_periods(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sum_periods, "PERIOD_DAYS", (1,))
+    monkeypatch.setattr(sum_periods, "MIN_RUN_DAYS", 1)
 
 
 @pytest.fixture

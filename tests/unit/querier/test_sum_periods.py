@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from ingest.querier.sum_periods import PERIOD_DAYS, split_into_periods
+from ingest.querier.sum_periods import MIN_RUN_DAYS, PERIOD_DAYS, split_into_periods
 from ingest.storage.sums.manifest import HOURS_PER_DAY
 
 
@@ -19,7 +19,7 @@ def test_the_pieces_have_each_hour_once_and_all_but_the_ends_are_the_longest_per
             range(hour, hour + length)
             for length in lengths
             for hour in hours
-            if hour % length == 0 and hour + length <= hours.stop
+            if hour % length == 0 and hour + length <= hours.stop and len(hours) >= MIN_RUN_DAYS * HOURS_PER_DAY
         ]
         longest = {
             period
