@@ -225,7 +225,7 @@ def measure_ranges(installation: Installation, uploads: Sequence[Upload]) -> Non
     # The current release needs calls, or the pages would have no tables.
     for service, (turn, upload) in product(SERVICES, enumerate(reversed(uploads), 1)):
         installation.push(upload, 0, time.time_ns() - turn * UPLOAD_SECONDS * 10**9, service)
-    for name in _VIEWS:
+    for name in sized(_VIEWS, _VIEWS[1:2]):
         measure_cold_ranges(installation.server, name)
         measure_warm_ranges(installation.server, name)
 
