@@ -19,6 +19,8 @@ PERIOD_SECONDS = 2.0
 #: The interval is also at least this multiple of the CPU time of one check. With a thousand ingesters, a check can take
 #: a second.
 _INTERVAL_PER_CHECK_TIME = 10
+#: A check that begins this late shows that the process was suspended, as on a laptop or a migrated virtual machine.
+_SUSPENSION_SECONDS = 3.0
 
 
 class HealthWatch:
@@ -32,6 +34,7 @@ class HealthWatch:
         prepare: Callable[[], object] = lambda: None,
         period_seconds: float = PERIOD_SECONDS,
         cpu_seconds: Callable[[], float] = time.thread_time,
+        unix_seconds: Callable[[], float] = time.time,
     ) -> None:
         """Create the watcher.
 
@@ -43,6 +46,8 @@ class HealthWatch:
         self._collect = collect
         self._period_seconds = period_seconds
         self._cpu_seconds = cpu_seconds
+        self._unix_seconds = unix_seconds  # the monotonic clock stands still while the machine sleeps
+        self._next_check_seconds: float | None = None  #: Unix time; None if the last poll has not checked
         self._speaks = speaks
         self._prepare = prepare
         self._is_prepared = False
@@ -73,9 +78,16 @@ class HealthWatch:
         if not self._is_prepared:
             self._prepare()
             self._is_prepared = True
+        due_seconds, self._next_check_seconds = self._next_check_seconds, None
+        if due_seconds is not None and self._unix_seconds() - due_seconds > _SUSPENSION_SECONDS:
+            # The cached ring and the heartbeats are as old as the suspension, which would look like an outage of Redis
+            # or of the ingesters. They get one period to catch up. Two checks in a row are never skipped.
+            return self._period_seconds
         began_seconds = self._cpu_seconds()
         self.refresh()
-        return max(self._period_seconds, _INTERVAL_PER_CHECK_TIME * (self._cpu_seconds() - began_seconds))
+        pause_seconds = max(self._period_seconds, _INTERVAL_PER_CHECK_TIME * (self._cpu_seconds() - began_seconds))
+        self._next_check_seconds = self._unix_seconds() + pause_seconds
+        return pause_seconds
 
     def _log(self) -> None:
         verdict = self.verdict

@@ -64,3 +64,20 @@ def test_watcher_polls_by_itself_and_survives_a_failed_check() -> None:
     watch.start()
     assert is_done.wait(60)
     watch.close()
+
+
+@pytest.mark.parametrize(("lateness_seconds", "checked_polls"), [(1, [1, 2, 3, 4, 5]), (60, [1, 3, 5])])
+def test_a_check_is_skipped_after_a_suspension_but_never_twice_in_a_row(
+    lateness_seconds: int, checked_polls: list[int]
+) -> None:
+    now_seconds, checked = 0.0, []
+
+    def collect() -> HealthFacts:
+        checked.append(poll)
+        return WELL
+
+    watch = HealthWatch(collect, YOUNG, unix_seconds=lambda: now_seconds)
+    for poll in range(1, 6):  # noqa: B007
+        now_seconds += watch._poll() + lateness_seconds
+
+    assert checked == checked_polls
