@@ -58,7 +58,9 @@ def incident(tmp_path_factory):
             push_calls(cluster, traffic.start_ms, f"service-{number:02}", factor=3 if number < FINDINGS else 1)
         for service in ("shop", *(f"service-{number:02}" for number in range(1, FINDINGS))):
             wait_for(partial(is_listed, cluster, f"{service} got slower without a deploy"), 300, f"a rise of {service}")
-        wait_for(lambda: cluster.request("GET", "/?all=1")[1].count(b"<article") == FINDINGS, 300, "an incident per rise")
+        wait_for(
+            lambda: cluster.request("GET", "/?all=1")[1].count(b"<article") == FINDINGS, 300, "an incident per rise"
+        )
         yield cluster, traffic.start_ms + 1000 * start_s
     finally:
         cluster.kill_everything()
@@ -67,7 +69,8 @@ def incident(tmp_path_factory):
 def test_the_first_screen_shows_the_worst_services_with_their_findings(open_page, incident):
     page = open_page(port=incident[0].port, size=(1440, 900))
     page.goto("/")
-    expect(page.locator(".incident .finding")).to_have_count(MAX_INCIDENTS)
+    expect(page.locator(".incident .finding")).to_have_count(10)
+    expect(page.get_by_text(f"These are the 10 worst of {FINDINGS} incidents.")).to_be_visible()
     expect(page.locator("#services tbody th a").first).to_have_text("shop")
     expect(page.locator(".finding-cause").first).to_have_text("pay (views.py:20): recv, on host web-2")
     for rank in range(3):
