@@ -18,7 +18,9 @@ def _typed_copy(typing_context: Any, target: Any, at: Any, source: Any, start: A
 
     def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         to, at_byte, of, first, count = arguments
-        views = [context.make_array(signature.args[place])(context, builder, one) for place, one in ((0, to), (2, of))]
+        views = [
+            context.make_array(signature.args[place])(context, builder, array) for place, array in ((0, to), (2, of))
+        ]
         ends = [builder.gep(view.data, [byte]) for view, byte in zip(views, (at_byte, first), strict=True)]
         cgutils.raw_memcpy(builder, ends[0], ends[1], count, 1)  # type: ignore[no-untyped-call]
         return context.get_dummy_value()

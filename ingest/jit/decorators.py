@@ -109,7 +109,8 @@ def _for_any_number(compiled: Kernel) -> Kernel:
 
     def template_for_numbers(args: Any, keywords: dict[str, Any]) -> Any:
         return template(
-            [_types.unliteral(one) for one in args], {name: _types.unliteral(one) for name, one in keywords.items()}
+            [_types.unliteral(argument) for argument in args],
+            {name: _types.unliteral(argument) for name, argument in keywords.items()},
         )
 
     dispatcher.get_call_template = template_for_numbers

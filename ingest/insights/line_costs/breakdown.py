@@ -39,10 +39,10 @@ def split_duration(
 ) -> list[StackCost]:
     """Return costs that add up to ``duration``. All arguments are in the same unit."""
     if sql:  # the CPU time of a driver or an embedded database is part of the query's duration
-        cpu = [one for one in cpu if not one.is_in_query]
+        cpu = [cost for cost in cpu if not cost.is_in_query]
     busy = [*cpu, *sql]
     budget = duration - _total(busy)
-    wall = [one for one in wall if (one.line, one.leaf) != (NO_SITE, NOT_SAMPLED)]
+    wall = [cost for cost in wall if (cost.line, cost.leaf) != (NO_SITE, NOT_SAMPLED)]
     if _is_parallel(duration, wall, busy):
         return _split_parallel(duration, _at_most(wall, duration), busy, bool(sql))
     if budget < 0:
@@ -50,7 +50,7 @@ def split_duration(
     busy_at = _by_line(busy)
     waits = {line: _waiting(costs, busy_at[line], bool(sql)) for line, costs in _by_line(wall).items()}
     outside = waits.pop(NO_SITE, [])
-    own = [one for costs in waits.values() for one in costs]
+    own = [cost for costs in waits.values() for cost in costs]
     if _total(wall) > _COUNTED_TWICE * duration:
         # The framework awaited a thread or a task whose own stack was sampled too.
         outside = _at_most(outside, budget - _total(own))
@@ -96,11 +96,13 @@ def scaled_to(duration: float, wall: Sequence[StackCost], max_sample: float) -> 
 
     ``max_sample`` is the most that one sample stands for. What the profiler has marked as unseen is not scaled.
     """
-    sampled, unseen = ([one for one in wall if (one.leaf == NOT_SAMPLED) is is_unseen] for is_unseen in (False, True))
+    sampled, unseen = (
+        [cost for cost in wall if (cost.leaf == NOT_SAMPLED) is is_unseen] for is_unseen in (False, True)
+    )
     seen, total = duration - _total(unseen), _total(sampled)
     if not total or (seen - total) ** 2 > _SAMPLING_ERRORS**2 * seen * max_sample:
         return list(wall)
-    return [*(one.times(seen / total) for one in sampled), *unseen]
+    return [*(cost.times(seen / total) for cost in sampled), *unseen]
 
 
 def with_compiled_queries(
@@ -135,29 +137,29 @@ def extrapolated(wall: Sequence[StackCost], calls: int) -> list[StackCost]:
 
     ``wall`` is in nanoseconds per call.
     """
-    sampled = [one for one in wall if one.leaf != NOT_SAMPLED]
+    sampled = [cost for cost in wall if cost.leaf != NOT_SAMPLED]
     if _total(sampled) * calls < _ENOUGH_SAMPLED_NS or _total(wall) - _total(sampled) > _MAX_MISSED_NS:
         return list(wall)
     factor = _total(wall) / _total(sampled)
-    return [one.times(factor) for one in sampled]
+    return [cost.times(factor) for cost in sampled]
 
 
 def sampled_sql(wall: Iterable[StackCost]) -> list[StackCost]:
     """Estimate SQL time from wall samples, for calls whose queries were not recorded separately."""
-    return [one._replace(kind=CostKind.SQL) for one in wall if one.is_in_query]
+    return [cost._replace(kind=CostKind.SQL) for cost in wall if cost.is_in_query]
 
 
 def _waiting(wall: Sequence[StackCost], busy: Sequence[StackCost], has_sql: bool) -> list[StackCost]:
     """Return the part of one line's wall time that is neither CPU time nor SQL time, by leaf."""
     left: dict[CallSite, float] = defaultdict(float)
-    for one in busy:
-        left[one.leaf] += one.value
+    for cost in busy:
+        left[cost.leaf] += cost.value
     found = []
-    for one in wall:
-        if not (has_sql and one.is_in_query):
-            used = min(one.value, left[one.leaf])
-            left[one.leaf] -= used
-            found.append(one._replace(value=one.value - used))
+    for cost in wall:
+        if not (has_sql and cost.is_in_query):
+            used = min(cost.value, left[cost.leaf])
+            left[cost.leaf] -= used
+            found.append(cost._replace(value=cost.value - used))
     return _at_most(found, _total(wall) - _total(busy))
 
 
@@ -166,15 +168,15 @@ def _at_most(costs: list[StackCost], limit: float) -> list[StackCost]:
     if limit <= 0:
         return []
     total = _total(costs)
-    return costs if total <= limit else [one.times(limit / total) for one in costs]
+    return costs if total <= limit else [cost.times(limit / total) for cost in costs]
 
 
 def _by_line(costs: Iterable[StackCost]) -> dict[CallSite, list[StackCost]]:
     found: dict[CallSite, list[StackCost]] = defaultdict(list)
-    for one in costs:
-        found[one.line].append(one)
+    for cost in costs:
+        found[cost.line].append(cost)
     return found
 
 
 def _total(costs: Iterable[StackCost]) -> float:
-    return sum(one.value for one in costs)
+    return sum(cost.value for cost in costs)

@@ -76,7 +76,7 @@ class LineCosts:
 
     def part(self, kind: CostKind) -> float:
         """Return the sum of one kind of cost."""
-        return sum(one.value for one in self.costs if one.kind is kind)
+        return sum(cost.value for cost in self.costs if cost.kind is kind)
 
     @cached_property
     def total(self) -> float:
@@ -156,7 +156,12 @@ class LineCosts:
     def callee(self) -> str:
         """The library function that the line mainly calls, or an empty string."""
         return next(
-            (one.function for one in self.neighbours[0] if one.file not in ("", STATEMENT_FILE, DESTINATION_FILE)), ""
+            (
+                callee.function
+                for callee in self.neighbours[0]
+                if callee.file not in ("", STATEMENT_FILE, DESTINATION_FILE)
+            ),
+            "",
         )
 
     def leaves(self) -> dict[FunctionKey, LineCosts]:
@@ -168,8 +173,8 @@ class LineCosts:
 
     def is_at(self, position: str) -> bool:
         """Return whether ``FILE:LINE`` is this line or, for the row without application code, one of its leaves."""
-        sites = [one.leaf for one in self.costs] if self.site == NO_SITE else [self.site]
-        return any(f"{one.file}:{one.line}" == position for one in sites)
+        sites = [cost.leaf for cost in self.costs] if self.site == NO_SITE else [self.site]
+        return any(f"{site.file}:{site.line}" == position for site in sites)
 
 
 class LineRow(NamedTuple):
@@ -231,7 +236,7 @@ def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:
 
 def has_own_code(costs: Iterable[StackCost]) -> bool:
     """Return whether any stack has application code."""
-    return any(one.line != NO_SITE for one in costs)
+    return any(cost.line != NO_SITE for cost in costs)
 
 
 def paired_rows(
@@ -248,8 +253,8 @@ def paired_rows(
     ``FILE:LINE``, is listed even if it is small.
     """
     sides = [_lines(costs, own_only, sources_of(costs)) for costs in (now, before)]
-    listed = {one for lines in sides for one in _largest(lines, max_rows)} | {
-        one for one in sides[0] if one.is_at(wanted)
+    listed = {line for lines in sides for line in _largest(lines, max_rows)} | {
+        line for line in sides[0] if line.is_at(wanted)
     }
     functions: dict[tuple[str, str], tuple[list[LineCosts], list[LineCosts]]] = defaultdict(lambda: ([], []))
     for side, lines in enumerate(sides):
@@ -263,34 +268,34 @@ def paired_rows(
         if not listed.isdisjoint(row)
     ]
     rows.sort(key=lambda row: (row.now.site in (NOT_SAMPLED, OVERLAP), -row.now.total, -row.before.total))
-    shown = {one for row in rows for one in row}
-    rest = [[cost for one in lines if one not in shown for cost in one.costs] for lines in sides]
+    shown = {line for row in rows for line in row}
+    rest = [[cost for line in lines if line not in shown for cost in line.costs] for lines in sides]
     return [*rows, LineRow(*(LineCosts(OTHER_LINES, costs, sources_of(())) for costs in rest))] if any(rest) else rows
 
 
 def _lines(costs: Sequence[StackCost], own_only: bool, sources: SourceTexts) -> list[LineCosts]:
-    def site_of(one: StackCost) -> CallSite:
+    def site_of(cost: StackCost) -> CallSite:
         # Frames such as "[not sampled]" and "[garbage collection]" are not the work of a library.
-        is_remainder = one.line == NO_SITE and not one.leaf.file and one.leaf.function.startswith("[")
-        site = one.line if own_only and not is_remainder else one.leaf
+        is_remainder = cost.line == NO_SITE and not cost.leaf.file and cost.leaf.function.startswith("[")
+        site = cost.line if own_only and not is_remainder else cost.leaf
         # A hook that blocks or awaits does so for the line that called it.
-        is_computing = one.kind is CostKind.CPU or one.reason in (WaitReason.CORE, WaitReason.GIL)
-        return PROFILER if (one.leaf if is_computing else site).is_in_profiler else site
+        is_computing = cost.kind is CostKind.CPU or cost.reason in (WaitReason.CORE, WaitReason.GIL)
+        return PROFILER if (cost.leaf if is_computing else site).is_in_profiler else site
 
-    noise = 1e-9 * max((one.value for one in costs), default=0)  # left by floating-point subtraction
+    noise = 1e-9 * max((cost.value for cost in costs), default=0)  # left by floating-point subtraction
     real = (cost for cost in costs if not cost.kind.is_additive or abs(cost.value) > noise)
-    return _grouped(((site_of(one), one) for one in real), sources)
+    return _grouped(((site_of(cost), cost) for cost in real), sources)
 
 
 def _grouped(costs: Iterable[tuple[CallSite, StackCost]], sources: SourceTexts) -> list[LineCosts]:
     found: dict[CallSite, list[StackCost]] = defaultdict(list)
-    for site, one in costs:
-        found[site].append(one)
-    return sorted((LineCosts(*item, sources) for item in found.items()), key=lambda one: (-one.size, one.site))
+    for site, cost in costs:
+        found[site].append(cost)
+    return sorted((LineCosts(*item, sources) for item in found.items()), key=lambda line: (-line.size, line.site))
 
 
 def _largest(lines: Sequence[LineCosts], max_rows: int) -> list[LineCosts]:
-    least = _MIN_SHARE * sum(one.total for one in lines)
+    least = _MIN_SHARE * sum(line.total for line in lines)
     return [
         line
         for line in lines[:max_rows]
@@ -303,12 +308,12 @@ def _paired(new: Sequence[LineCosts], old: Sequence[LineCosts]) -> list[LineRow]
     rows: list[LineRow] = []
     used: set[LineCosts] = set()
     candidates = [(_likeness(*pair), pair) for pair in product(new[:_MAX_PAIRED], old[:_MAX_PAIRED])]
-    for likeness, pair in sorted(candidates, key=lambda one: one[0], reverse=True):
+    for likeness, pair in sorted(candidates, key=lambda candidate: candidate[0], reverse=True):
         if likeness and used.isdisjoint(pair):
             rows.append(LineRow(*pair))
             used.update(pair)
-    rows += [LineRow(one, LineCosts(one.site, (), one.sources)) for one in new if one not in used]
-    return rows + [LineRow(LineCosts(one.site, (), one.sources), one) for one in old if one not in used]
+    rows += [LineRow(line, LineCosts(line.site, (), line.sources)) for line in new if line not in used]
+    return rows + [LineRow(LineCosts(line.site, (), line.sources), line) for line in old if line not in used]
 
 
 def _likeness(new: LineCosts, old: LineCosts) -> tuple[float, ...]:
@@ -319,9 +324,9 @@ def _likeness(new: LineCosts, old: LineCosts) -> tuple[float, ...]:
     same_text, same_site = bool(new.text) and new.text == old.text, new.site == old.site
     same_work = new.callee == old.callee and (bool(new.callee) or new.main_kind is old.main_kind)
     if new.text and old.text and not same_text:
-        # An edited line. If either text is still in the other version, one line was added or removed instead.
-        texts = ({text.strip() for text in one.sources.function_at(one.frame).values()} for one in (old, new))
-        if any(one.text in other for one, other in zip((new, old), texts, strict=True)):
+        # An edited line. If either text is still in the other version, line line was added or removed instead.
+        texts = ({text.strip() for text in line.sources.function_at(line.frame).values()} for line in (old, new))
+        if any(line.text in other for line, other in zip((new, old), texts, strict=True)):
             return ()
         if SequenceMatcher(None, new.text[:_MAX_CHARS], old.text[:_MAX_CHARS]).ratio() < _SIMILAR:
             return ()

@@ -13,7 +13,7 @@ from ingest.profiles.stacks.columns import I64, U8, U32, U64
 #: are below this range, and the OS kernel is above it.
 RANDOM_START, RANDOM_END = np.uint64(1 << 32), np.uint64(1 << 63)
 
-_SLASH, _BACKSLASH, _BRACKET, _CLOSING, _PLUS, _ZERO, _X = (np.uint8(ord(one)) for one in "/\\[]+0x")
+_SLASH, _BACKSLASH, _BRACKET, _CLOSING, _PLUS, _ZERO, _X = (np.uint8(ord(character)) for character in "/\\[]+0x")
 _DIGITS = np.frombuffer(b"0123456789abcdef", np.uint8)
 _UNKNOWN = np.frombuffer(b"[unknown]", np.uint8)
 #: Maximum bytes added to a file name: ``+0x`` and 16 digits, or brackets.

@@ -159,8 +159,8 @@ def split_groups(offsets: I64, label_set: U32, size: U32, row_series: U32, is_wa
     distinct pairs of series and label set.
     """
     count = 0
-    for one in label_set:
-        count += is_wanted[one]
+    for set_index in label_set:
+        count += is_wanted[set_index]
     groups, pairs = np.empty((4, count), np.int64), np.empty((2, count), np.int64)
     pair = np.full(len(is_wanted), -1, np.int64)
     at = used = first = 0

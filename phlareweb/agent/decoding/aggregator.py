@@ -231,7 +231,9 @@ class EventAggregator:
         wall, key_of = self._profiles[schemas.WALL], self._labeller.key_with_span
         by_call_and_cycle: defaultdict[tuple[int, int], list[SamplerEvent]] = defaultdict(list)
         name_of = self._calls.name_of
-        self._with_tasks.update(name_of(one.call) for one in samples if one.call and one.kind == events.TASK)
+        self._with_tasks.update(
+            name_of(sample.call) for sample in samples if sample.call and sample.kind == events.TASK
+        )
         for event in samples:
             if self._settings.is_wall_clock and event.kind == events.WALL:
                 add_sample(self._profiles[schemas.CPU], key_of(event), event.value, event.weight)

@@ -78,7 +78,7 @@ class Outbox:
 
     def add(self, process: ProfiledProcess, profiles: list[ProcessProfile]) -> None:
         """Add profiles to the next upload. Gauges must contain the sampled heap only."""
-        process.heap.update({one.schema: one.samples for one in profiles if one.schema.is_gauge})
+        process.heap.update({profile.schema: profile.samples for profile in profiles if profile.schema.is_gauge})
         for imports in [profile for profile in profiles if profile.schema == schemas.IMPORTS]:
             self._packages.add(process.message, process.source, imports)
         for cells in [profile for profile in profiles if profile.schema == schemas.CELLS]:
@@ -167,7 +167,7 @@ class Outbox:
         for destination, window in self._windows.items():
             if only_due and not (now >= window.due if window.due else window.profiles):
                 continue
-            running = [one for one in self._processes.running() if one.message.destination == destination]
+            running = [process for process in self._processes.running() if process.message.destination == destination]
             for process in running:
                 if only_due:
                     process.measure_if_changed()
@@ -265,7 +265,7 @@ class Outbox:
         window, labels = self._windows[destination], process.labels
         self._reporter.record(dict(labels), profiles, process.source)
         if profiles:
-            window.senders[labels] = min(window.senders.get(labels, process), process, key=lambda one: one.source)
+            window.senders[labels] = min(window.senders.get(labels, process), process, key=lambda sender: sender.source)
         return window
 
     def _push_requests(self, window: _Window) -> Iterator[bytes]:

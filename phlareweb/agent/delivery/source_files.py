@@ -161,7 +161,7 @@ def _scopes(parent: ast.AST, is_top_level: bool) -> list[_Scope]:
     scopes = []
     for node in [node for field in _BLOCK_FIELDS for node in getattr(parent, field, ())]:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            first = min(one.lineno for one in (node, *node.decorator_list))
+            first = min(part.lineno for part in (node, *node.decorator_list))
             scopes.append(_Scope(node.name, first, node.end_lineno or first))
         elif is_top_level and isinstance(node, ast.stmt) and not isinstance(node, ast.ClassDef):
             scopes.append(_Scope("", node.lineno, node.end_lineno or node.lineno))

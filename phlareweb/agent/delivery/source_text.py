@@ -56,7 +56,7 @@ def system_names(
                 excerpts[function, path][frame] = excerpt
     free_bytes = MAX_TEXT_BYTES
     for of_function in excerpts.values():
-        size = sum(len(one.text.encode()) for one in set(of_function.values()))
+        size = sum(len(entry.text.encode()) for entry in set(of_function.values()))
         if size <= free_bytes:
             free_bytes -= size
             for frame, excerpt in of_function.items():
@@ -102,7 +102,7 @@ class SourceReader:
         The values are empty if the source files were not read in time.
         """
         found: list[SystemNames] = [{} for _ in profiles]
-        wanted = {index: one for index, one in enumerate(profiles) if one[1].loaded_after_ns}
+        wanted = {index: entry for index, entry in enumerate(profiles) if entry[1].loaded_after_ns}
         progress = threading.Semaphore(0)
         if (now := time.monotonic()) >= self._next_library_check:
             self._next_library_check = now + _LIBRARY_CHECK_SECONDS

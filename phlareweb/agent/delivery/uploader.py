@@ -194,7 +194,9 @@ class Uploader:
     def _report_escapes(self) -> None:
         if self._run is not None and self._owners and (now := time.monotonic()) >= self._next_escape_search:
             self._next_escape_search = now + min((now - self._started) / 10, _MAX_ESCAPE_SEARCH_SECONDS)
-            self_started = {one.message.pid for one in self._processes.running() if not one.message.is_injected}
+            self_started = {
+                process.message.pid for process in self._processes.running() if not process.message.is_injected
+            }
             for notice in find_escapes(self._run.pid, self_started):
                 self._reporter.notice(notice)
 
