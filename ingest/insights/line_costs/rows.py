@@ -324,7 +324,7 @@ def _likeness(new: LineCosts, old: LineCosts) -> tuple[float, ...]:
     same_text, same_site = bool(new.text) and new.text == old.text, new.site == old.site
     same_work = new.callee == old.callee and (bool(new.callee) or new.main_kind is old.main_kind)
     if new.text and old.text and not same_text:
-        # An edited line. If either text is still in the other version, line line was added or removed instead.
+        # An edited line. If either text is still in the other version, one line was added or removed instead.
         texts = ({text.strip() for text in line.sources.function_at(line.frame).values()} for line in (old, new))
         if any(line.text in other for line, other in zip((new, old), texts, strict=True)):
             return ()
