@@ -12,11 +12,12 @@ from typing import Any
 
 from phlareweb.agent.integrations.call_scopes import CallScope
 from phlareweb.agent.profiler import ProcessProfiler
-from phlareweb.agent.schemas import NOTEBOOK_TASK
+from phlareweb.agent.schemas import NOTEBOOK_TASK, STREAM_KIND
 from phlareweb.agent.template_frames import register_moved_code
 from phlareweb.agent.wrapping import Scope, wrap
 
-_LABELS = (("task", NOTEBOOK_TASK),)
+#: As with a stream, a cell's duration is no latency: a long cell after short ones is neither stuck nor a regression.
+_LABELS = (STREAM_KIND, ("task", NOTEBOOK_TASK))
 #: A longer cell is mostly data. The uploader gets no text of it.
 _MAX_CELL_CHARS = 100_000
 #: The sampler recognizes code by its address, and each statement of a cell is compiled, run and freed on its own. The

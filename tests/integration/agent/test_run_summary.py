@@ -230,5 +230,5 @@ def test_a_notebook_shows_its_cells_and_uploads_their_text_only_on_request(
     assert [texts[f"<module> (In[3]:{line})"] for line in range(1, 5)] == [["| time.sleep(0.5)"]] * 4
     assert texts["<module> (In[3]:5)"] == ["| time.sleep(1)  # a private remark"]
     assert texts["score (In[1]:3)"][0].startswith("| while time.thread_time()")
-    wait_for(lambda: receiver.total("calls", task="notebook cell") == 3, 30, "the cells arrive")
+    wait_for(lambda: receiver.total("calls", task="notebook cell", call_kind="stream") == 3, 30, "the cells arrive")
     assert any("a private remark" in text for text in receiver.texts) == bool(options)
