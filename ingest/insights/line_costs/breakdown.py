@@ -28,6 +28,10 @@ _COUNTED_TWICE: Final = 1.2
 _SAMPLING_ERRORS: Final = 2.5
 #: A smaller overlap is taken for a disagreement of the samplers, as a share of the duration.
 _MIN_OVERLAP: Final = 0.1
+#: The overlap that counts if other threads or processes are known to have worked. It exceeds two wall samples.
+_MIN_WORKER_OVERLAP_NS: Final = 125_000_000
+#: The frames with which the profiler continues a stack in another thread or process.
+_WORKER_FRAMES: Final = frozenset({"[worker thread]", "[worker process]", "[native threads]"})
 #: About ten wall samples at the default rate.
 _ENOUGH_SAMPLED_NS: Final = 500_000_000
 #: The mean time per call that can fall between samples. More is a wait without a stack, unlike the sampled time.
@@ -37,7 +41,7 @@ _MAX_MISSED_NS: Final = 150_000_000
 def split_duration(
     duration: float, wall: Sequence[StackCost], cpu: Sequence[StackCost], sql: Sequence[StackCost]
 ) -> list[StackCost]:
-    """Return costs that add up to ``duration``. All arguments are in the same unit."""
+    """Return costs that add up to ``duration``. All arguments are in nanoseconds."""
     if sql:  # the CPU time of a driver or an embedded database is part of the query's duration
         cpu = [cost for cost in cpu if not cost.is_in_query]
     busy = [*cpu, *sql]
@@ -72,7 +76,27 @@ def _is_parallel(duration: float, wall: Sequence[StackCost], busy: Sequence[Stac
         busy_time = _total(busy_at[line])
         if (wait := _total(costs) - busy_time) > error(busy_time):
             observed += wait
-    return _total(busy) + observed - duration > max(_MIN_OVERLAP * duration, error(min(_total(busy), duration)))
+    surplus = _total(busy) + observed - duration
+    if surplus > max(_MIN_OVERLAP * duration, error(min(_total(busy), duration))):
+        return True
+    # That bound grows with the busy time, and would let a long computation erase a shorter wait.
+    return surplus > _MIN_WORKER_OVERLAP_NS and _busy_in_workers(wall, busy) > _MIN_WORKER_OVERLAP_NS
+
+
+def _busy_in_workers(wall: Sequence[StackCost], busy: Sequence[StackCost]) -> float:
+    """Return the busy time of the lines that ran in another thread or process than the call itself.
+
+    Their stacks have a worker's frame. If the profiler cannot follow the worker, they begin in another function.
+    """
+    own_roots = {frame.function for cost in wall for frame in cost.stack()[-1:]}
+
+    def is_in_worker(cost: StackCost) -> bool:
+        stack = cost.stack()
+        has_other_root = any(frame.file and frame.function not in own_roots for frame in stack[-1:])
+        return has_other_root or any(frame.function in _WORKER_FRAMES for frame in stack)
+
+    lines = {cost.line for cost in (*wall, *busy) if is_in_worker(cost)}
+    return _total(cost for cost in busy if cost.line in lines)
 
 
 def _split_parallel(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from random import Random
+from typing import NamedTuple
 
 import pytest
 
@@ -18,6 +19,7 @@ from ingest.insights.line_costs.costs import CostKind, StackCost
 from ingest.insights.line_costs.rows import time_parts
 from ingest.insights.service_stats.line_table import line_rows
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
+from phlareweb.agent.schemas import NATIVE_THREADS, WORKER_PROCESS, WORKER_THREAD
 
 LINES = [NO_SITE, *(CallSite(f"f{number % 7}", "app.py", number) for number in range(1, 40))]
 
@@ -88,6 +90,49 @@ def test_computing_in_parallel_changes_the_time_of_no_other_line() -> None:
         assert {row.site: row.total for row in rows} == pytest.approx({**durations, LINES[4]: 0})
         assert {row.site: row.cpu for row in rows} == pytest.approx({**cpu, LINES[1]: 0})
         assert all(sum(value for _, _, value in time_parts(row.costs)) == pytest.approx(row.total) for row in rows)
+
+
+class OneStack(NamedTuple):
+    frames: tuple[CallSite, ...]
+
+    def largest(self) -> list[CallSite]:
+        return list(self.frames)
+
+
+def at_stack(kind: CostKind, seconds: float, *frames: CallSite) -> StackCost:
+    return StackCost(frames[0], frames[0], kind, 1e9 * seconds, origin=OneStack(frames), sample_value=50e6)
+
+
+MAIN = CallSite("<module>", "/app/job.py", 1)
+#: For each way to work in parallel, the callers of the busy line in its wall samples and in its CPU samples.
+WORKER_CALLERS = {
+    "thread pool": ((CallSite(*WORKER_THREAD), MAIN), (CallSite(*WORKER_THREAD), MAIN)),
+    "forked pool": ((CallSite(*WORKER_PROCESS), MAIN), (MAIN,)),
+    "native threads": ((MAIN,), (CallSite(*NATIVE_THREADS), MAIN)),
+    "plain thread": ((MAIN,), (CallSite("Thread._bootstrap", "/usr/lib/python3.12/threading.py", 1),)),
+}
+
+
+@pytest.mark.parametrize("way", WORKER_CALLERS)
+def test_a_slight_parallelism_of_a_long_computation_erases_no_wait(way: str) -> None:
+    rng, (wall_callers, cpu_callers) = Random(1), WORKER_CALLERS[way]
+    for _ in range(100):
+        sleep, work, overlap = rng.uniform(0.3, 8), rng.uniform(1, 100), rng.uniform(0.15, 8)
+        wall = [at_stack(CostKind.WAIT, sleep, LINES[1], MAIN), at_stack(CostKind.WAIT, work, LINES[2], *wall_callers)]
+        cpu = [at_stack(CostKind.CPU, work + overlap, LINES[2], *cpu_callers)]
+
+        costs = split_duration(1e9 * (sleep + work), wall, cpu, [])
+
+        seconds = [sum(cost.value for cost in costs if cost.line == line) / 1e9 for line in LINES[1:3]]
+        assert seconds == pytest.approx([sleep, work])
+
+
+def test_sampling_error_in_one_thread_is_no_overlap() -> None:
+    wall = [at_stack(CostKind.WAIT, 1.3, LINES[1], MAIN), at_stack(CostKind.WAIT, 2.7, LINES[2], MAIN)]
+
+    costs = split_duration(4e9, wall, [at_stack(CostKind.CPU, 3, LINES[2], MAIN)], [])
+
+    assert sum(cost.value for cost in costs if cost.line == LINES[1]) == pytest.approx(1e9)
 
 
 def test_few_wall_samples_of_many_busy_lines_are_not_taken_for_parallel_work() -> None:
