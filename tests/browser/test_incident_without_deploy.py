@@ -59,7 +59,9 @@ def incident(tmp_path_factory):
         for service in ("shop", *(f"service-{number:02}" for number in range(1, FINDINGS))):
             wait_for(partial(is_listed, cluster, f"{service} got slower without a deploy"), 300, f"a rise of {service}")
         wait_for(
-            lambda: cluster.request("GET", "/?all=1")[1].count(b"<article") == FINDINGS, 300, "an incident per rise"
+            lambda: cluster.request("GET", "/overview?all=1")[1].count(b"<article") == FINDINGS,
+            300,
+            "an incident per rise",
         )
         yield cluster, traffic.start_ms + 1000 * start_s
     finally:
