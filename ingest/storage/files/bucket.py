@@ -121,8 +121,12 @@ class LocalBucket:
             shutil.copyfileobj(source, sink, _COPY_BYTES)
 
     def exists(self, key: str) -> bool:
-        with _reporting(key):
-            return self._path(key).is_file()
+        # Not `Path.is_file`, which since Python 3.14 takes every error for a missing file.
+        try:
+            self.size(key)
+        except ObjectNotFoundError:
+            return False
+        return True
 
     def size(self, key: str) -> int:
         with _reporting(key):
