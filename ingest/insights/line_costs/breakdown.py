@@ -30,8 +30,9 @@ _SAMPLING_ERRORS: Final = 2.5
 _MIN_OVERLAP: Final = 0.1
 #: The overlap that counts if other threads or processes are known to have worked. It exceeds two wall samples.
 _MIN_WORKER_OVERLAP_NS: Final = 125_000_000
-#: The frames with which the profiler continues a stack in another thread or process.
-_WORKER_FRAMES: Final = frozenset({"[worker thread]", "[worker process]", "[native threads]"})
+#: The frames with which the profiler continues a stack in another thread or process, and that in which a child of
+#: ``multiprocessing`` begins. A forked child has its parent's frames below that one.
+_WORKER_FRAMES: Final = frozenset({"[worker thread]", "[worker process]", "[native threads]", "BaseProcess._bootstrap"})
 #: About ten wall samples at the default rate.
 _ENOUGH_SAMPLED_NS: Final = 500_000_000
 #: The mean time per call that can fall between samples. More is a wait without a stack, unlike the sampled time.

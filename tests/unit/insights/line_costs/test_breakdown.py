@@ -104,10 +104,12 @@ def at_stack(kind: CostKind, seconds: float, *frames: CallSite) -> StackCost:
 
 
 MAIN = CallSite("<module>", "/app/job.py", 1)
+FORK = CallSite("BaseProcess._bootstrap", "/usr/lib/python3.12/multiprocessing/process.py", 1)
 #: For each way to work in parallel, the callers of the busy line in its wall samples and in its CPU samples.
 WORKER_CALLERS = {
     "thread pool": ((CallSite(*WORKER_THREAD), MAIN), (CallSite(*WORKER_THREAD), MAIN)),
-    "forked pool": ((CallSite(*WORKER_PROCESS), MAIN), (MAIN,)),
+    "process pool": ((CallSite(*WORKER_PROCESS), MAIN), (MAIN,)),
+    "forked child": ((FORK, MAIN), (FORK, MAIN)),
     "native threads": ((MAIN,), (CallSite(*NATIVE_THREADS), MAIN)),
     "plain thread": ((MAIN,), (CallSite("Thread._bootstrap", "/usr/lib/python3.12/threading.py", 1),)),
 }
