@@ -103,7 +103,7 @@ class HourIndex:
 
 
 def block_checksum(ulid: str) -> int:
-    """Return what a compacted block adds to the checksum of each hour that it overlaps."""
+    """Return the hash of a compacted block. An hour's checksum is the sum of the hashes of its blocks."""
     return xxhash.xxh64_intdigest(ulid.encode())
 
 
