@@ -13,7 +13,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from tests.support.browser.metrics_pages import check_layout
 from tests.support.browser.pages import PagePool
-from tests.support.browser.screens import WIDE, picture
+from tests.support.browser.screens import WIDE, answer_with, picture
 from tests.support.browser.sign_in import sign_in
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import Cluster, wait_for
@@ -167,11 +167,15 @@ def test_a_member_learns_which_role_is_required(page: Page) -> None:
     expect(page.locator("main").get_by_role("button")).to_have_count(0)
 
 
+def lines_about_tenants(page: Page) -> list[str]:
+    return re.findall(r".*\b(?:tenants?|anonymous)\b.*", page.locator("body").inner_text(), re.IGNORECASE)
+
+
 def test_no_page_mentions_tenants(page: Page) -> None:
     def mentions(path: str) -> list[str]:
         page.goto(path)
         expect(page.locator("#status[data-state=loading]")).to_have_count(0)
-        return re.findall(r".*\b(?:tenants?|anonymous)\b.*", page.locator("body").inner_text(), re.IGNORECASE)
+        return lines_about_tenants(page)
 
     assert mentions("/accounts/login/") == []
     sign_in(page, "root", "/")
@@ -189,6 +193,27 @@ def test_no_page_mentions_tenants(page: Page) -> None:
         "report",
     )
     assert {name: found for name in pages if (found := mentions(f"/{name}"))} == {}
+
+
+def test_the_list_of_running_queries_does_not_mention_tenants(page: Page) -> None:
+    query = {
+        "id": "0b5c1f0e-5f0c-4c39-8a43-6a5f0f3a4d11",
+        "tenant": "anonymous",
+        "route": "/api/v1/flamegraph",
+        "address": "192.0.2.7",
+        "user_agent": "curl",
+        "query": "{}",
+        "is_queued": False,
+        "age_seconds": 12,
+    }
+    queue = {"tenant": "anonymous", "running": 1, "queued": 0, "longest_wait_seconds": 0, "has_rejections": False}
+    answer_with(page, "**/api/v1/status/queries", 200, json.dumps({"queues": [queue], "queries": [query]}))
+    sign_in(page, "root", "/status")
+
+    for table in ("#query-queues", "#queries"):
+        expect(page.locator(f"{table} tbody th")).to_have_text("[profiles and metrics]")
+    picture(page, "status-queries-single-tenant")
+    assert lines_about_tenants(page) == []
 
 
 def test_a_receiver_gets_the_format_of_its_service(page: Page) -> None:

@@ -1,5 +1,5 @@
 // The running and queued queries on the status page. Only administrators get this panel.
-import { $, badge, cell, element, headCell, numberCell, setText } from '../../lib/dom.js';
+import { $, badge, cell, element, headCell, meta, numberCell, setText } from '../../lib/dom.js';
 import { age } from '../../lib/format.js';
 import { failure, showNotices } from '../../lib/notices.js';
 import { poll } from '../../lib/poller.js';
@@ -7,6 +7,7 @@ import { getJson, request } from '../../lib/requests.js';
 
 const PATH = '/api/v1/status/queries';
 const PERIOD_SECONDS = 2;
+const DEFAULT_TENANT = 'anonymous';
 
 /** The rows by query id. A row is reused, so that its button keeps the focus and its text can be selected. */
 let rows = new Map();
@@ -31,6 +32,11 @@ async function refresh() {
   return Boolean(load);
 }
 
+/** The label of a queue. Without multi-tenancy, the user has never chosen a tenant, so its id would mean nothing. */
+function queueName(tenant) {
+  return tenant === DEFAULT_TENANT && !meta('multitenancy') ? '[profiles and metrics]' : tenant;
+}
+
 function showQueues(queues) {
   $('query-queues').hidden = !queues.length;
   $('query-queues').tBodies[0].replaceChildren(
@@ -38,7 +44,7 @@ function showQueues(queues) {
       element(
         'tr',
         {},
-        headCell(queue.tenant),
+        headCell(queueName(queue.tenant)),
         numberCell(String(queue.running)),
         numberCell(String(queue.queued)),
         numberCell(queue.queued ? age(queue.longest_wait_seconds) : '—'),
@@ -69,7 +75,7 @@ function createRow(query) {
   return element(
     'tr',
     {},
-    headCell(query.tenant),
+    headCell(queueName(query.tenant)),
     cell(),
     numberCell(''),
     cell(element('div', {}, query.route), element('code')),
