@@ -10,7 +10,7 @@ from ingest.operations.duties import JOBS, Duty
 from ingest.operations.duty_status import DutyStatus
 from ingest.operations.facts import EMPTY_REPORT, MUTE, Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
 from ingest.operations.outcomes import FailureReason, Failures
-from ingest.profiles.tenant import DEFAULT_TENANT
+from ingest.profiles.tenant import DEFAULT_TENANT, SERVER_QUEUE, UNAUTHENTICATED_QUEUE
 from ingest.text.units import counted, elapsed
 from ring.core.desc import MAIN_REDIS
 from ring.core.findings import Severity, placement_findings
@@ -142,8 +142,8 @@ _OF_REDISES = {
 _OF_FAILURES = {
     FailureReason.OVERLOAD: (
         "the web processes are overloaded",
-        "Add CPUs or web processes, or lower the tenants' ingestion rate limits. See /status for heavy queries, which "
-        "use the same CPUs.",
+        "Add CPUs or web processes, or lower the ingestion rate limits. See /status for heavy queries, which use the "
+        "same CPUs.",
     ),
     FailureReason.DEADLINE: (
         "they missed their deadline",
@@ -172,9 +172,10 @@ def query_overload_cause(facts: HealthFacts) -> HealthCause | None:
         return None
     text = f"Queries arrive faster than they finish: {sum(queue.queued for queue in overloaded)} are queued"
     text += ", and some were rejected." if any(queue.has_rejections for queue in overloaded) else "."
+    tenants = {queue.tenant for queue in overloaded} - {SERVER_QUEUE, UNAUTHENTICATED_QUEUE}
     return HealthCause(
         "query-overload",
-        text + _tenants_affected((queue.tenant for queue in overloaded), facts.hides_tenants),
+        text + _tenants_affected(tenants, facts.hides_tenants),
         "See /status for the queries and their clients. Send fewer or cheaper queries, or add CPUs and web processes.",
     )
 

@@ -16,6 +16,10 @@ MAX_TENANTS = 32
 #: Tenant of every request while multi-tenancy is off.
 DEFAULT_TENANT = "anonymous"
 
+#: The query queues that belong to no tenant. No tenant can have these names, because an id has no square brackets.
+SERVER_QUEUE = "[server]"
+UNAUTHENTICATED_QUEUE = "[unauthenticated]"
+
 _VALID = re.compile(r"[A-Za-z0-9!\-_.*'()]+")
 
 

@@ -21,9 +21,6 @@ from ingest.scheduling.memory_pool import MemoryPool
 
 T = TypeVar("T")
 
-#: The queues that belong to no tenant. A tenant id cannot contain parentheses.
-SERVER_QUEUE: Final = "(server)"
-UNAUTHENTICATED_QUEUE: Final = "(unauthenticated)"
 CANCELLED_MESSAGE: Final = "An administrator cancelled the query."
 #: The longest query text in a listing or a log line.
 MAX_TEXT_CHARS: Final = 1_000

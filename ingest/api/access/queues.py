@@ -20,8 +20,8 @@ from ingest.access.types import Principal, Scope
 from ingest.api.access.credentials import is_secret, principal_of_loaded_token, token_of
 from ingest.application.access import source_address
 from ingest.profiles.reasons import Rejection
-from ingest.profiles.tenant import DEFAULT_TENANT, validate_tenants
-from ingest.querier.admission import SERVER_QUEUE, UNAUTHENTICATED_QUEUE, QueryOrigin
+from ingest.profiles.tenant import DEFAULT_TENANT, SERVER_QUEUE, UNAUTHENTICATED_QUEUE, validate_tenants
+from ingest.querier.admission import QueryOrigin
 from ring.core.cache import SizeBoundedCache
 
 _MAX_USER_AGENT_CHARS: Final = 100

@@ -25,7 +25,7 @@ _ERRORS = {401: ErrorResponse, 403: ErrorResponse, 503: ErrorResponse}
 class QueueLoadResponse(serializers.Serializer):
     """The queries of one tenant, in all web processes."""
 
-    tenant = serializers.CharField(help_text="A tenant, `(server)` or `(unauthenticated)`.")
+    tenant = serializers.CharField(help_text="A tenant, `[server]` or `[unauthenticated]`.")
     running = serializers.IntegerField()
     queued = serializers.IntegerField()
     longest_wait_seconds = serializers.FloatField(help_text="Of the queries that are queued.")

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from ingest.api.access.queues import origin_of
-from ingest.querier.admission import SERVER_QUEUE, UNAUTHENTICATED_QUEUE
+from ingest.profiles.reasons import Rejection
+from ingest.profiles.tenant import SERVER_QUEUE, UNAUTHENTICATED_QUEUE, validate_tenant
 from tests.support.site.routes import Persona
 
 
@@ -54,3 +55,8 @@ def test_without_access_control_the_named_tenant_counts(settings) -> None:
     settings.ACCESS_ENABLED = False
     named = {"shop": "shop", "shop|billing": "billing", "": SERVER_QUEUE, "(other)\n": SERVER_QUEUE}
     assert {header: queue_of(HTTP_X_SCOPE_ORGID=header) for header in named} == named
+
+
+@pytest.mark.parametrize("queue", [SERVER_QUEUE, UNAUTHENTICATED_QUEUE])
+def test_no_tenant_can_have_the_name_of_a_shared_queue(queue: str) -> None:
+    assert isinstance(validate_tenant(queue), Rejection)

@@ -21,6 +21,7 @@ from ingest.operations.facts import (
 )
 from ingest.operations.health_status import HealthState, judge, judge_without
 from ingest.operations.query_load import QueueLoad
+from ingest.profiles.tenant import DEFAULT_TENANT, SERVER_QUEUE, UNAUTHENTICATED_QUEUE
 from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
 from ring.core.replication import RingRejection
@@ -309,6 +310,12 @@ def test_queries_that_wait_long_or_are_rejected_are_an_overload(
     assert (status.state, status.pushes, status.queries) == (state, ALL, queries)
     assert all(cause.text.endswith("the tenant analytics.") for cause in status.causes)
     assert "analytics" not in " ".join(judge(facts(query_queues=(queue,), hides_tenants=True)).lines)
+
+
+@pytest.mark.parametrize("name", [DEFAULT_TENANT, SERVER_QUEUE, UNAUTHENTICATED_QUEUE])
+def test_an_overload_names_no_tenant_that_the_operator_did_not_create(name: str) -> None:
+    [cause] = judge(facts(query_queues=(QueueLoad(name, 8, 30, 11.0),))).causes
+    assert cause.text == "Queries arrive faster than they finish: 30 are queued."
 
 
 def test_queries_that_wait_for_a_missing_worker_are_not_blamed() -> None:
