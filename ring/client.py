@@ -200,7 +200,7 @@ class RingClient:
     def refresh(self) -> None:
         """Reload the whole ring in the calling thread. Raises the store's errors."""
         with self._reading:
-            self._take(self.store.load())
+            self._set_ring(self.store.load())
 
     def catch_up(self) -> None:
         """Make sure that the view has every change so far, except heartbeats. Raises the store's errors."""
@@ -309,7 +309,7 @@ class RingClient:
                 logger.warning("ring configuration ring=%s found=%s", self.config.name, finding.sentence)
         self._logged_findings = frozenset(finding.sentence for finding in found)
 
-    def _take(self, loaded: LoadedRing) -> None:
+    def _set_ring(self, loaded: LoadedRing) -> None:
         """Make ``loaded`` the current ring."""
         known = self._known
         now = self._clock_seconds()

@@ -64,7 +64,7 @@ def reserve_upload(body_bytes: int) -> Iterator[Rejection | None]:
     if body_bytes < _WITHOUT_ROOM_BYTES:
         yield None
         return
-    with _get_limiter().take(body_bytes) as is_admitted:
+    with _get_limiter().reserve(body_bytes) as is_admitted:
         yield (
             None
             if is_admitted

@@ -33,7 +33,7 @@ T = TypeVar("T")
 #: A tenant's first profiles are in a block after at most this long.
 _FIRST_MS: Final = 3 * 3_600_000
 
-take_back = finding_records.take_back
+undo_dismissal = finding_records.undo_dismissal
 
 
 @dataclass(frozen=True, slots=True)

@@ -171,7 +171,7 @@ def send_test(receiver: ReceiverInfo, tenant: str, by: str) -> DeliveryResult:
 
 def carry_out_test(order_name: str, reply_to: str) -> None:
     """Test a receiver and reply with the result, unless the caller has timed out."""
-    request = _get_receiver_records().take_test(order_name)
+    request = _get_receiver_records().claim_test(order_name)
     if request is not None:
         result = _tested(request)
         log.info("receiver_tested", receiver=request.receiver, by=request.by, problem=result.problem)

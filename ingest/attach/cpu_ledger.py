@@ -50,7 +50,7 @@ class CpuLedger:
         if (stack := self._last.pop(thread, None)) is not None:
             self._ended[stack] += 1
 
-    def take(self, total_ns: int) -> Counter[Stack]:
+    def drain(self, total_ns: int) -> Counter[Stack]:
         """Return the CPU time per stack since the previous call.
 
         ``total_ns`` is the kernel's total for all threads. If it exceeds the sum of the per-thread counters, the

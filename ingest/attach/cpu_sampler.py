@@ -83,7 +83,7 @@ class CpuSampler:
                     process_count = self._sample_for(seconds, stop, jitter)
                 has_ended = stop.is_set() or not processes.is_running(self._pid)
                 total_ns = self._total_ns()
-                times = self._ledger.take(total_ns - before_ns)
+                times = self._ledger.drain(total_ns - before_ns)
                 yield Window(start_ns, time.time_ns() - start_ns, times, process_count)
                 before_ns = total_ns
         finally:

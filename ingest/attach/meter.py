@@ -32,7 +32,7 @@ class Meter:
             self._last[pid] = CpuTimes(spent.total_ns, {**former.threads, **spent.threads})
         return now
 
-    def take(self) -> CpuInterval:
+    def drain(self) -> CpuInterval:
         """Return the measurements since the previous call, or since the meter was created."""
         now = self.poll()
         spent = {pid: _since(self._before.get(pid, CpuTimes()), last) for pid, last in self._last.items()}

@@ -43,7 +43,7 @@ def windows(sampler: Sampler, seconds: int, stop: threading.Event) -> Iterator[W
                 if stop.is_set():
                     recording.end()
                 meter.poll()
-            spell, ended_ns, ended = meter.take(), time.time_ns(), recording
+            spell, ended_ns, ended = meter.drain(), time.time_ns(), recording
             has_ended = spent_by(sampler.pid) is None
             # Start the next recording first, so that it runs while the current recording is read and sent.
             recording = None if has_ended or stop.is_set() else Recording(sampler, seconds)

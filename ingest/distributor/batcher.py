@@ -111,7 +111,7 @@ class _Payload:
         self._together = KeyTracker(len(replicas.instances), replicas.max_errors)
         self._alone: list[KeyTracker] = []  #: one tracker per write, once their acks differ
 
-    def take(self, ack: Ack, name: str) -> int:
+    def count_ack(self, ack: Ack, name: str) -> int:
         """Count one replica's ack, and return the number of writes that it resolved."""
         if self._together.verdict is not QuorumOutcome.PENDING:
             return 0
@@ -366,13 +366,13 @@ class Batcher:
         with self._lock:
             sent = self._sent.get(ack.batch_id)
             if sent is None:
-                unneeded = self._take_hinted(ack)
+                unneeded = self._count_hinted_ack(ack)
             else:
-                unneeded = self._take_sent(ack, sent, is_late)
+                unneeded = self._count_sent_ack(ack, sent, is_late)
         if unneeded:
             self._publisher.discard(unneeded)
 
-    def _take_sent(self, ack: Ack, sent: _InflightBatch, is_late: bool) -> tuple[str, ...]:
+    def _count_sent_ack(self, ack: Ack, sent: _InflightBatch, is_late: bool) -> tuple[str, ...]:
         """Count an ack for its writes, and return the names of the payloads that can be deleted."""
         if ack.instance in sent.hinted:
             sent.hinted.discard(ack.instance)
@@ -386,7 +386,7 @@ class Batcher:
             payload = sent.payloads.get(name)
             # All writes of a payload have the same replicas. This ingester may have got the payload only as a hint.
             if payload is not None and ack.instance in payload.writes[0].replicas.instances:
-                sent.undecided -= payload.take(ack, name)
+                sent.undecided -= payload.count_ack(ack, name)
         if not sent.awaiting:
             self._remove(ack.batch_id)
             names = tuple(sent.payloads)
@@ -402,7 +402,7 @@ class Batcher:
             self._unresolved.pop(ack.batch_id, None)
         return ()
 
-    def _take_hinted(self, ack: Ack) -> tuple[str, ...]:
+    def _count_hinted_ack(self, ack: Ack) -> tuple[str, ...]:
         """Process an ack from an ingester that was unavailable when the batch was sent.
 
         Returns the names of the payloads that can now be deleted.

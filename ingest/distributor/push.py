@@ -207,7 +207,7 @@ class Distributor:
             # Decompression stops at the size limit.
             claimed_bytes += min(claimed_size(raw), limits.max_profile_size_bytes)
         if self._rates is not None:
-            over = self._rates.take(tenant, claimed_bytes + label_bytes, limits)
+            over = self._rates.admit(tenant, claimed_bytes + label_bytes, limits)
             if over is not None:
                 return PushResult(push_id, (), over.rejection, over.retry_after_seconds)
         until_seconds = time.monotonic() + self._deadline_seconds

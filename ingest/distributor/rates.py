@@ -94,7 +94,7 @@ class RateLimiter:
         self._lock = threading.Lock()
         self._unavailable_until_seconds = -math.inf
 
-    def take(self, tenant: str, size_bytes: int, limits: Limits) -> RateRejection | None:
+    def admit(self, tenant: str, size_bytes: int, limits: Limits) -> RateRejection | None:
         """Charge a push to the rate limit before processing it. Return why the push is rejected, or None if it is
         allowed.
         """

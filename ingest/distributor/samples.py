@@ -121,7 +121,7 @@ class SampleDistributor:
         if closed is not None:
             return PushResult(push_id, request_rejection=closed)
         limits = self._limits_of(tenant)
-        over = self._rates.take(tenant, len(message), limits) if self._rates is not None else None
+        over = self._rates.admit(tenant, len(message), limits) if self._rates is not None else None
         if over is not None:
             return PushResult(push_id, request_rejection=over.rejection, retry_after_seconds=over.retry_after_seconds)
         request = read(message)
@@ -129,16 +129,16 @@ class SampleDistributor:
             return PushResult(push_id, request_rejection=request)
         if len(request.keys) > MAX_SERIES:
             return PushResult(push_id, request_rejection=too_many_items("series", MAX_SERIES))
-        return self._take(tenant, request, limits, push_id, self._elections)
+        return self._accept(tenant, request, limits, push_id, self._elections)
 
     def store(self, tenant: str, samples: SentSamples, push_id: str) -> PushResult:
         """Like :meth:`push`, for samples that this server generated, such as the results of a rule."""
         closed = self._admission()
         if closed is not None:
             return PushResult(push_id, request_rejection=closed)
-        return self._take(tenant, samples, self._limits_of(tenant), push_id, None)
+        return self._accept(tenant, samples, self._limits_of(tenant), push_id, None)
 
-    def _take(
+    def _accept(
         self, tenant: str, request: SentSamples, limits: Limits, push_id: str, elections: HATracker | None
     ) -> PushResult:
         rejected = _RejectedSamples(request.refused)

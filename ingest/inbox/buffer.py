@@ -48,7 +48,7 @@ _MAX_EXAMINED = 256
 
 
 class InboxBuffer:
-    """Aggregates push results until :meth:`take` drains them. Thread-safe."""
+    """Aggregates push results until :meth:`drain` is called. Thread-safe."""
 
     def __init__(self, clock_ms: Callable[[], int], max_waiting: int = MAX_WAITING) -> None:
         """A ``max_waiting`` of 0 disables recording."""
@@ -84,7 +84,7 @@ class InboxBuffer:
         if self._max_waiting:
             self._add_rejection(tenant, endpoint, user_agent, body_bytes, (), rejection)
 
-    def take(self) -> tuple[dict[Cause, Tally], int]:
+    def drain(self) -> tuple[dict[Cause, Tally], int]:
         """Drain the buffer. Return its tallies, and the number of results lost because the buffer was full."""
         with self._lock:
             taken, lost = self._waiting, self._lost

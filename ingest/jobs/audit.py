@@ -64,7 +64,7 @@ class AuditSteps:
     def __init__(self) -> None:
         self._is_first_step = True
 
-    def take_step(self) -> None:
+    def run_step(self) -> None:
         """Compare one page of the bucket with the catalogue, and the recent uploads if they are due.
 
         The first step of a process starts both sweeps at once, so that restarting a worker is a way to have an audit.

@@ -126,7 +126,7 @@ def update_sums() -> None:
 def audit_bucket() -> None:
     """Take one step of the bucket's audit."""
     with _failing_as("catalogue_not_compared", MismatchError, *_UNAVAILABLE):
-        audit.get_audit_steps().take_step()
+        audit.get_audit_steps().run_step()
 
 
 @job_of(Duty.DISKS)

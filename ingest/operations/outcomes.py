@@ -110,7 +110,7 @@ class OutcomeRecorder:
             self._counts[subject, failure] += 1
 
     def defer(self, faulty: Collection[str]) -> None:
-        """Keep the counted outcomes, with their times, for a later ``take``. Call it while Redis is unavailable."""
+        """Keep the counted outcomes, with their times, for a later ``drain``. Call it while Redis is unavailable."""
         self._faulty = {*self._faulty, *faulty}
         self._close_interval()
 
@@ -119,7 +119,7 @@ class OutcomeRecorder:
             self._untaken.append((self._clock_seconds(), self._counts))
             self._counts = Counter()
 
-    def take(self, shared_seconds: float, faulty: Collection[str]) -> dict[int, Counts]:
+    def drain(self, shared_seconds: float, faulty: Collection[str]) -> dict[int, Counts]:
         """Return the increments of the shared buckets, by number. ``shared_seconds`` is the time on their clock.
 
         ``faulty`` has the subjects with a named fault now. Those that had one before are excused, by negative counts.

@@ -6,8 +6,8 @@
 3. To get the value over a range, the values of all selected processes are summed and integrated over time. The integral
    is divided by the time during which at least one of these processes has a valid profile.
 
-:func:`hold_ends` needs only the distinct timestamps of a process, and only :data:`NEIGHBOURS` timestamps on each side
-of a profile. Ingesters, workers and roll-ups can therefore each apply that function to their own rows, given the
+:func:`validity_ends` needs only the distinct timestamps of a process, and only :data:`NEIGHBOURS` timestamps on each
+side of a profile. Ingesters, workers and roll-ups can therefore each apply that function to their own rows, given the
 adjacent timestamps, and the result does not depend on where rows are stored. An archive's ``gauges`` view implements
 the same rule in SQL.
 """
@@ -52,7 +52,7 @@ LOOK_BACK_NS: Final = 2 * MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
 LOOK_AHEAD_NS: Final = MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
 
 
-def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> I64:
+def validity_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> I64:
     """Return the exclusive end of the interval in which each gauge profile is valid.
 
     The arrays have one entry per row, in any order. Rows with the same process and timestamp are one profile. If
@@ -74,7 +74,7 @@ def hold_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> 
 
 
 def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> I64:
-    """Like :func:`hold_ends`, but for summed profile types, such as CPU time.
+    """Like :func:`validity_ends`, but for summed profile types, such as CPU time.
 
     Such a profile covers exactly its duration, or one nanosecond if it has none. Summed profiles do not record which
     labels came from samples, so ``process`` identifies a series instead of a process. The newest profile of a series is

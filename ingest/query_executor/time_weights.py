@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.coverage import Coverage, ranges, union_by_key
-from ingest.profiles.gauges import NEIGHBOURS, distinct_timestamps, duration_ends, hold_ends, with_unmarked_samples
+from ingest.profiles.gauges import NEIGHBOURS, distinct_timestamps, duration_ends, validity_ends, with_unmarked_samples
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.query_executor.messages import (
     IntegralReply,
@@ -73,7 +73,7 @@ def timed_rows(
         process = with_unmarked_samples(process, rows.time_ns, rows.series.astype(np.int64), part.series.labels)
     duration_ns = part.durations(rows.row_index)
     neighbour_ns = i64_column(selection.neighbour_time_ns)
-    end_ns = (hold_ends if weighting.is_gauge else duration_ends)(
+    end_ns = (validity_ends if weighting.is_gauge else duration_ends)(
         np.concatenate((process, u64_column(selection.neighbour_process))),
         np.concatenate((rows.time_ns, neighbour_ns)),
         np.concatenate((duration_ns, np.zeros(len(neighbour_ns), np.int64))),

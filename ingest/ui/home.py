@@ -14,7 +14,7 @@ from django.views.decorators.http import require_POST, require_safe
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import handle, rejection_response
-from ingest.application.findings import dismiss, get_findings, take_back
+from ingest.application.findings import dismiss, get_findings, undo_dismissal
 from ingest.application.incidents import notifies_no_one
 from ingest.clock import unix_ms
 from ingest.insights.findings.findings import Finding, Sparkline
@@ -120,7 +120,7 @@ def aside(request: HttpRequest) -> HttpResponse:
         if "back" not in request.POST:
             dismiss(tenant, "" if is_for_all else person.name, *request.POST.getlist("finding"))
         else:
-            take_back(tenant, ["", person.name] if person.may(tenant, Scope.ADMIN) else [person.name], finding)
+            undo_dismissal(tenant, ["", person.name] if person.may(tenant, Scope.ADMIN) else [person.name], finding)
     except UnavailableError as error:
         return handle(error, request)
     return redirect(with_tenant(reverse("home"), tenant))

@@ -271,7 +271,7 @@ def _batcher(publisher: Publisher) -> Batcher:
 def _read_acks(name: str, publisher: RedisPublisher, deliver: Callable[[Ack], None]) -> None:
     # Use a client with a short timeout, because every push would wait on a dead connection.
     client = named_redis(name, POLL_SECONDS + REDIS_TIMEOUT_SECONDS)
-    AckReader(client, publisher.reply_key, deliver, publisher.take_discarded).start()
+    AckReader(client, publisher.reply_key, deliver, publisher.drain_discarded).start()
 
 
 @singleton

@@ -49,7 +49,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
         if pool is None:
             return self._connect(conn_params)
         try:
-            return pool.take(lambda: self._connect(conn_params), _accepts_writes)
+            return pool.acquire(lambda: self._connect(conn_params), _accepts_writes)
         except PoolTimeoutError:
             most = self.settings_dict["MAX_CONNECTIONS"]
             raise OperationalError(

@@ -45,7 +45,7 @@ class ConnectionPool:
         self._idle: list[tuple[float, Connection]] = []  #: (idle since, connection), oldest first
         self._reserved = 0  #: slots reserved by threads that are still connecting
 
-    def take(self, make: Callable[[], Connection], is_usable: Callable[[Connection], bool]) -> Connection:
+    def acquire(self, make: Callable[[], Connection], is_usable: Callable[[Connection], bool]) -> Connection:
         """Return a usable idle connection, or create a new connection by calling ``make``.
 
         Raises ``PoolTimeoutError`` if the pool stays full, and propagates errors from ``make``.

@@ -139,7 +139,7 @@ def _become_child(request: ForkRequest, output: int) -> None:
     os.environ.update(request.variables)
     from phlareweb.up import site
 
-    site.take_role()
+    site.assume_role()
 
 
 def load() -> None:

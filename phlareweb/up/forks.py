@@ -174,7 +174,7 @@ class Forks:
         fork server's own command, returns the prestarted fork server, provided that it is usable.
         """
         if tuple(command) == FORK_SERVER:
-            return self._take_ahead(environment)
+            return self._claim_prestarted(environment)
         python, option, *rest = command
         if (python, option) != (sys.executable, "-m") or self._requests is None or not self._is_loaded:
             return None
@@ -191,7 +191,7 @@ class Forks:
             os.close(writer)
         return ForkedProcess(pid, open(reader, "rb", buffering=0))
 
-    def _take_ahead(self, environment: Mapping[str, str]) -> subprocess.Popen[bytes] | None:
+    def _claim_prestarted(self, environment: Mapping[str, str]) -> subprocess.Popen[bytes] | None:
         """Return the prestarted fork server, or None if no server was prestarted or the server uses a different kernel
         cache.
         """

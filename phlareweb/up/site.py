@@ -45,7 +45,7 @@ def load() -> None:
         file.unlink()
 
 
-def take_role() -> None:
+def assume_role() -> None:
     """Reload the settings in a forked process, so that it takes the role given by its environment."""
     module = reload(import_module(settings.SETTINGS_MODULE))
     settings._wrapped = Settings(module.__name__)

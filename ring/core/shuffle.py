@@ -129,12 +129,12 @@ def _choose(
     chosen: list[int] = []
     for draw in islice(draws(shard_seed(tenant, zone)), wanted):
         start = bisect_right(positions, draw)
-        if not _take_one(owners, start, len(members), chosen, is_usable, extends):
+        if not _choose_next(owners, start, len(members), chosen, is_usable, extends):
             break  # the zone has no more usable instances
     return chosen
 
 
-def _take_one(
+def _choose_next(
     owners: memoryview[int],
     start: int,
     members: int,

@@ -119,7 +119,7 @@ def responds(server: Cluster) -> bool:
         return False
 
 
-def take_turn(server: Server, others: Sequence[psutil.Process], seconds: float) -> None:
+def dequeue_slice(server: Server, others: Sequence[psutil.Process], seconds: float) -> None:
     """Push to one server for a while and note what it cost."""
     made = requests(recorded_profile(), time.time_ns(), server.headers)
     ready = [next(made) for _ in range(round((seconds + WARM_SECONDS) * MAX_PUSHES_PER_SECOND))]
@@ -159,10 +159,10 @@ def bench(folder: Path, names: Sequence[str], rounds: int, seconds: float) -> No
         with second_server(cluster, {**off, **on}) as full:
             full.headers = headers
             for server in (plain, full):
-                take_turn(replace(server), others, 1.0)  # opens connections and heads; not counted
+                dequeue_slice(replace(server), others, 1.0)  # opens connections and heads; not counted
             for number in range(rounds):
                 for server in (plain, full) if number % 2 else (full, plain):
-                    take_turn(server, others, seconds)
+                    dequeue_slice(server, others, seconds)
         report(" + ".join(names) or "nothing", plain, full)
     finally:
         cluster.kill_everything()

@@ -264,7 +264,7 @@ class ReceiverRecords:
             else DeliveryResult(problem="No worker sent the test notification in time.", advice=_NO_WORKER)
         )
 
-    def take_test(self, name: str) -> ReceiverTestRequest | None:
+    def claim_test(self, name: str) -> ReceiverTestRequest | None:
         """Claim a request for a test notification. Return None if the requester is no longer waiting."""
         with _redis():
             raw: Any = self._client.getdel(payload_key(name))

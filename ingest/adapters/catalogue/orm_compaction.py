@@ -208,7 +208,7 @@ class OrmCompaction(CompactionCatalogue):
         with database(CompactionDatabaseError):
             return set(CompactionJob.objects.filter(state=JobState.RUNNING).values_list("id", "token"))
 
-    def take(self, job: int) -> Claim | None:
+    def claim(self, job: int) -> Claim | None:
         """Claim a job. Return None if it is no longer available."""
         now_ms = self.now_ns() // NS_PER_MS
         until_ms = now_ms + LEASE_SECONDS * 1000

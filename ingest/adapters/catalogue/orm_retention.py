@@ -95,7 +95,7 @@ class OrmRetention(RetentionCatalogue):
         with database(RetentionDatabaseError):
             return self._as_read(block).delete()[0] == 1
 
-    def tell(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
+    def audit_deletion(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
         """Record the deleted blocks in the audit log."""
         size_bytes = sum(block.size_bytes for block in deleted)
         first = shown_ns(min(block.min_time_ns for block in deleted))

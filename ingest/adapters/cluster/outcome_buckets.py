@@ -44,7 +44,7 @@ def is_shedding_pushes(client: redis.Redis) -> bool:
 def share_outcomes(client: redis.Redis, recorder: OutcomeRecorder, faulty: Collection[str]) -> dict[int, Counts]:
     """Add this process's outcomes, and return the buckets that health reads. Raises redis.RedisError."""
     now_seconds = redis_seconds(client)
-    return _exchange(client, recorder.take(now_seconds, faulty), recent_buckets(now_seconds, HEALTH_BUCKETS))
+    return _exchange(client, recorder.drain(now_seconds, faulty), recent_buckets(now_seconds, HEALTH_BUCKETS))
 
 
 def _exchange(client: redis.Redis, changes: Mapping[int, Counts], wanted: range) -> dict[int, Counts]:

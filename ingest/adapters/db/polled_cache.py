@@ -48,7 +48,7 @@ class PolledCache(ABC, Generic[T]):
         """Return the cached records, or None before the first load."""
 
     @abstractmethod
-    def _take(self, copy: RecordsSnapshot[T]) -> None:
+    def _serve_copy(self, copy: RecordsSnapshot[T]) -> None:
         """Serve the given records, which come from the copy in Redis, until the database is available again."""
 
     @property
@@ -87,7 +87,7 @@ class PolledCache(ABC, Generic[T]):
         own = self._dated()
         try:
             if not is_fresh and (later := self._copy.later_than(own.at_ms if own else 0)) is not None:
-                self._take(later)
+                self._serve_copy(later)
             elif own is not None:
                 self._copy.offer(own, is_fresh)
         except redis.RedisError as error:  # the health check already reports Redis outages

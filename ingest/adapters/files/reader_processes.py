@@ -72,7 +72,7 @@ class ReaderProcesses:
             self._callers.release()
 
     def _call(self, function: Callable[..., Any], data: bytes, arguments: tuple[Any, ...]) -> Any:
-        process = self._take()
+        process = self._acquire()
         assert process.stdin is not None
         assert process.stdout is not None
         try:
@@ -83,7 +83,7 @@ class ReaderProcesses:
         self._release(process)
         return msgspec.msgpack.decode(rejection, type=Rejection | None) or decode_response(function, result)
 
-    def _take(self) -> subprocess.Popen[bytes]:
+    def _acquire(self) -> subprocess.Popen[bytes]:
         with self._lock:
             if self._idle:
                 process, timer = self._idle.popitem()

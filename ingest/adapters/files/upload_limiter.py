@@ -22,7 +22,7 @@ class InflightUploadLimiter:
         self._requests = 0
 
     @contextmanager
-    def take(self, size: int) -> Iterator[bool]:
+    def reserve(self, size: int) -> Iterator[bool]:
         """Reserve ``size`` bytes until the ``with`` block ends. Yields False if the bytes do not become available in
         time.
 

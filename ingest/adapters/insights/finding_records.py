@@ -146,7 +146,7 @@ def dismiss(tenant: str, person: str, finding: Finding, now_ms: int) -> None:
         PutAsideRecord.objects.update_or_create(tenant=tenant, person=person, finding=finding.id, defaults=seen)
 
 
-def take_back(tenant: str, persons: list[str], finding: str) -> None:
+def undo_dismissal(tenant: str, persons: list[str], finding: str) -> None:
     """Undo the dismissals of a finding for `persons`. An empty name selects the tenant-wide dismissal."""
     with database(UnavailableError):
         PutAsideRecord.objects.filter(tenant=tenant, person__in=persons, finding=finding).delete()

@@ -66,7 +66,7 @@ def adding(tenant: str, slices: Sequence[Slice], ttl_seconds: int) -> Command:
     return "EVAL", _ADD, 2, TURNS_KEY, turns_key(tenant), tenant, ttl_seconds, *encoded
 
 
-def take_turn(connection: PinnedConnection) -> Slice | None:
+def dequeue_slice(connection: PinnedConnection) -> Slice | None:
     """Dequeue the next slice in fair order, or return None if there is none. Raises redis.RedisError."""
     [reply] = connection.execute(("EVAL", _TAKE, 1, TURNS_KEY, turns_key("")))
     return None if reply is None else _decoder.decode(reply)

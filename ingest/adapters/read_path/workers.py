@@ -13,7 +13,7 @@ import structlog
 
 from ingest.adapters.catalogue.unreadable_blocks import note_unreadable
 from ingest.adapters.read_path.block_cache import BlockCache
-from ingest.adapters.read_path.fair_queue import Slice, take_turn
+from ingest.adapters.read_path.fair_queue import Slice, dequeue_slice
 from ingest.adapters.read_path.redis_sources import client_of, send_reply, slice_message
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
@@ -77,7 +77,7 @@ class BlockWorker:
             if request is not None:
                 self._execute(called, request)
             return
-        while (chosen := take_turn(self._connection)) is not None:
+        while (chosen := dequeue_slice(self._connection)) is not None:
             request = _fetch_request(self._connection, chosen.request_name)
             if request is not None:
                 if chosen != called and self._client.exists(payload_key(request_name)):

@@ -160,7 +160,7 @@ class TenantSettings(PolledCache[TenantRecords]):
         known = self._known
         return None if known is None else RecordsSnapshot(known.records, known.revision.now_ms)
 
-    def _take(self, copy: RecordsSnapshot[TenantRecords]) -> None:
+    def _serve_copy(self, copy: RecordsSnapshot[TenantRecords]) -> None:
         names = {change.name for change in fields(Limits)}  # a newer version may have written unknown fields
         limits = {
             tenant: {name: value for name, value in own.items() if name in names}

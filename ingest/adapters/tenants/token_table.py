@@ -100,5 +100,5 @@ class TokenTable(PolledCache[Tokens]):
         known = self._known
         return None if known is None else RecordsSnapshot(known.tokens, known.at_ms)
 
-    def _take(self, copy: RecordsSnapshot[Tokens]) -> None:
+    def _serve_copy(self, copy: RecordsSnapshot[Tokens]) -> None:
         self._known = _Snapshot(None, copy.records, copy.at_ms)

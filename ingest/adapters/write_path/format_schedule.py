@@ -32,5 +32,5 @@ class FormatSchedule(PolledCache[int]):
     def _dated(self) -> RecordsSnapshot[int] | None:
         return None if self._known is None else RecordsSnapshot(self._known, at_ms=1)
 
-    def _take(self, copy: RecordsSnapshot[int]) -> None:
+    def _serve_copy(self, copy: RecordsSnapshot[int]) -> None:
         self._known = copy.records

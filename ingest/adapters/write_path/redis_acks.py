@@ -45,7 +45,7 @@ def ack_commands(acks: Sequence[tuple[str, Ack]]) -> list[Command]:
 class AckReader:
     """Reads this process's acks in a background thread and passes each ack to ``deliver``.
 
-    Each poll also deletes the payloads that ``take_discarded`` returns. Most of these payloads have just been acked.
+    Each poll also deletes the payloads that ``drain_discarded`` returns. Most of these payloads have just been acked.
     """
 
     def __init__(
@@ -53,12 +53,12 @@ class AckReader:
         client: redis.Redis,
         key: str,
         deliver: Callable[[Ack], None],
-        take_discarded: Callable[[], Sequence[str]],
+        drain_discarded: Callable[[], Sequence[str]],
     ) -> None:
         self._connection = PinnedConnection(client)
         self._key = key
         self._deliver = deliver
-        self._take_discarded = take_discarded
+        self._take_discarded = drain_discarded
         self._is_failing = False
         self._thread = PollingThread("push-acks", self._poll, _RETRY_SECONDS)
 

@@ -241,7 +241,7 @@ class InboxWriter:
 
     def write(self) -> bool:
         """Write the buffered rows. Return whether that succeeded."""
-        taken, lost = self._buffer.take()
+        taken, lost = self._buffer.drain()
         self._rows = len(taken)
         if lost:
             _LOST.labels("buffer").inc(lost)

@@ -117,7 +117,7 @@ class RedisPublisher(Publisher):
         """
         self._discarded.extend(payload_names)
 
-    def take_discarded(self) -> list[str]:
+    def drain_discarded(self) -> list[str]:
         """Return and clear the payloads queued for deletion. A failed deletion is harmless, because payloads expire."""
         return [self._discarded.popleft() for _ in range(len(self._discarded))]
 

@@ -64,7 +64,7 @@ class RedisShard:
             self._changed.notify()
         self._thread.join()
 
-    def take(self, batch: Batch) -> Mapping[str, AckCode]:
+    def enqueue(self, batch: Batch) -> Mapping[str, AckCode]:
         """Queue a batch without blocking.
 
         If the batch cannot be queued, return the ingesters that will miss it, with the reason for each ingester.
@@ -151,7 +151,7 @@ class ShardedPublisher(Publisher):
                 payloads[name] = batch.payloads[name]
         missed: dict[str, AckCode] = {}
         for lane, part in parts.items():
-            missed.update(self._lanes[lane].take(Batch(batch.batch_id, *part)))
+            missed.update(self._lanes[lane].enqueue(Batch(batch.batch_id, *part)))
         return missed
 
     def discard(self, payload_names: Sequence[str]) -> None:

@@ -147,7 +147,7 @@ class ProgramCosts:
         for (stack, pairs), (time_ns,) in samples.items():
             states = self._samples[self._labels(pairs)].states
             for frame in map(CallSite._make, stack[1:]):
-                if frame in states or self._quota.take():
+                if frame in states or self._quota.reserve():
                     states[frame][stack[0][0]] += time_ns
 
     def _add_stacks(self, samples: Samples, names: Sequence[str], packages: tuple[str, ...]) -> None:

@@ -31,7 +31,7 @@ class Quota:
     def __init__(self, limit: int = MAX_SUMS) -> None:
         self._limit, self._used = limit, 0
 
-    def take(self, is_urgent: bool = False) -> bool:
+    def reserve(self, is_urgent: bool = False) -> bool:
         """Return whether a table may have one more entry. Urgent entries may use twice the limit."""
         has_room = self._used < self._limit * (1 + is_urgent)
         self._used += has_room
@@ -68,9 +68,9 @@ class StackSums:
     def add(self, stack: Stack, values: Mapping[str, int], packages: tuple[str, ...]) -> None:
         """Add a sample. ``packages`` are the installed packages that count as application code."""
         position = _position(stack, packages)
-        if position not in self._sums and not self._quota.take():
+        if position not in self._sums and not self._quota.reserve():
             position, stack = position._replace(leaf=position.line), ()
-            if position not in self._sums and not self._quota.take(is_urgent=True):
+            if position not in self._sums and not self._quota.reserve(is_urgent=True):
                 position = _OVERFLOW
         if position not in self._sums:
             self._sums[position] = _Sum()

@@ -140,7 +140,7 @@ class CompactionCatalogue(Protocol):
     def running(self) -> Collection[tuple[int, int]]:
         """Return the job id and fencing token of each running job."""
 
-    def take(self, job: int) -> Claim | None:
+    def claim(self, job: int) -> Claim | None:
         """Claim a job. Return None if it is not available."""
 
     def renew(self, claim: Claim) -> None:

@@ -101,7 +101,7 @@ class Compactor:
 
     def run(self, job: int) -> JobResult | None:
         """Claim and run a job. Return None if the job cannot be claimed. Raises CompactionDatabaseError."""
-        claim = self._catalogue.take(job)
+        claim = self._catalogue.claim(job)
         if claim is None:
             return None
         outputs: list[BlockMeta] = []

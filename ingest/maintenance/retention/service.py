@@ -88,7 +88,7 @@ class RetentionCatalogue(Protocol):
     def forget(self, block: CatalogueBlock) -> bool:
         """Remove a block's row if it is unchanged since it was read. Return whether it was removed."""
 
-    def tell(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
+    def audit_deletion(self, tenant: str, deleted: Sequence[CatalogueBlock]) -> None:
         """Record the deleted blocks in the audit log."""
 
 
@@ -198,7 +198,7 @@ class Retention:
             if deleted:
                 done.deleted += len(deleted)
                 done.deleted_bytes += sum(block.size_bytes for block in deleted)
-                self._records.tell(tenant, deleted)
+                self._records.audit_deletion(tenant, deleted)
 
     def _periods(self, tenant: str) -> Periods | str:
         """Return the tenant's retention periods, or an error message if its settings are invalid."""

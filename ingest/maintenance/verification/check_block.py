@@ -50,7 +50,7 @@ def _check_totals(block: Block, totals: I64) -> None:
     for first, end in pairwise(kinds.tolist()):
         sums = NodeSums(block.node_count)
         rows = np.arange(*block.series.first_rows()[[first, end]])
-        if len(rows) and not len(block.known_sums(rows, sums)) and sums.take()[1].sum() != totals[first:end].sum():
+        if len(rows) and not len(block.known_sums(rows, sums)) and sums.drain()[1].sum() != totals[first:end].sum():
             raise BlockDamagedError(block.part_id, schema.STACKS, "the stack totals do not match profiles.parquet")
 
 

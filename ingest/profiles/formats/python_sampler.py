@@ -57,7 +57,7 @@ class _ByteReader:
     def __bool__(self) -> bool:
         return self._position < len(self._data)
 
-    def take(self, count: int) -> bytes:
+    def read(self, count: int) -> bytes:
         start, self._position = self._position, self._position + count
         if self._position > len(self._data):
             raise malformed("a record is cut off")
@@ -66,7 +66,7 @@ class _ByteReader:
     def varint(self) -> int:
         value = 0
         for shift in range(0, 64, 7):
-            (byte,) = self.take(1)
+            (byte,) = self.read(1)
             value |= (byte & 0x7F) << shift
             if byte < 0x80:
                 return value
@@ -97,7 +97,7 @@ def convert_python_binary(data: bytes, hints: ImportHints, limits: Limits) -> li
     meaning = _meaning(mode, interval_us, hints)
     tree = StackTree((meaning.sample_type,), limits)
     table = _ByteReader(data[strings_at:frames_at])
-    strings = [name_of(table.take(table.varint())) for _ in range(string_count)]
+    strings = [name_of(table.read(table.varint())) for _ in range(string_count)]
     table = _ByteReader(data[frames_at:-_FOOTER_BYTES])
     frames = [_binary_frame(table, strings, tree) for _ in range(frame_count)]
     samples = data[_HEADER_BYTES:strings_at]
@@ -119,7 +119,7 @@ def _binary_frame(table: _ByteReader, strings: list[str], tree: StackTree) -> in
     """Read one entry of the frame table. Returns None for a frame of the profiler itself."""
     filename, name = strings[table.index(len(strings))], strings[table.index(len(strings))]
     zigzag_line, _end_line, _column, _end_column = (table.varint() for _ in range(4))
-    table.take(1)  # opcode
+    table.read(1)  # opcode
     line = 0 if zigzag_line & 1 else zigzag_line >> 1
     return None if filename.endswith(_LAUNCHER) else tree.frame(name, filename, line)
 
@@ -128,14 +128,14 @@ def _binary_samples(samples: _ByteReader, frames: list[int | None], tree: StackT
     """Yield a pair for each record: the tree node of its stack, and its number of samples."""
     stacks: dict[bytes, list[int]] = {}  # by thread: the root, then the node at each frame of its last sample
     while samples:
-        stack = stacks.setdefault(samples.take(_THREAD_BYTES), [ROOT])
-        (encoding,) = samples.take(1)
+        stack = stacks.setdefault(samples.read(_THREAD_BYTES), [ROOT])
+        (encoding,) = samples.read(1)
         if encoding > _POP_PUSH:
             raise malformed(f"a sample has the unknown encoding {encoding}")
         count = samples.varint() if encoding == _REPEAT else 1
         for _ in range(count):
             samples.varint()  # time
-            samples.take(1)  # thread status
+            samples.read(1)  # thread status
         if encoding != _REPEAT:
             operand = 0 if encoding == _FULL else samples.index(len(stack))
             del stack[len(stack) - operand if encoding == _POP_PUSH else operand + 1 :]

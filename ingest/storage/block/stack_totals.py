@@ -78,7 +78,7 @@ class TotalsWriter:
 
         The totals are skipped if the root node has a value, because ``stacks.parquet`` has no row for the root.
         """
-        stack, value = self._sums.take()
+        stack, value = self._sums.drain()
         if len(stack) and stack[0] and self._samples >= MIN_SAMPLES * len(stack):
             self._found.append(Totals(np.full(len(stack), self._kind), stack, value))
         self._samples = 0

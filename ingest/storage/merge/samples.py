@@ -108,7 +108,7 @@ def _side_by_side(blocks: Sequence[SampleBlock], file: str) -> Iterator[Samples[
     while readers := [reader for reader in readers if reader.has_more()]:
         last = min(reader.reach(share) for reader in readers)
         places: dict[bytes, Place] = {}
-        found = merged_by_kind([reader.take(last, places) for reader in readers])[-1]
+        found = merged_by_kind([reader.read_through(last, places) for reader in readers])[-1]
         order = sorted(range(len(found.series)), key=[places[series] for series in found.series].__getitem__)
         yield found if order == sorted(order) else found.of(np.array(order, np.int64))
 
@@ -139,7 +139,7 @@ class _Reader:
         whole = int(np.searchsorted(self._next.weights, samples, side="right")) - 1
         return self._places[max(0, whole - 1)]
 
-    def take(self, last: Place, places: dict[bytes, Place]) -> Samples[Any]:
+    def read_through(self, last: Place, places: dict[bytes, Place]) -> Samples[Any]:
         """Consume and return the series whose sort key is at most ``last``. Their sort keys are added to ``places``."""
         count = bisect_right(self._places, last)
         taken = self._next.between(0, count)

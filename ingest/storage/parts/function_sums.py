@@ -28,7 +28,7 @@ def merge_functions(part: SampleSource, row_index: I64, cells: Sequence[I64]) ->
     of_nodes = NodeSums(part.node_count)
     for run in part.runs(row_index, False, False):
         of_nodes.add_rows(run.node, run.value, run.offset, run.count)
-    nodes, values = of_nodes.take()
+    nodes, values = of_nodes.drain()
     node_map = np.zeros(part.node_count, np.uint32)
     profile, node_map[nodes] = merged_by_name(part, nodes, values)
     parents, node_names = profile.symbols.node_parent, profile.symbols.node_location

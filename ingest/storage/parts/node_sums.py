@@ -34,7 +34,7 @@ class NodeSums:
         """Like :meth:`add_rows`, for the samples that ``mask`` selects."""
         add_selected(node, value, mask, offset, count, self._sums, self._is_used)
 
-    def take(self) -> tuple[I64, I64]:
+    def drain(self) -> tuple[I64, I64]:
         """Return the nodes with a non-zero sum in ascending order, and their sums. Reset all sums to zero."""
         nodes = np.flatnonzero(self._is_used)
         sums = self._sums[nodes]

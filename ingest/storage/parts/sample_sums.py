@@ -74,7 +74,7 @@ def merge_samples(part: SampleSource, row_index: I64, by_name: bool, choice: Sam
     else:
         for run in part.runs(part.known_sums(row_index, sums), False, False):
             sums.add_rows(run.node, run.value, run.offset, run.count)
-    nodes, values = sums.take()
+    nodes, values = sums.drain()
     symbols, numbers = part.symbols_for(nodes)
     node_self = np.zeros(symbols.node_count, np.int64)
     node_self[numbers] = values

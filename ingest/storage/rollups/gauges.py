@@ -19,7 +19,7 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from ingest.profiles.coverage import Coverage, running_maximum, union_by_key
-from ingest.profiles.gauges import distinct_timestamps, hold_ends, with_unmarked_samples
+from ingest.profiles.gauges import distinct_timestamps, validity_ends, with_unmarked_samples
 from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.block.reader import Block
@@ -114,7 +114,7 @@ def _validity_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_n
     The previous block is not available here. If a process's first profile comes at most one hold after
     ``first_hour_ns``, the process is therefore assumed to have been running since before the block began.
     """
-    end_ns = hold_ends(process, time_ns, duration_ns)
+    end_ns = validity_ends(process, time_ns, duration_ns)
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)
     own_end_ns = distinct_ns.copy()
     np.maximum.at(own_end_ns, index, end_ns)

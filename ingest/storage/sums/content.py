@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.profiles.coverage import ranges, union_by_key
-from ingest.profiles.gauges import hold_ends, sample_label_names, with_unmarked_samples
+from ingest.profiles.gauges import sample_label_names, validity_ends, with_unmarked_samples
 from ingest.profiles.labels.labels import (
     LABEL_PROFILE_TYPE,
     LABEL_RETENTION_RULE,
@@ -177,7 +177,7 @@ def _integrals(columns: I64, series_of: I64, hours: Sequence[int]) -> I64:
     """Return the series, start, length and value of the rows for one profile type."""
     process, identity, number, time_ns, duration_ns, total = columns
     check_distinct(identity.view(np.uint64))
-    end_ns, first = hold_ends(process.view(np.uint64), time_ns, duration_ns), time_ns // NS_PER_HOUR
+    end_ns, first = validity_ends(process.view(np.uint64), time_ns, duration_ns), time_ns // NS_PER_HOUR
     row, hour = ranges(first, (end_ns - 1) // NS_PER_HOUR - first + 1)
     row, hour = (column[np.isin(hour, hours)] for column in (row, hour))
     start_ns, end_ns = np.maximum(time_ns[row], hour * NS_PER_HOUR), np.minimum(end_ns[row], (hour + 1) * NS_PER_HOUR)

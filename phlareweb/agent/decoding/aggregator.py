@@ -138,7 +138,7 @@ class EventAggregator:
             threads.append((stack, (*labels, ("thread", names.get(event.thread, "unnamed")))))
         return LastStacks(threads, None if crash is None else key(crash))
 
-    def take(self, min_lifetime_ns: int = 0) -> list[ProcessProfile]:
+    def drain(self, min_lifetime_ns: int = 0) -> list[ProcessProfile]:
         """Return the profiles since the last call.
 
         A short program has freed its data when it exits. If the log is shorter than ``min_lifetime_ns``, the peak is
@@ -148,8 +148,8 @@ class EventAggregator:
         self._settle_meters(due=self._calls.counted)
         residual = self._profiles[schemas.WALL_RESIDUAL] = self._calls.settle_wall_time(self._profiles[schemas.WALL])
         profiles, self._profiles = self._profiles, defaultdict(dict)
-        profiles |= self._calls.take()
-        profiles[schemas.STALLS] = self._stalls.take()
+        profiles |= self._calls.drain()
+        profiles[schemas.STALLS] = self._stalls.drain()
         profiles[schemas.CPU._replace(period=self._settings.cpu_period_ns)] = profiles.pop(schemas.CPU, {})
         if self._settings.has_memory:
             peak = self._heap.peak()
@@ -222,7 +222,7 @@ class EventAggregator:
         self._cpu.settle_meters(profiles[schemas.CPU], profiles[schemas.CPU_SURPLUS], self._end_ns, due)
 
     def _settle_cpu_time(self, is_last: bool) -> None:
-        samples = self._cpu.take(is_last)
+        samples = self._cpu.drain(is_last)
         if not self._settings.is_wall_clock:
             for key, values in samples.items():
                 add_sample(self._profiles[schemas.CPU], key, *values)

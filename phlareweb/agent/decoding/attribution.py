@@ -216,7 +216,7 @@ class CpuAttribution:
         else:
             self.add_time(thread, cpu_ns)
 
-    def take(self, is_last: bool) -> Samples:
+    def drain(self, is_last: bool) -> Samples:
         """Return the CPU time outside meters per stack since the last call."""
         samples: Samples = {}
         if (unknown := self._threads.pop(UNKNOWN_THREADS, None)) is not None:

@@ -335,12 +335,12 @@ class CallLedger:
         """See :meth:`WallAttribution.settle`."""
         return self._wall.settle(profile)
 
-    def take(self) -> SamplesBySchema:
-        """Return the profiles of the calls since the last ``take``."""
-        profiles = self._totals.take()
+    def drain(self) -> SamplesBySchema:
+        """Return the profiles of the calls since the last ``drain``."""
+        profiles = self._totals.drain()
         profiles[schemas.CALL_BACKLOG], self._backlog = self._backlog, {}
         profiles[schemas.THREAD_STATES], self._states = self._states, {}
-        return {**profiles, schemas.CALL_SAMPLES: self._exemplars.take(profiles[schemas.CALL_DURATIONS])}
+        return {**profiles, schemas.CALL_SAMPLES: self._exemplars.drain(profiles[schemas.CALL_DURATIONS])}
 
     def _report_backlog(self, call: int) -> None:
         add_samples(self._backlog, self._long.pop(call).samples(self.labels_of(self.name_of(call))))

@@ -52,7 +52,7 @@ class ExemplarSelector:
         if len(failed := self._failed[call.labels]) < MAX_EXEMPLARS_PER_HANDLER:
             failed.append(call)
 
-    def take(self, histogram: Samples) -> Samples:
+    def drain(self, histogram: Samples) -> Samples:
         """Return the ``CALL_SAMPLES`` of one upload, given its ``CALL_DURATIONS``.
 
         A slow call that failed appears under both outcomes.

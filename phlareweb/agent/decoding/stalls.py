@@ -58,7 +58,7 @@ class StallDetector:
         if (callback := self._running.pop(thread, None)) is not None:
             self._report(callback)
 
-    def take(self) -> Samples:
+    def drain(self) -> Samples:
         """Return the duration and number of stalls since the last call. The duration includes unfinished stalls."""
         for callback in self._running.values():
             self._report(callback)

@@ -38,7 +38,7 @@ def split_reason(failure: Stack) -> tuple[Stack, str]:
 
 
 class CallTotals:
-    """The calls that have ended since the last :meth:`take`."""
+    """The calls that have ended since the last :meth:`drain`."""
 
     def __init__(self) -> None:
         self._durations: defaultdict[LabelPairs, list[int]] = defaultdict(list)
@@ -58,7 +58,7 @@ class CallTotals:
         self._outcomes[name or schemas.OK, pairs] -= 1
         self._outcomes[f"{name} failed: {reason}".strip(" :"), pairs] += 1
 
-    def take(self) -> SamplesBySchema:
+    def drain(self) -> SamplesBySchema:
         """Return the profiles, and start again."""
         calls: Samples = {}
         buckets: Samples = {}

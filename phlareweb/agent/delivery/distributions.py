@@ -160,7 +160,7 @@ class PackageInventories:
         if versions != inventory.versions:
             inventory.versions, inventory.due = versions, 0.0
 
-    def take(self, sender: ProcessMessage, beside: ProcessProfile, now: float) -> list[ProcessProfile]:
+    def due_profiles(self, sender: ProcessMessage, beside: ProcessProfile, now: float) -> list[ProcessProfile]:
         """Return the profile of a process's release, with the times of ``beside``, if it is due to be sent."""
         inventory = self._inventories.get(_release_of(sender))
         if inventory is None or now < inventory.due:

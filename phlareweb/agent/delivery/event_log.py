@@ -62,7 +62,7 @@ class EventLog:
         return calls
 
     def last_stacks(self, running: Mapping[int, RunningCall]) -> LastStacks:
-        """Return where each thread was last seen. Call this after :meth:`take_last`."""
+        """Return where each thread was last seen. Call this after :meth:`drain_last`."""
         try:
             return self._aggregator.last_stacks(running)
         except (LookupError, TypeError):  # the log is damaged
@@ -89,24 +89,24 @@ class EventLog:
                 else:
                     self._ring.write_plan(plan.other_cpu_period_ns, handlers)
 
-    def take_sampler_cpu_ns(self) -> int:
+    def drain_sampler_cpu_ns(self) -> int:
         """Return the CPU time of the profiler's threads since the last call."""
         taken_ns = self._sampler_cpu_ns
         if self._ring is not None:
             self._sampler_cpu_ns = self._ring.sampler_cpu_ns
         return self._sampler_cpu_ns - taken_ns
 
-    def take(self, is_flush: bool) -> list[ProcessProfile]:
+    def drain(self, is_flush: bool) -> list[ProcessProfile]:
         """Return the profiles since the last call. Unless ``is_flush``, the last few seconds may follow later."""
         self.read(min_bytes=1)
         profiles = []
         with self._guard():
             if is_flush:
                 self._aggregator.flush()
-            profiles += self._aggregator.take()
+            profiles += self._aggregator.drain()
         return profiles
 
-    def take_last(self, upload_seconds: int, failures: Mapping[int, Stack] | None = None) -> list[ProcessProfile]:
+    def drain_last(self, upload_seconds: int, failures: Mapping[int, Stack] | None = None) -> list[ProcessProfile]:
         """Return the remaining profiles of a log that is no longer written.
 
         For a process that has ended, pass the failures of the calls that :meth:`running_calls` has just returned. All
@@ -117,7 +117,7 @@ class EventLog:
         profiles = []
         with self._guard():
             self._aggregator.finish(time.monotonic_ns(), self._slots, failures)
-            profiles += self._aggregator.take(min_lifetime_ns=upload_seconds * 10**9)
+            profiles += self._aggregator.drain(min_lifetime_ns=upload_seconds * 10**9)
         return profiles
 
     @contextmanager

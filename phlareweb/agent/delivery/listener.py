@@ -52,7 +52,7 @@ class MessageListener:
         with suppress(OSError):
             self._selector.register(open_pidfd(pid), selectors.EVENT_READ, pid)
 
-    def take_exits(self) -> list[int]:
+    def drain_exits(self) -> list[int]:
         """Return the processes of :meth:`wake_at_exit_of` that have exited since the last call."""
         exited, self._exited = self._exited, []
         return exited

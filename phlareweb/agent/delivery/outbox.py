@@ -130,17 +130,17 @@ class Outbox:
             self._processes.poll()
         for process in self._processes:
             if process.log is not None and not self._windows[process.message.destination].due:
-                self.add(process, process.log.take(is_flush=False))
+                self.add(process, process.log.drain(is_flush=False))
             elif process.log is not None and is_due:
                 process.log.read()
 
     def close_log(self, process: ProfiledProcess, failures: Mapping[int, Stack] | None = None) -> None:
-        """Add the rest of an event log that its process no longer writes. See :meth:`EventLog.take_last`."""
+        """Add the rest of an event log that its process no longer writes. See :meth:`EventLog.drain_last`."""
         log, process.log = process.log, None
         if log is not None:
-            self.add(process, log.take_last(process.message.destination.upload_seconds, failures))
+            self.add(process, log.drain_last(process.message.destination.upload_seconds, failures))
             if group := self._groups.get(group_key(process.message)):
-                group.sampler_ns += log.take_sampler_cpu_ns()
+                group.sampler_ns += log.drain_sampler_cpu_ns()
 
     def end_process(self, process: ProfiledProcess, ending: Ending | None) -> None:
         """Add the last profiles of a process, and remove it. Without ``ending``, it runs on but is not profiled."""
@@ -174,7 +174,7 @@ class Outbox:
                 else:
                     process.measure()
                 if process.log is not None:
-                    self.add(process, process.log.take(is_flush=not only_due))
+                    self.add(process, process.log.drain(is_flush=not only_due))
             self._update_groups(destination)
             self._add_snapshots(running)
             for request in _batched(self._push_requests(window), _MAX_REQUEST_BYTES):
@@ -218,7 +218,7 @@ class Outbox:
             process.run.close()  # a server that was stopped or has crashed
         for child in self._processes if process.is_run else ():  # their calls would show that it is no run
             if child.run is process.run and child.log is not None:
-                self.add(child, child.log.take(is_flush=True))
+                self.add(child, child.log.drain(is_flush=True))
         if ending.is_death(process.fails_as_death(ending, now_ns), calls):
             # A worker that is timed out may unwind its call before it exits.
             events[schemas.DEATHS] = death_samples(ending, process.timed_out_calls or calls, last, now_ns)
@@ -284,7 +284,7 @@ class Outbox:
             by_process[labels].append((profile, system_names))
         for labels, profiles in by_process.items():
             sender, encoded = window.senders[labels].message, []
-            packages = self._packages.take(sender, profiles[0][0], time.monotonic())
+            packages = self._packages.due_profiles(sender, profiles[0][0], time.monotonic())
             for profile, system_names in [*profiles, *((profile, {}) for profile in packages)]:
                 all_labels = _unused(sender.detected_labels, profile) | dict(labels, __name__=profile.schema.name)
                 encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))

@@ -39,4 +39,4 @@ def cut_off_calls(calls: Mapping[int, RunningCall], failures: Mapping[int, Stack
         totals.add(labels, [now_ns - start_ns])
         if key in failures:
             totals.add_failure(labels, now_ns - start_ns, failures[key])
-    return totals.take()
+    return totals.drain()

@@ -72,7 +72,7 @@ class Run:
             self._costs.redistribute(backlog.WALL, wall)
         values = [1, duration_ns, self._costs.total(backlog.CPU), self._costs.total(backlog.QUERIES), self.peak_bytes]
         leaves = {stack[:1] for stack in self._costs.column(backlog.WALL)}
-        return totals.take() | {
+        return totals.drain() | {
             schemas.THREAD_STATES: {
                 (state, labels): [wall_ns] for state, wall_ns in self._states.items() if state[1:] in leaves
             },

@@ -106,7 +106,7 @@ class Uploader:
 
     def _receive(self, timeout: float) -> None:
         self._handle(self._listener.receive(timeout))
-        if any(map(self._processes.get, self._listener.take_exits())):
+        if any(map(self._processes.get, self._listener.drain_exits())):
             self._processes.running()  # at once, while the exit status is known and the calls' ages are right
         for pid in [pid for pid, began in self._owners.items() if start_time(pid) != began]:
             self._remove_owner(pid)

@@ -45,14 +45,14 @@ class WorkerGroup:
         plan = self.budget.plan() if self.is_steady else None
         for process in members:
             if process.log is not None:
-                self.sampler_ns += process.log.take_sampler_cpu_ns()
+                self.sampler_ns += process.log.drain_sampler_cpu_ns()
                 process.log.set_plan(plan if process.has_served_calls else None)
         if now_ns - self._cost_since_ns < self._cost_interval_ns:
             return []
         start_ns, self._cost_since_ns = self._cost_since_ns, now_ns
-        return [ProcessProfile(PROFILER_COST, start_ns, now_ns, self._take_cost())]
+        return [ProcessProfile(PROFILER_COST, start_ns, now_ns, self._drain_cost())]
 
-    def _take_cost(self) -> Samples:
+    def _drain_cost(self) -> Samples:
         times = self._program_ns, self.sampler_ns, self.uploader_ns
         self.sampler_ns = self.uploader_ns = self._program_ns = 0
         return {(((name, "", 0),), ()): [cpu_ns] for name, cpu_ns in zip(_COST_FRAMES, times, strict=True)}

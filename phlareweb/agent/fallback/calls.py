@@ -177,7 +177,7 @@ class CallCounter:
             stack = cut(stack + callers)
         self._queries.append((operation, stack, work_labels(copy_context()), duration_ns, outcome))
 
-    def take(self, is_last: bool) -> SamplesBySchema:
+    def drain(self, is_last: bool) -> SamplesBySchema:
         """Return the calls and queries since this method was last called."""
         totals = CallTotals()
         for _ in range(len(self._calls)):
@@ -185,7 +185,7 @@ class CallCounter:
             totals.add(pairs, [duration_ns], [status])
             if failure:
                 totals.add_failure(pairs, duration_ns, failure, status)
-        profiles = totals.take()
+        profiles = totals.drain()
         for _ in range(len(self._queries)):
             operation, stack, labels, duration_ns, outcome = query = self._queries.popleft()
             call = labels.call

@@ -34,7 +34,7 @@ class Evidence(IntEnum):
 
 
 class CpuLedger:
-    """The CPU time and the samples since the last :meth:`take`."""
+    """The CPU time and the samples since the last :meth:`drain`."""
 
     def __init__(self) -> None:
         self._times: list[tuple[Account, int]] = []
@@ -53,7 +53,7 @@ class CpuLedger:
         """Record whether a thread that was seen at ``line`` had blocked there."""
         self._blocking[line] += evidence
 
-    def take(self) -> Samples:
+    def drain(self) -> Samples:
         """Return the CPU time and the number of samples per stack. The times add up to those of :meth:`add_time`."""
         times: Counter[tuple[int, LabelPairs]] = Counter()
         weights: defaultdict[tuple[int, LabelPairs], Samples] = defaultdict(dict)

@@ -186,12 +186,12 @@ class FallbackRecorder(Recorder):
 
     def _profiles(self, is_last: bool) -> list[ProcessProfile]:
         start_ns, self._flushed_ns = self._flushed_ns, now_ns()
-        collected = self._threads.take(is_last) | self._calls.take(is_last)
+        collected = self._threads.drain(is_last) | self._calls.drain(is_last)
         cpu, wall = collected.pop(schemas.CPU), collected[schemas.WALL]
         if self._config.clock is Clock.WALL:
             cpu = {key: values.copy() for key, values in wall.items()}
         collected[schemas.CPU._replace(period=self._period_ns)] = cpu
-        for key, values in self._tasks.take().items():
+        for key, values in self._tasks.drain().items():
             add_sample(wall, key, *values)
         collected[schemas.IMPORTS] = {self._imports.popleft(): [1] for _ in range(len(self._imports))}
         if self._config.memory:  # the uploader adds the resident memory

@@ -68,7 +68,7 @@ class TaskSampler:
                         (stack, work_labels(greenlet.gr_context or Context()), elapsed_ns * step, step)
                     )
 
-    def take(self) -> Samples:
+    def drain(self) -> Samples:
         """Return the wall-time samples since the last call."""
         samples: Samples = {}
         for _ in range(len(self._samples)):

@@ -57,7 +57,7 @@ class _Thread:
 
 
 class ThreadSampler:
-    """The threads of one process. :meth:`sample` and :meth:`take` must not run concurrently."""
+    """The threads of one process. :meth:`sample` and :meth:`drain` must not run concurrently."""
 
     def __init__(self, period_ns: int, reader: StackReader, tasks: TaskSampler, links: PythonLinks) -> None:
         self._period_ns, self._reader, self._tasks, self._links = period_ns, reader, tasks, links
@@ -118,7 +118,7 @@ class ThreadSampler:
         """Leave the sampler thread's own CPU time out of the profile."""
         self._explained_ns += cpu_ns
 
-    def take(self, is_last: bool) -> SamplesBySchema:
+    def drain(self, is_last: bool) -> SamplesBySchema:
         """Return the samples since the last call."""
         process_ns, pending_ns = clock_ns(time.CLOCK_PROCESS_CPUTIME_ID), 0
         for native_id, thread in self._threads.copy().items():
@@ -127,7 +127,7 @@ class ThreadSampler:
             pending_ns += (_cpu_time(native_id) or thread.booked_ns) - thread.booked_ns
             self._end_visit(thread)
             thread.wall = None
-        cpu = self._cpu.take()
+        cpu = self._cpu.drain()
         # Native threads, and the end of each thread that has exited.
         if (unexplained_ns := process_ns - pending_ns - self._explained_ns) > self._period_ns:
             add_sample(cpu, ((schemas.NOT_SAMPLED,), ()), unexplained_ns, 0)

@@ -123,7 +123,7 @@ def test_no_submitted_credential_is_stored_or_logged(site: Site, log: io.StringI
     sent.append(("DELETE", f"/api/v1/tokens/{token}", bearer(Scope.ADMIN), ""))
     site.table.refresh()
     responses = [send(one, f"192.0.2.{number}").content.decode() for number, one in enumerate(sent)]
-    stored = everything_stored() + repr((site.inbox_buffer.take(), site.distributor.pushes))
+    stored = everything_stored() + repr((site.inbox_buffer.drain(), site.distributor.pushes))
     assert "login-failed" in stored
     assert "login-failed" in log.getvalue()
     for place in (*responses, stored, log.getvalue()):

@@ -100,7 +100,7 @@ class World:
             if any(column.name == "tenant" for column in model._meta.get_fields())
         }
         found["limits"] = list(apps.get_model("ingest", "Tenant").objects.filter(name="theirs").values())
-        self.noted += self.site.inbox_buffer.take()[0]
+        self.noted += self.site.inbox_buffer.drain()[0]
         pushes = [tenant for tenant, _ in self.site.distributor.pushes]
         tenants = [*pushes, *self.site.distributor.samples.tenants, *self.uploads.tenants]
         found["pushes"] = tenants.count("theirs") + [cause.tenant for cause in self.noted].count("theirs")

@@ -56,7 +56,7 @@ def test_other_datadog_data_is_silently_dropped(site: Site, method: str, path: s
 
 def test_the_inbox_names_the_client_and_not_its_library(site: Site) -> None:
     push(site)
-    [entry, *_] = site.inbox.take()
+    [entry, *_] = site.inbox.drain()
     assert "dd-trace-py" in str(entry)
 
 

@@ -41,7 +41,7 @@ def shown(site: Site, **parameters: object) -> list[int]:
 
 
 def noted(site: Site) -> list[tuple[Cause, int]]:
-    return [(cause, tally.count) for cause, tally in site.inbox.take()[0].items()]
+    return [(cause, tally.count) for cause, tally in site.inbox.drain()[0].items()]
 
 
 def test_a_row_has_all_recorded_fields(site: Site, inbox: FixedInbox) -> None:

@@ -35,7 +35,7 @@ def test_a_prometheus_request_is_stored_and_recorded_in_the_inbox(
 ) -> None:
     response = site.post(path, RECORDED.read_bytes(), PROTOBUF, content_encoding="snappy")
     assert (response.status_code, response.content) == (200, b"")
-    [(cause, tally)] = site.inbox.take()[0].items()
+    [(cause, tally)] = site.inbox.drain()[0].items()
     assert (cause.endpoint, cause.verdict, tally.latest.item.samples) == ("write", "accepted", 500)
 
 

@@ -14,7 +14,7 @@ from ingest.wiring import outcomes
 @pytest.fixture
 def counted(monkeypatch):
     monkeypatch.setattr(outcomes, "RECORDER", OutcomeRecorder(time.monotonic))
-    return lambda: sum(outcomes.RECORDER.take(0, ()).values(), Counter())
+    return lambda: sum(outcomes.RECORDER.drain(0, ()).values(), Counter())
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,7 @@ def upload(rng: Random, labels: LabelPairs) -> schemas.SamplesBySchema:
         profiles[schemas.CPU_SURPLUS] = {(LINES[0], labels): surplus, ((schemas.SURPLUS,), labels): surplus}
     totals, calls = CallTotals(), 1 if is_run else rng.randint(1, 9)
     totals.add(labels, [round(wall_total_ns / calls * rng.uniform(0.8, 1.3)) for _ in range(calls)])
-    return profiles | totals.take()
+    return profiles | totals.drain()
 
 
 def generated_profiles(rng: Random) -> Iterator[ProcessProfile]:

@@ -159,7 +159,7 @@ def test_the_job_of_a_killed_worker_is_resent_within_a_minute_and_backs_off_afte
 
     def seconds_until_sent() -> float:
         """Let a worker claim the job and then stop renewing its lease."""
-        assert scene.jobs.take(job) is not None
+        assert scene.jobs.claim(job) is not None
         killed_ns = scene.now_ns
         scene.now_ns -= 1_000_000  # ticks arrive at the worst times
         while not planning.resume() and not (scene.now_ns - killed_ns > 60 * 10**9 and planning.round()):
@@ -189,9 +189,9 @@ def test_an_import_of_several_days_is_compacted_into_days_immediately(scene: Sce
 def test_a_job_is_claimed_once_and_a_lost_message_is_resent(scene: Scene, replicas: list[str]) -> None:
     (job,) = scene.plan()
     assert scene.plan() == []
-    claim = scene.jobs.take(job)
+    claim = scene.jobs.claim(job)
     assert claim is not None
-    assert scene.jobs.take(job) is None
+    assert scene.jobs.claim(job) is None
     assert scene.jobs.running() == {(job, 1)}
     scene.now_ns += LEASE_NS - 1_000_000
     scene.jobs.renew(claim)

@@ -46,9 +46,9 @@ class Fused(Clocked):
 
     fuse: Fuse
 
-    def take(self, job: int) -> Claim | None:
+    def claim(self, job: int) -> Claim | None:
         self.fuse.burn()
-        taken = super().take(job)
+        taken = super().claim(job)
         self.fuse.burn()
         return taken
 

@@ -163,8 +163,8 @@ def test_native_histograms_are_compacted_deleted_and_expired_the_same_way(scene:
 
 def test_profile_workers_ignore_metrics_jobs(scene: Metrics) -> None:
     [job] = scene.plan()
-    assert Clocked(lambda: scene.now_ns).take(job) is None
-    assert scene.jobs.take(job) is not None
+    assert Clocked(lambda: scene.now_ns).claim(job) is None
+    assert scene.jobs.claim(job) is not None
 
 
 def test_a_deletion_of_metrics_applies_immediately_and_reaches_the_bucket(scene: Metrics) -> None:

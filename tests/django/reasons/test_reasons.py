@@ -53,7 +53,7 @@ def test_every_endpoint_reports_and_counts_a_reason_the_same_way(scene: Scene, r
 
 def check_inbox(scene: Scene, row: Row, pushes: int) -> None:
     """Compare the push inbox with the row: one entry per endpoint, with the verdict and the reason."""
-    reported, lost = scene.inbox.take()
+    reported, lost = scene.inbox.drain()
     assert lost == 0
     if not row.inbox:
         assert not reported

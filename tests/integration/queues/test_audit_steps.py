@@ -43,13 +43,13 @@ def positions(client: redis.Redis, settings: Any, tmp_path: Path, monkeypatch) -
 
 def test_any_worker_continues_the_sweep_which_then_rests_until_a_worker_starts(positions: list[str]) -> None:
     worker = AuditSteps()
-    AuditSteps().take_step()
-    worker.take_step()
+    AuditSteps().run_step()
+    worker.run_step()
     assert BlockRecord.objects.count() == 4
     for _ in range(10):
-        worker.take_step()
+        worker.run_step()
     assert (BlockRecord.objects.count(), len(set(positions))) == (5, len(positions))
-    AuditSteps().take_step()
+    AuditSteps().run_step()
     assert positions[-1] == ""
 
 
@@ -61,5 +61,5 @@ def test_a_step_that_fails_raises_and_is_repeated(positions: list[str], monkeypa
     worker = AuditSteps()
     for _ in range(2):
         with pytest.raises(BucketError):
-            worker.take_step()
+            worker.run_step()
     assert positions == ["", ""]

@@ -94,7 +94,7 @@ class Server:
             (retention, "retain", lambda: self.work(Duty.RETENTION)),
             (periodic.incidents, "delete_expired", lambda: None),
             (periodic.release_watch, "delete_expired", lambda: None),
-            (audit.AuditSteps, "take_step", lambda _: self.work(Duty.AUDIT)),
+            (audit.AuditSteps, "run_step", lambda _: self.work(Duty.AUDIT)),
             (disks, "measure_disks", lambda: self.work(Duty.DISKS)),
             (runs, "PeriodicRunner", lambda *_: CoalescingRunner()),
             (runs, "new_throttle", lambda _: SimpleNamespace(admit=lambda: True)),

@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from ingest.adapters.read_path.block_cache import BlockCache
-from ingest.adapters.read_path.fair_queue import Slice, take_turn
+from ingest.adapters.read_path.fair_queue import Slice, dequeue_slice
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.read_path.workers import BlockWorker, ReadOutcome
 from ingest.adapters.redis.celery_internals import parse_task_message
@@ -186,4 +186,4 @@ def test_workers_without_fair_scheduling_get_a_message_for_every_slice(client: r
         Slice(*(parse_task_message(raw) or ("", []))[1]).request_name for raw in client.lrange(BLOCKS_QUEUE, 0, -1)
     }
     assert {payload_key(name).encode() for name in called} >= set(client.keys("phlare:payload:*"))
-    assert take_turn(PinnedConnection(client)) is not None
+    assert dequeue_slice(PinnedConnection(client)) is not None

@@ -55,7 +55,7 @@ def on_its_way_to(server: Server, instances: str) -> Iterator[Batcher]:
         memory = RedisMemory(client(), 1 << 30, lambda: ())
         publisher = RedisPublisher(client(), "acks", 600, 1000, memory)
         batcher = Batcher(publisher, lambda: f"batch{next(numbers)}", time.monotonic, 1 << 24, 600)
-        reader = AckReader(client(), "acks", batcher.deliver, publisher.take_discarded)
+        reader = AckReader(client(), "acks", batcher.deliver, publisher.drain_discarded)
         reader.start()
         stack.callback(reader.close)
         for one in instances:

@@ -11,7 +11,7 @@ import redis
 
 from ingest.adapters.read_path import query_progress
 from ingest.adapters.read_path.cancellation import CancelledQueries
-from ingest.adapters.read_path.fair_queue import take_turn
+from ingest.adapters.read_path.fair_queue import dequeue_slice
 from ingest.adapters.read_path.query_progress import QueryProgress
 from ingest.adapters.read_path.redis_sources import RedisSources, send_reply
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, TURNS_KEY, read_queue
@@ -77,7 +77,7 @@ def test_each_completed_slice_counts_as_progress(client: redis.Redis, monkeypatc
         pending = pool.submit(read_bucket)
         for read in (SLICE_BLOCKS, len(blocks)):
             wait_for(lambda: client.exists(TURNS_KEY), 90, "a slice waits")
-            taken = take_turn(PinnedConnection(client))
+            taken = dequeue_slice(PinnedConnection(client))
             assert taken is not None
             send_reply(PinnedConnection(client), taken.reply_to, taken.source, ReadReply(), taken.request_name)
             wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), 30, "the progress is reported")

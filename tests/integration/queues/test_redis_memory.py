@@ -67,7 +67,7 @@ def test_a_payload_is_deleted_once_its_ack_is_read(
     publisher.publish(batch(1))
     waiting = redis_client(f"unix://{server.socket}", 5.0, 5.0)
     reader = AckReader(
-        waiting, "phlare:acks:me", lambda ack: publisher.discard(list(ack.codes)), publisher.take_discarded
+        waiting, "phlare:acks:me", lambda ack: publisher.discard(list(ack.codes)), publisher.drain_discarded
     )
     reader.start()
     try:

@@ -14,5 +14,5 @@ def finished_run(wall_ns: Mapping[Stack, int]) -> list[ProcessProfile]:
     labels, totals = (("task", "job.py"), schemas.RUN_KIND), CallTotals()
     totals.add(labels, [sum(wall_ns.values())])
     backlog = {(stack, labels): [value, 0, 0, 0, 0, 0, 0] for stack, value in wall_ns.items()}
-    profiles = totals.take() | {schemas.CALL_BACKLOG: backlog}
+    profiles = totals.drain() | {schemas.CALL_BACKLOG: backlog}
     return [ProcessProfile(schema, 0, 1, samples) for schema, samples in profiles.items()]

@@ -67,7 +67,7 @@ class ShardedWritePath:
             lane.start(made)
             self._stack.callback(lane.close)
             publisher = publishers[name]
-            reader = AckReader(self.client(name), publisher.reply_key, lane.deliver, publisher.take_discarded)
+            reader = AckReader(self.client(name), publisher.reply_key, lane.deliver, publisher.drain_discarded)
             reader.start()
             self._stack.callback(reader.close)
         return made

@@ -66,11 +66,11 @@ class SampledService:
                 periods = worker.set_plan(plan).get(_HANDLER, _FULL_RATE)
                 log = b"".join(data for _ in range(count) for data in self._call(upload, number, periods))
                 worker.feed(log + event(events.INTERVAL, value=(upload + 1) * UPLOAD_SECONDS * 10**9))
-                self.uploads += [(upload, number, profile) for profile in worker.take()]
+                self.uploads += [(upload, number, profile) for profile in worker.drain()]
             self._budget.end_upload()
         for number, worker in enumerate(self._workers):
             worker.flush()
-            self.uploads += [(upload + 1, number, profile) for profile in worker.take()]
+            self.uploads += [(upload + 1, number, profile) for profile in worker.drain()]
         return self
 
     def store(self, traffic: Traffic, uploads_per_profile: int, **labels: str) -> None:

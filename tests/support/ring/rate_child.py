@@ -40,7 +40,7 @@ def main() -> None:
     time.sleep(max(0.0, begin - time.monotonic()))
     while time.monotonic() < end:
         tried += 1
-        if limiter.take("team-a", size, limits) is None:
+        if limiter.admit("team-a", size, limits) is None:
             taken += size
         else:
             time.sleep(0.002)  # like a client that retries

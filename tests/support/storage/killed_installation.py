@@ -34,7 +34,7 @@ RULES = "compactor_retention_rules"
 #: A process is killed before these bucket, database and disk methods. All other methods only read, or write data that
 #: stays invisible until one of these methods runs.
 CHANGES = frozenset({
-    "put", "delete", "replace", "add_all", "save", "next", "take", "register", "commit", "move", "forget",
+    "put", "delete", "replace", "add_all", "save", "next", "claim", "register", "commit", "move", "forget",
 })  # fmt: skip
 
 

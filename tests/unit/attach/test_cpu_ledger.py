@@ -20,7 +20,7 @@ def test_samples_of_a_preempted_thread_only_fill_in_for_missing_ones() -> None:
         for _ in range(50):
             ledger.sample("thread", LONG, is_running=False)
 
-        assert ledger.take(cpu_ns) == expected
+        assert ledger.drain(cpu_ns) == expected
 
 
 def test_time_of_a_thread_without_samples_is_not_given_to_another() -> None:
@@ -29,7 +29,7 @@ def test_time_of_a_thread_without_samples_is_not_given_to_another() -> None:
     ledger.charge("missed", 7)
     ledger.sample("sampled", LONG, is_running=True)
 
-    assert ledger.take(37) == {LONG: 30, UNSEEN: 7}
+    assert ledger.drain(37) == {LONG: 30, UNSEEN: 7}
 
 
 def test_an_ended_thread_gets_a_bounded_part_of_the_unexplained_time() -> None:
@@ -38,7 +38,7 @@ def test_an_ended_thread_gets_a_bounded_part_of_the_unexplained_time() -> None:
     ledger.sample("job", LONG, is_running=True)
     ledger.end("job")
 
-    assert ledger.take(1000) == {LONG: 65, UNSEEN: 935}
+    assert ledger.drain(1000) == {LONG: 65, UNSEEN: 935}
 
 
 def test_the_counters_distinguish_running_preempted_and_woken_threads() -> None:

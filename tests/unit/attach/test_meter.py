@@ -15,9 +15,9 @@ def test_each_interval_has_the_cpu_time_spent_in_it() -> None:
     meter.poll()  # thread 2 and process 5 end after this
     now[1] = CpuTimes(200, {1: 110, 3: 5})
     del now[5]
-    first = meter.take()
+    first = meter.drain()
     now[1] = CpuTimes(203, {1: 113, 3: 5})
-    second = meter.take()
+    second = meter.drain()
 
     assert first.spent == {1: CpuTimes(100, {1: 50, 2: 40, 3: 5}), 5: CpuTimes(7, {5: 7})}
     assert first.lasting == {(1, 1)}

@@ -22,7 +22,7 @@ SERIES = [RawSeries(LABELS, (b"profile",))]
 def noted(*items: ItemResult, series: list[RawSeries] = SERIES) -> dict[Cause, Tally]:
     buffer = InboxBuffer(itertools.count(1000).__next__)
     buffer.note("team-a", "push", "agent/1.0", 99, series, PushResult("id", items))
-    return buffer.take()[0]
+    return buffer.drain()[0]
 
 
 def only(**fields: Any) -> Cause:
@@ -114,7 +114,7 @@ def test_a_request_that_was_rejected_whole_is_one_row_of_its_first_series() -> N
     buffer.note("team-a", "push", "", 5, SERIES, rejected)
     buffer.note("team-a", "push", "", 5, [], rejected)
     buffer.note_unread("team-b", "rest", "curl/8", 7, Rejection(Reason.BAD_GZIP, "cut off"))
-    found = {(cause.tenant, cause.labels, cause.reason): tally.count for cause, tally in buffer.take()[0].items()}
+    found = {(cause.tenant, cause.labels, cause.reason): tally.count for cause, tally in buffer.drain()[0].items()}
     assert found == {
         ("team-a", LABELS, Reason.REDIS_FULL): 1,
         ("team-a", (), Reason.REDIS_FULL): 1,
@@ -125,15 +125,15 @@ def test_a_request_that_was_rejected_whole_is_one_row_of_its_first_series() -> N
 def test_taking_rows_empties_the_buffer() -> None:
     buffer = InboxBuffer(lambda: 1)
     buffer.note_unread("a", "push", "", 0, Rejection(Reason.BAD_GZIP, ""))
-    assert len(buffer.take()[0]) == 1
-    assert buffer.take() == ({}, 0)
+    assert len(buffer.drain()[0]) == 1
+    assert buffer.drain() == ({}, 0)
 
 
 def test_overflow_is_counted_and_buffered_rows_keep_counting() -> None:
     buffer = InboxBuffer(lambda: 1, max_waiting=2)
     for tenant in ("a", "b", "c", "a", "d"):
         buffer.note_unread(tenant, "push", "", 0, Rejection(Reason.BAD_GZIP, ""))
-    taken, lost = buffer.take()
+    taken, lost = buffer.drain()
     assert ({cause.tenant: tally.count for cause, tally in taken.items()}, lost) == ({"a": 2, "b": 1}, 2)
 
 
@@ -141,7 +141,7 @@ def test_zero_capacity_records_nothing_and_reports_no_loss() -> None:
     buffer = InboxBuffer(lambda: 1, max_waiting=0)
     buffer.note_unread("a", "push", "", 0, Rejection(Reason.BAD_GZIP, ""))
     buffer.note("a", "push", "", 0, SERIES, PushResult("id", (ItemResult(0, 0, Outcome.STORED),)))
-    assert buffer.take() == ({}, 0)
+    assert buffer.drain() == ({}, 0)
 
 
 def test_the_names_of_many_profiles_are_not_cached() -> None:
@@ -168,4 +168,4 @@ def test_only_the_demo_sends_old_profiles_on_purpose(client: str, time_ms: int, 
     item = ItemResult(0, 0, Outcome.STORED, suspects=suspects, time_ns=time_ms * 1_000_000)
     buffer = InboxBuffer(lambda: 5_000_000)
     buffer.note("team-a", "push", client, 99, SERIES, PushResult("id", (item,)))
-    assert [cause.suspects for cause in buffer.take()[0]] == [suspects if is_reported else suspects[:1]]
+    assert [cause.suspects for cause in buffer.drain()[0]] == [suspects if is_reported else suspects[:1]]

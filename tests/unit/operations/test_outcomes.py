@@ -43,7 +43,7 @@ class WebProcesses:
     def check(self, faulty=()):
         """Share the outcomes, let two seconds pass, and return the health status."""
         for recorder in self.recorders:
-            for number, counts in recorder.take(self.seconds, faulty).items():
+            for number, counts in recorder.drain(self.seconds, faulty).items():
                 self.buckets[number].update(counts)
         recent = [self.buckets[number] for number in recent_buckets(self.seconds, HEALTH_BUCKETS)]
         self.seconds += 2
@@ -134,7 +134,7 @@ def test_congestion_neither_ends_readiness_nor_excuses_failures(report):
 def test_an_ingester_whose_acks_are_missing_does_not_count_when_another_is_to_be_stopped() -> None:
     recorder, (silent, *others) = OutcomeRecorder(lambda: 1000.0), RING.topology.ids
     recorder.record_missing(silent, 6.0)
-    [bucket] = recorder.take(1000.0, ()).values()
+    [bucket] = recorder.drain(1000.0, ()).values()
     found = facts(outcomes=judge_outcomes([bucket]))
 
     assert bucket[silent, TOTAL] == 0, "the latency of acks is unaffected"

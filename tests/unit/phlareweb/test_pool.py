@@ -26,11 +26,11 @@ class Clock:
 
 def test_returned_connection_is_reused_and_broken_connection_is_replaced() -> None:
     places = ConnectionPool(2, 0.0, Clock())
-    first = places.take(Connection, lambda one: True)
+    first = places.acquire(Connection, lambda one: True)
     places.give(first, is_reusable=True)
-    assert places.take(Connection, lambda one: True) is first
+    assert places.acquire(Connection, lambda one: True) is first
     places.give(first, is_reusable=True)
-    second = places.take(Connection, lambda one: False)
+    second = places.acquire(Connection, lambda one: False)
     assert second is not first
     assert first.is_closed
     places.give(second, is_reusable=False)
@@ -42,7 +42,7 @@ def test_pool_size_is_bounded_and_a_waiter_gets_the_next_free_connection() -> No
 
     def work() -> None:
         for _ in range(50):
-            one = places.take(Connection, lambda one: True)
+            one = places.acquire(Connection, lambda one: True)
             with lock:
                 assert one not in lent
                 lent.add(one)
@@ -69,10 +69,10 @@ def test_longest_waiter_is_served_before_the_thread_that_just_returned_a_connect
         return time.monotonic()
 
     places, order = ConnectionPool(1, 60.0, clock), []
-    held = places.take(Connection, lambda one: True)
+    held = places.acquire(Connection, lambda one: True)
 
     def wait_for_a_turn() -> None:
-        found = places.take(Connection, lambda one: True)
+        found = places.acquire(Connection, lambda one: True)
         order.append("who waited")
         places.give(found, is_reusable=True)
 
@@ -83,7 +83,7 @@ def test_longest_waiter_is_served_before_the_thread_that_just_returned_a_connect
     assert looks.acquire(timeout=10)
     for _ in range(20):
         places.give(held, is_reusable=True)
-        held = places.take(Connection, lambda one: True)
+        held = places.acquire(Connection, lambda one: True)
         order.append("who had it")
     waiter.join()
     assert order[0] == "who waited"
@@ -96,23 +96,23 @@ def test_unavailable_server_fails_at_once_and_uses_no_slot() -> None:
     places = ConnectionPool(1, 60.0, Clock())
     for _ in range(3):
         with pytest.raises(ConnectionRefusedError):
-            places.take(fail_to_connect, lambda one: True)
-    assert places.take(Connection, lambda one: True)
+            places.acquire(fail_to_connect, lambda one: True)
+    assert places.acquire(Connection, lambda one: True)
 
 
 def test_thread_that_exits_with_a_connection_frees_its_slot() -> None:
     places = ConnectionPool(1, 0.0, Clock())
-    held = places.take(Connection, lambda one: True)
+    held = places.acquire(Connection, lambda one: True)
     with pytest.raises(PoolTimeoutError):
-        places.take(Connection, lambda one: True)
+        places.acquire(Connection, lambda one: True)
     del held
-    assert places.take(Connection, lambda one: True)
+    assert places.acquire(Connection, lambda one: True)
 
 
 def test_idle_connections_are_closed() -> None:
     clock = Clock()
     places = ConnectionPool(2, 0.0, clock)
-    first, second = (places.take(Connection, lambda one: True) for _ in range(2))
+    first, second = (places.acquire(Connection, lambda one: True) for _ in range(2))
     places.give(first, is_reusable=True)
     clock.seconds += TTL_SECONDS + 1
     places.give(second, is_reusable=True)

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from ingest.profiles.fast_path import FastPathDecoder
-from ingest.profiles.gauges import hold_ends, process_of
+from ingest.profiles.gauges import process_of, validity_ends
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_message
@@ -22,7 +22,9 @@ SESSION = ("__session_id__", "0123456789abcdef")
 
 def holds(seconds: list[int], duration: int = 0, now: int = 0) -> list[int]:
     time_ns = np.array(seconds) * 10**9
-    ends = hold_ends(np.zeros(len(seconds), np.uint64), time_ns, np.full(len(seconds), duration * 10**9), now * 10**9)
+    ends = validity_ends(
+        np.zeros(len(seconds), np.uint64), time_ns, np.full(len(seconds), duration * 10**9), now * 10**9
+    )
     return ((ends - time_ns) // 10**9).tolist()
 
 

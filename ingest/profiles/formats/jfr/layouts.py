@@ -90,7 +90,7 @@ class FieldBudget:
         """Size the budget as a multiple of the number of declared fields."""
         self._left = _FREE_FIELDS + _FIELDS_PER_FIELD * sum(len(jfr_class.fields) for jfr_class in classes.values())
 
-    def take(self, kind: JfrClass) -> None:
+    def charge(self, kind: JfrClass) -> None:
         """Count one compiled field against the budget. Raises LayoutError if the budget is exhausted."""
         self._left -= 1
         if self._left < 0:
@@ -137,7 +137,7 @@ def _add_value(compiler: _Compiler, type_id: int, path: str, slot: Slot | None, 
         if nesting == MAX_NESTING:
             raise LayoutError(f"class {kind.name!r} is nested more than {MAX_NESTING} deep")
         for field in kind.fields:
-            compiler.budget.take(kind)
+            compiler.budget.charge(kind)
             _add_field(compiler, field, f"{path}{field.name}", nesting + 1, arrays)
 
 

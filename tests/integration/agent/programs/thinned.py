@@ -59,11 +59,11 @@ def main():
     with ThreadPoolExecutor(THREADS) as pool:
         calls = [pool.submit(serve, rng.random() < 0.04) for _ in range(CALLS)]
         while wait(calls[-THREADS:], timeout=0.5).not_done:
-            profiles += log.take(is_flush=False)
+            profiles += log.drain(is_flush=False)
             log.set_plan(PLAN)
     _native.flush()
     times, samples = defaultdict(Counter), 0  # by profile and function; None is the total
-    for profile in profiles + log.take(is_flush=True):
+    for profile in profiles + log.drain(is_flush=True):
         for (stack, labels), values in profile.samples.items():
             if ("task", "serve") in labels:
                 times[profile.schema.name].update(

@@ -13,5 +13,5 @@ def test_queries_of_generated_code_keep_their_own_stack_while_the_cache_is_evict
     for name in names:
         exec(f"def {name}(): hook()\n{name}()", {"hook": lambda: counter.count_query(now_ns())})
 
-    queries = counter.take(is_last=True)[schemas.QUERIES]
+    queries = counter.drain(is_last=True)[schemas.QUERIES]
     assert {stack[0][0]: count for (stack, _), (count, _) in queries.items()} == dict.fromkeys(names, 1)

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 import phlareweb
-from ingest.profiles.gauges import hold_ends
+from ingest.profiles.gauges import validity_ends
 from ingest.profiles.stacks.columns import SampleType
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.projection import function_names
@@ -183,7 +183,7 @@ def test_gauge_hold_durations_match_those_of_the_server(tmp_path: Path) -> None:
     upload(tmp_path / "team-a", groups, 1)
     process = np.array([dict(one.labels)["pod"] for one in groups], np.uint64)
     time, duration = np.array([(one.time_ns, one.duration_ns) for one in groups]).T
-    expected = zip(time.tolist(), (hold_ends(process, time, duration) - time).tolist(), strict=True)
+    expected = zip(time.tolist(), (validity_ends(process, time, duration) - time).tolist(), strict=True)
     with phlareweb.open(tmp_path) as stored:
         assert sorted(stored.sql("SELECT time_ns, hold_ns FROM gauges").fetchall()) == sorted(expected)
 

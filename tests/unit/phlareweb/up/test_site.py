@@ -28,7 +28,7 @@ site.load()
 print(json.dumps({**now(), "threads": len(os.listdir("/proc/self/task"))}), flush=True)
 if os.fork() == 0:
     os.environ.update(PHLARE_ROLE="ingester", PHLARE_INSTANCE_ID="ingester-7")
-    site.take_role()
+    site.assume_role()
     print(json.dumps(now()), flush=True)
     os._exit(0)
 sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))

@@ -40,27 +40,27 @@ def test_each_thread_has_its_own_total_however_often_it_was_sampled() -> None:
     cpu.add_time(1, 40 * MS)
     cpu.add_time(2, 90 * MS)
 
-    assert milliseconds(cpu.take(is_last=False)) == {"render": 30, "parse": 10, "hash": 90}
+    assert milliseconds(cpu.drain(is_last=False)) == {"render": 30, "parse": 10, "hash": 90}
 
 
 def test_time_without_a_sample_waits_for_the_next_one() -> None:
     cpu = CpuAttribution(NAMES, 10 * MS)
     cpu.add_time(1, 3 * MS)
-    assert cpu.take(is_last=False) == {}
+    assert cpu.drain(is_last=False) == {}
 
     cpu.add_sample(1, key("render"), 1)
     cpu.add_time(1, 2 * MS)
-    assert milliseconds(cpu.take(is_last=False)) == {"render": 5}
+    assert milliseconds(cpu.drain(is_last=False)) == {"render": 5}
 
 
 def test_time_of_a_thread_without_recent_samples_goes_to_the_not_sampled_frame() -> None:
     cpu = CpuAttribution(NAMES, 10 * MS)
     cpu.add_sample(1, key("render"), 1)
     cpu.add_time(1, MS)
-    cpu.take(is_last=False)
+    cpu.drain(is_last=False)
     cpu.add_time(1, MAX_UNSAMPLED_NS)
 
-    assert milliseconds(cpu.take(is_last=False)) == {"[not sampled]": MAX_UNSAMPLED_NS / MS}
+    assert milliseconds(cpu.drain(is_last=False)) == {"[not sampled]": MAX_UNSAMPLED_NS / MS}
 
 
 def test_sampled_short_threads_represent_the_others_but_a_long_one_does_not() -> None:
@@ -71,7 +71,7 @@ def test_sampled_short_threads_represent_the_others_but_a_long_one_does_not() ->
     cpu.add_sample(11, key("export"), 1)
     cpu.add_time(11, 100 * MS, has_ended=True)
 
-    assert milliseconds(cpu.take(is_last=False)) == {"handle": 10, "export": 100}
+    assert milliseconds(cpu.drain(is_last=False)) == {"handle": 10, "export": 100}
 
 
 CART, PING = (("route", "/cart"),), (("route", "/ping"),)
@@ -91,7 +91,7 @@ def test_a_meter_has_its_own_total_and_its_samples_from_all_threads_of_a_pool() 
         cpu.add_metered_time(thread, 3 * MS, CART)
     cpu.add_metered_time(2, MS, PING)
 
-    assert milliseconds(cpu.take(is_last=False)) == {"poll": 2}
+    assert milliseconds(cpu.drain(is_last=False)) == {"poll": 2}
     assert milliseconds(settled(cpu, [CART])[0]) == {"cart": 6}
     assert settled(cpu, [PING])[0] == {(BETWEEN_SAMPLES, (("thread", "worker"), *PING)): [MS, 0]}
 
@@ -121,10 +121,10 @@ def test_unknown_threads_follow_the_native_samples_or_get_their_own_frame() -> N
     cpu.add_native_sample(200, [key("left"), key("right")], 4_000_000)
     cpu.add_time(200, 10 * MS)
     cpu.add_time(UNKNOWN_THREADS, 30 * MS)
-    assert milliseconds(cpu.take(is_last=False)) == {"left": 20, "right": 20}
+    assert milliseconds(cpu.drain(is_last=False)) == {"left": 20, "right": 20}
 
     cpu.add_time(UNKNOWN_THREADS, 7 * MS)
-    assert milliseconds(cpu.take(is_last=False)) == {"[native threads]": 7}
+    assert milliseconds(cpu.drain(is_last=False)) == {"[native threads]": 7}
 
 
 def test_the_total_is_exact_for_any_order_of_events() -> None:
@@ -140,7 +140,7 @@ def test_the_total_is_exact_for_any_order_of_events() -> None:
         else:
             cpu.add_time(thread, cpu_ns, rng.random() < 0.2)
         if rng.random() < 0.05 or step == 4999:
-            reported += sum(values[0] for values in cpu.take(is_last=step == 4999).values())
+            reported += sum(values[0] for values in cpu.drain(is_last=step == 4999).values())
             reported += sum(values[0] for values in settled(cpu, None if step == 4999 else [meter], step)[0].values())
 
     assert reported == counted
@@ -158,7 +158,7 @@ def test_mostly_idle_threads_report_their_time_soon_and_their_samples_in_full(se
             if second > 100 and rng.random() < cpu_ns / period_ns:  # by then, all threads are sparse
                 cpu.add_sample(thread, key("accept"), period_ns)
                 weight_ns += period_ns
-        shown.update(milliseconds(cpu.take(is_last=second == 300)))
+        shown.update(milliseconds(cpu.drain(is_last=second == 300)))
         if second % 10 == 0:
             profile, surplus = settled(cpu, None if second == 300 else [], second)
             shown.update(milliseconds(profile))
@@ -174,7 +174,7 @@ def test_a_sparse_thread_that_is_never_sampled_ends_up_as_not_sampled() -> None:
     cpu, shown = CpuAttribution(NAMES, 10 * MS), Counter()
     for _ in range(100):
         cpu.add_time(1, 10 * MS)
-        shown.update(milliseconds(cpu.take(is_last=False)) | milliseconds(settled(cpu, [])[0]))
+        shown.update(milliseconds(cpu.drain(is_last=False)) | milliseconds(settled(cpu, [])[0]))
 
     assert shown["[not sampled];[between samples]"] <= MAX_UNSAMPLED_NS / MS < shown["[not sampled]"]
 

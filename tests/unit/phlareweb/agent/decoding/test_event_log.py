@@ -78,9 +78,9 @@ def profiles_of(*parts: bytes) -> list[ProcessProfile]:
     aggregator, profiles = EventAggregator(SETTINGS, Random(1).randbytes, StackBudget(10)), []
     for part in parts:
         aggregator.feed(part)
-        profiles += aggregator.take()
+        profiles += aggregator.drain()
     aggregator.finish(100 * 10**9)
-    return profiles + aggregator.take()
+    return profiles + aggregator.drain()
 
 
 def by_route(profiles: list[ProcessProfile], *names: str) -> Counter[tuple[str, str]]:
@@ -99,11 +99,11 @@ def test_an_upload_has_the_cpu_time_of_its_calls_even_without_a_sample() -> None
     for second in (1, 2, 3):
         call = event(events.CALL, thread=1, call=second, call_labels=2, value=5 * MS, weight=second * MS)
         aggregator.feed(call + event(events.INTERVAL, value=second * 10**9))
-        uploads.append(by_route(aggregator.take(), "process_cpu"))
+        uploads.append(by_route(aggregator.drain(), "process_cpu"))
     aggregator.finish(100 * 10**9)
 
     assert uploads == [{("process_cpu", "/cart"): second * MS} for second in (1, 2, 3)]
-    assert by_route(aggregator.take(), "process_cpu") == {}, "the server takes time without calls for a gap in counts"
+    assert by_route(aggregator.drain(), "process_cpu") == {}, "the server takes time without calls for a gap in counts"
 
 
 @quick
@@ -178,7 +178,7 @@ def test_a_damaged_header_gives_a_notice_or_valid_profiles(rng: Random) -> None:
     with tempfile.TemporaryFile() as file:
         file.write(sum(map(len, log)).to_bytes(HEADER_SIZE, "little") + b"".join(log))
         file.flush()
-        profiles = EventLog(os.dup(file.fileno()), SETTINGS, notices.append, StackBudget(10)).take_last(10)
+        profiles = EventLog(os.dup(file.fileno()), SETTINGS, notices.append, StackBudget(10)).drain_last(10)
 
     assert [encode_pprof(one) for one in profiles] or notices
 
@@ -241,13 +241,13 @@ def finished_costs(profiles: list[ProcessProfile]) -> list[int]:
 def test_the_work_of_a_call_enters_the_means_when_it_ends_and_not_before() -> None:
     aggregator = EventAggregator(SETTINGS, Random(1).randbytes, StackBudget(10))
     aggregator.feed(b"".join(PREAMBLE) + long_call(1, 20))
-    while_running = aggregator.take()
+    while_running = aggregator.drain()
     aggregator.feed(event(events.CALL, thread=1, call=1, call_labels=2, value=20_000 * MS))
     aggregator.finish(100 * 10**9)
 
     assert by_route(while_running, "process_cpu", "sql") == {("process_cpu", "/cart"): 2000 * MS, ("sql", "/cart"): 20}
     assert finished_costs(while_running) == [0, 0, 0]
-    assert finished_costs(aggregator.take()) == [20_000 * MS, 2000 * MS, 20]
+    assert finished_costs(aggregator.drain()) == [20_000 * MS, 2000 * MS, 20]
 
 
 def test_calls_that_are_cut_off_count_with_their_age_and_the_stack_of_the_innermost() -> None:
@@ -257,7 +257,7 @@ def test_calls_that_are_cut_off_count_with_their_age_and_the_stack_of_the_innerm
 
     running = aggregator.running_calls(slots)
     aggregator.finish(21 * 10**9, slots, {call: running[call].stack for call in running})
-    profiles = aggregator.take()
+    profiles = aggregator.drain()
 
     assert [call.stack[0][0] for call in running.values()] == [FUNCTIONS[2]] * 2
     [failures] = [profile.samples for profile in profiles if profile.schema == schemas.CALL_FAILURES]

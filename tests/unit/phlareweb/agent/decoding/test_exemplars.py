@@ -22,13 +22,13 @@ def upload(*calls: Exemplar, selector: ExemplarSelector | None = None) -> Sample
     for call in calls:
         totals.add(call.labels, [call.duration_ns])
         selector.offer_slow(call)
-    return selector.take(totals.take()[CALL_DURATIONS])
+    return selector.drain(totals.drain()[CALL_DURATIONS])
 
 
 def test_a_bucket_includes_its_upper_bound_and_has_the_exact_sum() -> None:
     (totals := CallTotals()).add(CART, [1025, 1000, 1024])
 
-    buckets = {stack[0][0]: values for (stack, _), values in totals.take()[CALL_DURATIONS].items()}
+    buckets = {stack[0][0]: values for (stack, _), values in totals.drain()[CALL_DURATIONS].items()}
     assert buckets == {"<= 1024 ns": [2, 2024], "<= 1117 ns": [1, 1025]}
 
 

@@ -65,7 +65,7 @@ def seconds_by_function(seconds: int, first_previous: int, has_end: bool) -> dic
     aggregator.feed(log)
     aggregator.finish(100 * SECOND)
     found: Counter[str] = Counter()
-    for profile in aggregator.take():
+    for profile in aggregator.drain():
         for (frames, labels), values in profile.samples.items():
             if profile.schema in (schemas.WALL, schemas.CALL_BACKLOG) and "call_state" not in dict(labels):
                 found[frames[0][0]] += values[0] / SECOND

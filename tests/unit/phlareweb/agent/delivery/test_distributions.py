@@ -84,7 +84,7 @@ def test_a_release_is_reported_once_per_interval_with_the_versions_that_it_impor
         return ProcessProfile(IMPORTS, 0, 1, {(((module, "", 0),), labels): [1]})
 
     def reported(pid: int, now: float) -> list[str]:
-        profiles = inventories.take(process(pid), ProcessProfile(CPU, 0, 1, {}), now)
+        profiles = inventories.due_profiles(process(pid), ProcessProfile(CPU, 0, 1, {}), now)
         return [stack[0][0] for profile in profiles for stack, _ in profile.samples]
 
     install(tmp_path, "cart-1.0.dist-info", "cart/__init__.py")

@@ -28,4 +28,4 @@ def test_time_goes_only_as_far_as_samples_support_it(blocking: str, working_samp
         ledger.add_sample((1, LABELS), LABELS, (line,), 10, is_sure=False)
         ledger.add_visit(line, evidence)
 
-    assert {stack[0][0]: values[0] for (stack, _), values in ledger.take().items()} == expected
+    assert {stack[0][0]: values[0] for (stack, _), values in ledger.drain().items()} == expected
