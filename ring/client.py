@@ -237,7 +237,7 @@ class RingClient:
             next_poll = self._clock_seconds() + self._poll_seconds
             while not self._stop.is_set():
                 wait = max(0.0, min(next_poll - self._clock_seconds(), _SLICE_SECONDS))
-                if self._drained(pubsub, wait):
+                if self._wait_for_change(pubsub, wait):
                     self._read_changes()
                 elif self._clock_seconds() >= next_poll:
                     with self._reading:
@@ -253,7 +253,7 @@ class RingClient:
         took = self._clock_seconds() - started
         self._stop.wait(min(took * _PAUSE_FACTOR, _LONGEST_PAUSE_SECONDS))
 
-    def _drained(self, pubsub: Any, wait_seconds: float) -> bool:
+    def _wait_for_change(self, pubsub: Any, wait_seconds: float) -> bool:
         """Wait for a change notification, then consume all pending notifications. Return whether any notification
         arrived.
         """

@@ -197,10 +197,10 @@ class Lifecycler:
             except _ConflictError:
                 pause = self._rng.uniform(0.0, 0.05)
             except (redis.RedisError, OSError, NameInUseError, RingStoreError) as error:
-                pause = retry_seconds = self._failed(error, retry_seconds)
+                pause = retry_seconds = self._record_failure(error, retry_seconds)
                 logger.warning("ring heartbeat failed instance=%s error=%s", self._plan.id, self.last_error)
             except Exception as error:  # a bug must not end the thread, or the instance would appear dead
-                pause = retry_seconds = self._failed(error, retry_seconds)
+                pause = retry_seconds = self._record_failure(error, retry_seconds)
                 logger.exception("ring lifecycler failed instance=%s", self._plan.id)
             else:
                 self.last_error = ""
@@ -211,7 +211,7 @@ class Lifecycler:
                 if not self._stop and (self.last_error or not self._has_request()):
                     self._wake.wait(pause)
 
-    def _failed(self, error: Exception, retry_seconds: float) -> float:
+    def _record_failure(self, error: Exception, retry_seconds: float) -> float:
         self.failures += 1
         self.last_error = f"{type(error).__name__}: {error}"
         self._unbroken_since = self._clock_seconds()

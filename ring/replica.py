@@ -149,7 +149,7 @@ class Replica:
             self._disk.save_commits(highest)
             return True
 
-    def opened(self, is_damaged: bool) -> None:
+    def on_replay_finished(self, is_damaged: bool) -> None:
         """Record the end of the WAL replay. The next ``sync`` reports it, and the ingester serves only after that."""
         with self._lock:
             self._is_open = True
@@ -255,7 +255,7 @@ class Replica:
             self._recorded |= {replication}
         return replication in self._recorded
 
-    def committed(self) -> None:
+    def on_commit(self) -> None:
         """Count a commit, after its fsync and before its acks."""
         with self._commit_lock:
             self._disk.save_commits(self.commits + 1)

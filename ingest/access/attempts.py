@@ -57,7 +57,7 @@ class AttemptLimiter:
         self._counts[source] = (began, count + 1)
         return 0.0
 
-    def succeeded(self, source: str) -> None:
+    def record_success(self, source: str) -> None:
         """Remove a successful attempt from the client's count.
 
         Earlier failures still count. If a success cleared them, a client that knows one password could reset its count

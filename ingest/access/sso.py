@@ -60,16 +60,16 @@ def parse_username(header: str) -> str | None:
     A name with a comma is invalid, because commas join the values of repeated headers. The proxy may have appended its
     value to a header that the client sent.
     """
-    name = _decoded(header)
+    name = _decode_header(header)
     return name if 0 < len(name) <= MAX_USERNAME_CHARS and name.isprintable() and "," not in name else None
 
 
 def parse_groups(header: str) -> frozenset[str]:
     """Return the groups in a comma-separated WSGI header value."""
-    return frozenset(group.strip() for group in _decoded(header).split(","))
+    return frozenset(group.strip() for group in _decode_header(header).split(","))
 
 
-def _decoded(header: str) -> str:
+def _decode_header(header: str) -> str:
     """Decode a WSGI (Latin-1) header value as UTF-8. Return "" if it is not valid UTF-8."""
     try:
         return header.encode("latin-1").decode().strip()

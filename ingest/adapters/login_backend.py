@@ -52,10 +52,10 @@ class LoginLimiter:
         with self._lock:
             return self._attempts.begin(source_of(address), time.monotonic())
 
-    def succeeded(self, address: str) -> None:
+    def record_success(self, address: str) -> None:
         """Stop counting the last attempt towards the limit, because the attempt succeeded."""
         with self._lock:
-            self._attempts.succeeded(source_of(address))
+            self._attempts.record_success(source_of(address))
 
     def record_denial(self, actor: Actor, action: AccessAction, tenant: str, detail: str, typed_name: str = "") -> None:
         """Record a rejected request in the audit log, subject to throttling. Never raises.
@@ -118,7 +118,7 @@ class BoundedModelBackend(ModelBackend):
             raise PermissionDenied
         user = super().authenticate(request, username, password, **kwargs)
         if user is not None:
-            login_limiter.succeeded(actor.source)
+            login_limiter.record_success(actor.source)
         else:
             why = "Wrong user name or password."
             login_limiter.record_denial(actor, AccessAction.LOGIN_FAILED, "", why, username or "")

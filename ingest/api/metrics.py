@@ -14,7 +14,7 @@ from prometheus_client.registry import Collector
 
 from ingest.access.types import Scope
 from ingest.application.health_status import get_health_watch
-from ingest.application.own_metrics import collected
+from ingest.application.own_metrics import collect_metrics
 from ingest.distributor.types import Outcome, PushResult
 from ingest.operations.duty_status import DutyState
 from ingest.profiles.pprof.language import Language
@@ -125,7 +125,7 @@ def exposition(accept: str) -> tuple[bytes, str]:
     In the Prometheus client's multiprocess mode, the page covers all processes. In single-process mode, it covers only
     this process.
     """
-    families = collected()
+    families = collect_metrics()
     page = CollectorRegistry()
     page.register(_Families([*families, *_write_de_amplification(families), *_limits(), _overdue_duties()]))
     encode, content_type = choose_encoder(accept)
@@ -138,7 +138,7 @@ def discarded_profiles() -> dict[tuple[str, str], float]:
     The counts cover the time since the web processes started.
     """
     found: dict[tuple[str, str], float] = {}
-    for family in collected():
+    for family in collect_metrics():
         for sample in family.samples:
             if sample.name == "pyroscope_discarded_samples_total" and sample.value:
                 key = (sample.labels["reason"], sample.labels["tenant"])

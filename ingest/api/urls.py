@@ -127,7 +127,7 @@ urlpatterns = [
     *(path(address, remote_write.view) for address in remote_write.PATHS),
     *(path(address, datadog.view) for address in datadog.PATHS),
     path("info", datadog.info),
-    re_path(datadog.UNWANTED, datadog.unwanted),
+    re_path(datadog.UNWANTED, datadog.accept_and_discard),
     path(mcp.PATH, mcp.view, name="mcp"),
     path("api/v1/profiles", PushView.as_view(), name="push"),
     path("api/v1/upload", UploadView.as_view(), name="upload"),

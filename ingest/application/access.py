@@ -128,11 +128,11 @@ def token_document(token: ApiToken) -> dict[str, Any]:
         "name": token.name,
         "tenant": token.tenant,
         "scopes": sorted(token_records.scopes_of(token)),
-        "created_at": _shown(token.created_at),
+        "created_at": _format_time(token.created_at),
         "created_by": token.created_by,
-        "expires_at": _shown(token.expires_at),
-        "revoked_at": _shown(token.revoked_at),
-        "last_used_at": _shown(token.last_used_at),
+        "expires_at": _format_time(token.expires_at),
+        "revoked_at": _format_time(token.revoked_at),
+        "last_used_at": _format_time(token.last_used_at),
     }
 
 
@@ -142,5 +142,5 @@ def note_denial(actor: Actor, tenant: str, reason: str, message: str) -> None:
     login_backend.login_limiter.record_denial(actor, AccessAction.DENIED, tenant, message)
 
 
-def _shown(when: datetime | None) -> str | None:
+def _format_time(when: datetime | None) -> str | None:
     return None if when is None else when.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")

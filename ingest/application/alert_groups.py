@@ -23,11 +23,13 @@ class GroupedAlerts(NamedTuple):
 def get_alert_groups(tenants: Sequence[str]) -> GroupedAlerts:
     """Return the active alerts of `tenants`. Raises UnavailableError if the database is unavailable."""
     stored = rule_records.groups_of(tenants)
-    if not stored and not (len(tenants) == 1 and silences.stored(tenants[0])):  # incidents are silenced without rules
+    if not stored and not (
+        len(tenants) == 1 and silences.load_silences(tenants[0])
+    ):  # incidents are silenced without rules
         return GroupedAlerts([])
     if len(tenants) > 1:
         return GroupedAlerts(group_alerts(stored), (), "Each tenant has its own silences. Select one tenant.")
-    by_id, problem = {silence.id: silence for silence in silences.stored(tenants[0])}, ""
+    by_id, problem = {silence.id: silence for silence in silences.load_silences(tenants[0])}, ""
     try:
         by_id = {silence.id: silence for silence in silences.of_alertmanager(tenants[0])} | by_id
     except UnavailableError as error:

@@ -35,7 +35,7 @@ def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
 
 def _redact(tenant: str, deletion: Deletion, now_ms: int) -> None:
     with finding_records.tenant_lock(tenant):
-        state, incidents = finding_records.read_state(tenant), incident_records.tracked(tenant, now_ms)
+        state, incidents = finding_records.read_state(tenant), incident_records.tracked_incidents(tenant, now_ms)
         # A new time makes a check that is running now discard its result, which is from before the deletion.
         changes = redact_findings(state, deletion, now_ms)
         finding_records.save(

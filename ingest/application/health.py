@@ -90,7 +90,7 @@ def all_components() -> list[Component]:
     release_connection()  # the database check needs a connection in another thread
     view = processes.get_ring_view()
     stale_seconds = view.stale_seconds()
-    ingesters = [_seen(card, stale_seconds) for card in view.instances()]
+    ingesters = [_observation_of(card, stale_seconds) for card in view.instances()]
     probe = get_source_probe()
     probes = [
         ComponentCheck(ingester.member.id, KIND, partial(probe, ingester.member.id))
@@ -103,7 +103,7 @@ def all_components() -> list[Component]:
     return others + [judge_ingester(ingester, results.get(ingester.member.id)) for ingester in ingesters]
 
 
-def _seen(card: InstanceCard, stale_seconds: float) -> IngesterObservation:
+def _observation_of(card: InstanceCard, stale_seconds: float) -> IngesterObservation:
     why = str(card.status.get("why_not_ready") or "")
     return IngesterObservation(
         card.member, report_from_status(card.status), why, stale_seconds, get_health_watch().facts.is_young

@@ -52,7 +52,7 @@ def get_silences(tenant: str, incidents: Sequence[Incident]) -> Mapping[str, Sil
     active: Sequence[Silence] = ()
     ongoing = [incident for incident in incidents if not incident.quiet_ms]
     with suppress(UnavailableError):
-        active = silences.stored(tenant) if ongoing else ()
+        active = silences.load_silences(tenant) if ongoing else ()
     return {incident.id: silence for incident in ongoing if (silence := silence_of(incident.labels, active))}
 
 

@@ -11,7 +11,7 @@ from prometheus_client.multiprocess import MultiProcessCollector
 from ingest.adapters.write_path.gauges import SetGaugesCollector
 
 
-def collected() -> list[Metric]:
+def collect_metrics() -> list[Metric]:
     """Return the metrics of all processes that share the Prometheus multiprocess folder.
 
     If no such folder is configured, return only this process's metrics.

@@ -113,12 +113,12 @@ def get_sender() -> NotificationSender:
     return NotificationSender(_get_receiver_records(), settings.INGEST.receiver_forbidden_networks)
 
 
-def listed() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
+def list_receivers() -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
     """Return the workers' receivers with their states, or None if no worker has announced them yet.
 
     Raises UnavailableError.
     """
-    return _get_receiver_records().listed()
+    return _get_receiver_records().list_receivers()
 
 
 def listed_for(tenants: Sequence[str]) -> ReceiverList:
@@ -127,7 +127,7 @@ def listed_for(tenants: Sequence[str]) -> ReceiverList:
     If several of the tenants have their own Alertmanager, only one Alertmanager is listed: a failing one, if there is
     any.
     """
-    announced = listed()
+    announced = list_receivers()
     known = announced or ()
     shared = [(named, record) for named, record in known if named != OF_TENANT.named]
     has_alertmanagers = len(shared) < len(known)
@@ -143,7 +143,7 @@ def listed_for(tenants: Sequence[str]) -> ReceiverList:
 
 def _own_state(tenant: str) -> tuple[ReceiverInfo, ReceiverState]:
     [(named, record)] = _get_receiver_records().states([named_for(OF_TENANT.named, tenant)])
-    return named, msgspec.structs.replace(record, undelivered=_get_receiver_records().undelivered(tenant))
+    return named, msgspec.structs.replace(record, undelivered=_get_receiver_records().delivery_failures(tenant))
 
 
 def gets_incidents(receiver: ReceiverInfo) -> bool:
@@ -160,7 +160,7 @@ def is_operators(receiver: ReceiverInfo) -> bool:
 
 def find_receiver(name: str, tenant: str) -> ReceiverInfo | None:
     """Return the operator's or the tenant's receiver of this name. Raises UnavailableError."""
-    configured = next((named for named, _ in listed() or () if named.name == name), None)
+    configured = next((named for named, _ in list_receivers() or () if named.name == name), None)
     return configured or next((endpoint.named for endpoint in added_to(tenant) if endpoint.named.name == name), None)
 
 
@@ -173,12 +173,12 @@ def carry_out_test(order_name: str, reply_to: str) -> None:
     """Test a receiver and reply with the result, unless the caller has timed out."""
     request = _get_receiver_records().claim_test(order_name)
     if request is not None:
-        result = _tested(request)
+        result = _send_test(request)
         log.info("receiver_tested", receiver=request.receiver, by=request.by, problem=result.problem)
         send_reply(get_redis(), reply_to, msgspec.json.encode(result))
 
 
-def _tested(request: ReceiverTestRequest) -> DeliveryResult:
+def _send_test(request: ReceiverTestRequest) -> DeliveryResult:
     known = next((endpoint for endpoint in endpoints(*ReceiverKind) if endpoint.named.name == request.receiver), None)
     try:
         known = known or next(

@@ -50,7 +50,7 @@ def get_explanation(left: Selection, right: Selection) -> Explanation:
         get_comparer(),
         [repository for tenant in left.tenants for repository in _repositories(tenant)],
     )
-    return explainer.with_graphs(explainer.with_lines(explainer.compared(left, right)))
+    return explainer.with_graphs(explainer.with_lines(explainer.compare_selections(left, right)))
 
 
 def get_style(escape: Escape, tenant: str, site: str | None) -> Style:

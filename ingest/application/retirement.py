@@ -57,7 +57,7 @@ def _retire(name: str) -> ActionResult:
     runner = ReplicaRunner(ingester, replica, on_fenced=lambda: None)  # ``leave`` then raises NameInUseError
     with closing(ingester), closing(runner):
         runner.start(commits_elsewhere=lambda: 0, check_shutdown=lambda: None)
-        replica.opened(ingester.open().may_lack_data)
+        replica.on_replay_finished(ingester.open().may_lack_data)
         replica.sync()
         if not ingester.flush():
             raise StorageError(ingester.maintenance.last_error)

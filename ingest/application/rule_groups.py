@@ -28,7 +28,7 @@ def shown_tenant(tenant: str) -> str:
     return tenant if settings.INGEST.multitenancy_enabled else ""
 
 
-def evaluated(tenant: str, expr: str, when: Range) -> Value:
+def expression_result(tenant: str, expr: str, when: Range) -> Value:
     """Return the result of an expression. Raises QueryError and RetryLaterError."""
     return evaluate_expression(tenant, get_metrics((tenant,)), parse(expr), when)
 

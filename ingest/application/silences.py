@@ -25,7 +25,7 @@ from ingest.querier.types import UnavailableError
 _READ_SECONDS: Final = 3.0
 
 
-def stored(tenant: str) -> Sequence[Silence]:
+def load_silences(tenant: str) -> Sequence[Silence]:
     """Return the active silences in the database."""
     return silence_records.active(tenant, unix_ms())
 

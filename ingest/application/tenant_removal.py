@@ -99,7 +99,7 @@ def _delete_everywhere(tombstone: ProfileDeletion, actor: Actor, report: Callabl
     tenant_purge.delete_data(upload_bucket(), tombstone)
     delete_keys_of_tenant(get_redis(), tenant)
     receivers = ReceiverRecords(get_redis())
-    for receiver, _ in receivers.listed() or ():
+    for receiver, _ in receivers.list_receivers() or ():
         receivers.clear_rejections(receiver, tenant)
     tenant_purge.delete_configuration(tenant, actor)
 

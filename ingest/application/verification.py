@@ -9,7 +9,7 @@ import redis
 from django.conf import settings
 
 from ingest.adapters.catalogue.orm_derived import OrmDerived
-from ingest.adapters.catalogue.orm_verification import OrmVerification, described
+from ingest.adapters.catalogue.orm_verification import OrmVerification, expected_columns
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import note_unreadable
 from ingest.application import installation
@@ -32,7 +32,7 @@ def get_verifier(is_thorough: bool) -> Verifier:
         grace_ns=round(max(config.compaction_grace_seconds, config.longest_query_seconds) * 1e9),
         held_ns=round(config.held_seconds * 1e9),
     )
-    return Verifier(OrmVerification(), blocks_bucket(), waits, described, is_thorough)
+    return Verifier(OrmVerification(), blocks_bucket(), waits, expected_columns, is_thorough)
 
 
 def get_derived_verifier(is_thorough: bool) -> DerivedVerifier:

@@ -7,7 +7,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 
 from ingest.attach.samples import Stack
-from ingest.attach.times import UNSEEN, divided
+from ingest.attach.times import UNSEEN, apportion
 
 
 @dataclass(slots=True)
@@ -67,7 +67,7 @@ class CpuLedger:
         self._excess_ns = min(max(-missing_ns, 0), 2 * self._period_ns)
         if missing_ns > 0:
             tails_ns = min(missing_ns, 2 * self._period_ns * self._ended.total())
-            times.update(divided(tails_ns, self._ended))
+            times.update(apportion(tails_ns, self._ended))
             times[UNSEEN] += missing_ns - tails_ns
         self._accounts.clear()
         self._ended.clear()
@@ -75,7 +75,7 @@ class CpuLedger:
 
     def _divide(self, account: _Account) -> Counter[Stack]:
         if not account.waiting:
-            return divided(account.cpu_ns, account.running or Counter([UNSEEN]))
+            return apportion(account.cpu_ns, account.running or Counter([UNSEEN]))
         # If the running thread has at least half the expected number of samples, those samples get all of its time.
         running_ns = min(account.cpu_ns, 2 * self._period_ns * account.running.total())
-        return divided(running_ns, account.running) + divided(account.cpu_ns - running_ns, account.waiting)
+        return apportion(running_ns, account.running) + apportion(account.cpu_ns - running_ns, account.waiting)

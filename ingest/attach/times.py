@@ -33,7 +33,7 @@ def processor_time(samples: Samples, spent: Mapping[int, CpuTimes], period_ns: i
         if pid in left:
             had_ns = min(had_ns, left[pid])
             left[pid] -= had_ns
-        times.update(divided(had_ns, stacks))
+        times.update(apportion(had_ns, stacks))
     times[UNSEEN] += sum(left.values())
     return +times
 
@@ -45,11 +45,11 @@ def wall_time(samples: Samples, lasting: Container[tuple[int, int]], elapsed_ns:
     """
     times: Counter[Stack] = Counter()
     for thread, stacks in samples.items():
-        times.update(divided(elapsed_ns if thread in lasting else stacks.total() * period_ns, stacks))
+        times.update(apportion(elapsed_ns if thread in lasting else stacks.total() * period_ns, stacks))
     return +times
 
 
-def divided(amount: int, shares: Counter[Stack]) -> Counter[Stack]:
+def apportion(amount: int, shares: Counter[Stack]) -> Counter[Stack]:
     """Split ``amount`` into integer parts in proportion to ``shares``. The parts add up to exactly ``amount``."""
     parts: Counter[Stack] = Counter()
     before = seen = 0

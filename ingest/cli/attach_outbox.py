@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 
-from ingest.cli.server import Server, ServerUnreachableError, repeated
+from ingest.cli.server import Server, ServerUnreachableError, send_with_retries
 
 #: Maximum number of queued profiles, which is ten minutes at the default interval. The oldest profiles are dropped
 #: first.
@@ -59,7 +59,9 @@ class Outbox:
         while self._waiting:
             pprof = self._waiting[0]
             try:
-                response = repeated(partial(self._server.request, "POST", "/api/v1/profiles", self._labels, pprof))
+                response = send_with_retries(
+                    partial(self._server.request, "POST", "/api/v1/profiles", self._labels, pprof)
+                )
             except ServerUnreachableError as error:
                 return error.message
             if response.status == 429 or response.status >= 500:

@@ -125,10 +125,10 @@ def compare(
         parameters.append(("method", method))
     result = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _MIN_POINTS)))])
     if context.as_json or format_name == "json":
-        print_json({**result, "failed": bool(fails.exceeded(result))})
+        print_json({**result, "failed": bool(fails.violations(result))})
     else:
         click.echo(FORMATS[format_name](result, fails))
-    if fails.exceeded(result):
+    if fails.violations(result):
         click.get_current_context().exit(1)
 
 

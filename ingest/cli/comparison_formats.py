@@ -31,7 +31,7 @@ class Limit:
     sign: str  #: ``+`` for increases, ``-`` for decreases, empty for both
     points: float  #: percentage points
 
-    def exceeded(self, result: Mapping[str, Any]) -> list[dict[str, Any]]:
+    def violations(self, result: Mapping[str, Any]) -> list[dict[str, Any]]:
         """Return the routes, tasks, functions and the process's memory that exceed the threshold.
 
         Only significant changes count, and the effect of a change in load is removed before the comparison with the
@@ -81,7 +81,7 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     has_open_handlers = result.get("not_compared") or result.get("discounted")
     is_open = result["verdict"] in ("unsure", "load") or has_open_handlers
     passed = "❔" if is_open else "⚠️" if result["verdict"] == "slower" else "✅"
-    mark = "❌" if limit.exceeded(result) else passed
+    mark = "❌" if limit.violations(result) else passed
     first, *others = result.get("lines") or [result["sentence"]]
     lead = f"{_LOAD} " if result["verdict"] == "load" else ""
     lines = [f"{mark} {lead}{_marked_sentence(first, result)}"]
@@ -108,7 +108,7 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
 
 def as_junit(result: Mapping[str, Any], limit: Limit) -> str:
     """Return a JUnit report. One test case fails if the threshold is exceeded; routes without a verdict are skipped."""
-    exceeded, skipped = limit.exceeded(result), result.get("not_compared", ())
+    exceeded, skipped = limit.violations(result), result.get("not_compared", ())
     why_open = {"unsure": result["why_unsure"], "load": _LOAD}.get(result["verdict"])
     counts = {
         "tests": str(1 + len(skipped)),

@@ -11,7 +11,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable, table
-from ingest.cli.server import RejectedError, Server, ServerResponse, repeated
+from ingest.cli.server import RejectedError, Server, ServerResponse, send_with_retries
 from ingest.debuginfo.types import STATE_HEADER, DebugState
 from ingest.profiles.elf import read_elf_head
 
@@ -101,7 +101,7 @@ def _upload_and_wait(server: Server, name: str, build_id: str, file: IO[bytes]) 
 
     # Upload even if the server does not request the file, because the user chose it explicitly.
     _offer(server, build_id, name)
-    response = repeated(post)
+    response = send_with_retries(post)
     if response.status != 200:
         raise response.rejection
     server.call(f"{_SERVICE}/UploadFinished", {"gnuBuildId": build_id})

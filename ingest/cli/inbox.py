@@ -55,7 +55,7 @@ def limits(context: Context) -> None:
         print_json(result)
         return
     rows = [
-        [row["name"], row["shown"].partition("\n")[0], used(row), "default" if row["own"] is None else "tenant"]
+        [row["name"], row["shown"].partition("\n")[0], format_usage(row), "default" if row["own"] is None else "tenant"]
         for row in result["limits"]
     ]
     click.echo(f"tenant {printable(result['tenant'])}")
@@ -66,7 +66,7 @@ def limits(context: Context) -> None:
         click.echo("\n" + table(["service", "active series", "label with the most values"], sizes, right=(1,)))
 
 
-def used(row: dict[str, Any]) -> str:
+def format_usage(row: dict[str, Any]) -> str:
     """Format the current usage of a limit, or return ``-`` if usage of that limit is not tracked."""
     return "-" if row["used"] is None else amount(row["used"], row["unit"])
 

@@ -14,7 +14,7 @@ from tqdm import tqdm
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import counted, print_json, printable
-from ingest.cli.server import RejectedError, Server, ServerResponse, repeated
+from ingest.cli.server import RejectedError, Server, ServerResponse, send_with_retries
 from ingest.cli.typed_options import COUNT
 
 _OUT_OF_WINDOW = "not_in_ingestion_window"
@@ -100,7 +100,9 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
         return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
     # The server re-evaluates a relative time for each request, unless an idempotency key marks the request as a retry.
     headers = {"Idempotency-Key": uuid.uuid4().hex} if "time" in dict(parameters) else {}
-    return verdict(str(path), repeated(lambda: server.request("POST", "/api/v1/upload", parameters, body, headers)))
+    return verdict(
+        str(path), send_with_retries(lambda: server.request("POST", "/api/v1/upload", parameters, body, headers))
+    )
 
 
 def verdict(file: str, response: ServerResponse) -> FileResult:

@@ -119,7 +119,9 @@ def _completed_type(part: str, known: Sequence[str]) -> str:
         return type_id == CPU_TYPE, name == wanted, is_main, is_time
 
     if not (matching := [type_id for type_id in known if wanted in type_id.lower()]):
-        raise click.ClickException(f"No profile has the type {printable(part)}. Available types: {_listed(known)}")
+        raise click.ClickException(
+            f"No profile has the type {printable(part)}. Available types: {_format_types(known)}"
+        )
     chosen = max(matching, key=priority)
     if len(matching) > 1:
         click.echo(f"Profile type {printable(chosen)}", err=True)
@@ -132,7 +134,7 @@ def _default_type(known: Sequence[str]) -> str:
         return CPU_TYPE
     if len(main := _without_alternates(known)) == 1:
         return main[0]
-    raise click.UsageError(f"Choose a profile type with --type: {_listed(known)}")
+    raise click.UsageError(f"Choose a profile type with --type: {_format_types(known)}")
 
 
 def _without_alternates(types: Sequence[str]) -> list[str]:
@@ -150,5 +152,5 @@ def _without_alternates(types: Sequence[str]) -> list[str]:
     return main
 
 
-def _listed(types: Sequence[str]) -> str:
+def _format_types(types: Sequence[str]) -> str:
     return ", ".join(map(printable, types))

@@ -145,7 +145,7 @@ class Server:
         return response
 
 
-def repeated(request: Callable[[], ServerResponse]) -> ServerResponse:
+def send_with_retries(request: Callable[[], ServerResponse]) -> ServerResponse:
     """Send a request, and retry if the status is retryable. Makes at most ``MAX_ATTEMPTS`` attempts."""
     for _ in range(MAX_ATTEMPTS - 1):
         response = request()

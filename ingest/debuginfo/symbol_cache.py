@@ -60,7 +60,7 @@ class SymbolCache:
                 by_build.setdefault(place.build_id, []).append(place)
         if not by_build:
             return [[] for _ in places]
-        named = self._files.named(tenants, by_build)
+        named = self._files.symbol_owners(tenants, by_build)
         known: dict[CodeAddress, list[NativeFrame]] = {}
         for build_id, (tenant, version) in named.items():
             known |= self._of_binary(tenant, version, build_id, by_build[build_id])

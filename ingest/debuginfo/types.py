@@ -70,7 +70,7 @@ class DebugFiles(Protocol):
         If the server did not have a binary, that binary can be claimed again after :data:`MISSING_MS`.
         """
 
-    def named(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:
+    def symbol_owners(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:
         """Return, for each build ID that has symbols, the owning tenant and the time of the last change."""
 
     def has_names(self, tenants: Collection[str]) -> bool:

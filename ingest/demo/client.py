@@ -115,7 +115,7 @@ class PushClient:
             wait_seconds = min(FIRST_WAIT_SECONDS * 2 ** (attempt - 1), MAX_WAIT_SECONDS)
             return DemoPushResult(False, ("unreachable",), str(error) or type(error).__name__, attempt), wait_seconds
         if status == 200:
-            return _accepted(response_body, attempt), None
+            return _parse_push_result(response_body, attempt), None
         reason, message = _rejection(status, response_body)
         result = DemoPushResult(False, (reason,), message, attempt)
         return result, (_wait_seconds(retry_after) if status in _RETRYABLE else None)
@@ -152,7 +152,7 @@ def parse_url(url: str) -> SplitResult:
     return parts._replace(path=parts.path.rstrip("/"))
 
 
-def _accepted(response_body: bytes, attempt: int) -> DemoPushResult:
+def _parse_push_result(response_body: bytes, attempt: int) -> DemoPushResult:
     document = _document(response_body)
     reasons = tuple(str(rejection.get("reason", "unknown")) for rejection in document.get("rejected", []))
     return DemoPushResult(bool(document.get("stored")) or bool(document.get("empty")), reasons, attempts=attempt)

@@ -99,7 +99,7 @@ class _Stream:
         del total.marks[:-_MAX_RECENT_DELTAS]
 
 
-def summed(
+def accumulate(
     totals: DeltaTotals, tenant: str, deltas: NumberedSamples[Any], identities: Sequence[bytes]
 ) -> AccumulatedDeltas:
     """Add deltas to the running totals of their series.

@@ -476,7 +476,7 @@ def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -
         Outcome.STORED,
         None,
         f"The text {prepared.damaged_text[:100]!r} is not UTF-8." if prepared.damaged_text else "",
-        *_stored(groups, prepared.label_sets),
+        *_stored_totals(groups, prepared.label_sets),
         prepared.raw_bytes,
         prepared.time_ns,
         prepared.language,
@@ -492,7 +492,9 @@ def _placeable(blank: ItemResult, prepared: FastPathProfile | PreparedProfile) -
     return _Item(result, prepared, list(map(_PLACEMENT, groups))) if groups else _Item(result)
 
 
-def _stored(groups: Sequence[FastPathGroup | PreparedGroup], label_sets: bytes) -> tuple[Collection[str], int, int]:
+def _stored_totals(
+    groups: Sequence[FastPathGroup | PreparedGroup], label_sets: bytes
+) -> tuple[Collection[str], int, int]:
     """Return the profile ids of the groups, their number of samples, and the number of series that queries see."""
     if not groups:
         return (), 0, 0
@@ -521,7 +523,7 @@ def _leave_out(item: _Item, rejections: Mapping[int, Rejection]) -> None:
 def _over_budget(budget: RequestBudget, limits: Limits) -> Rejection:
     if budget.inflated_bytes > limits.ingestion_body_limit_bytes:
         return _too_many_bytes(limits)
-    return budget.exceeded(limits.max_decompression_ratio)
+    return budget.size_rejection(limits.max_decompression_ratio)
 
 
 def _too_many_bytes(limits: Limits) -> Rejection:
@@ -559,7 +561,7 @@ def _settle(item: _Item) -> ItemResult:
         return result
     if rejections is not None and result.outcome is Outcome.STORED:
         result = _rejected(result, Rejection(REASON_OF_CODE[rejections], _MESSAGE_OF_CODE[rejections]))
-    ids, samples, series = _stored(stored, item.prepared.label_sets)
+    ids, samples, series = _stored_totals(stored, item.prepared.label_sets)
     return result._replace(profile_ids=ids, samples=samples, series_count=series)
 
 

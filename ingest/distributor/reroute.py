@@ -124,10 +124,10 @@ class Rerouter:
             done = replace(done, reads=self._queues.drop_reads(instance), left=self._queues.depth(instance))
             while (message := self._queues.oldest(instance)) is not None:
                 if self._clock_seconds() >= until:
-                    return self._stopped(done, "The time limit for one rerouting run was reached.")
+                    return self._stopped_outcome(done, "The time limit for one rerouting run was reached.")
                 step = self._move(instance, message)
                 if isinstance(step, str):
-                    return self._stopped(done, step)
+                    return self._stopped_outcome(done, step)
                 self._queues.remove(instance, message)
                 done = together(done, step)
         except QueuesUnreachableError as error:
@@ -135,7 +135,7 @@ class Rerouter:
             return replace(done, left=left, why_left=f"Redis cannot be reached: {error}.")
         return replace(done, left=0)
 
-    def _stopped(self, done: QueueOutcome, why: str) -> QueueOutcome:
+    def _stopped_outcome(self, done: QueueOutcome, why: str) -> QueueOutcome:
         return replace(done, left=self._queues.depth(done.instance), why_left=why)
 
     def _move(self, instance: str, message: QueuedMessage) -> QueueOutcome | str:
@@ -173,7 +173,7 @@ class Rerouter:
         """
         try:
             for raw in iter_records(payload):
-                writes = self._placed(instance, bytes(raw), wait)
+                writes = self._split_by_replica_set(instance, bytes(raw), wait)
                 if isinstance(writes, NoReplicaSet):
                     return writes
                 opened.writes += writes
@@ -181,7 +181,7 @@ class Rerouter:
             opened.damaged += 1
         return None
 
-    def _placed(self, instance: str, raw: bytes, wait: PushWait) -> list[Write] | NoReplicaSet:
+    def _split_by_replica_set(self, instance: str, raw: bytes, wait: PushWait) -> list[Write] | NoReplicaSet:
         """Split a record by the replica sets that currently own its sample groups, and return one write per set.
 
         Raises RecordError.

@@ -46,18 +46,18 @@ class SampleWriter:
                     return Rejection(Reason.INGESTER_UNAVAILABLE, placed.message)
                 owners += [number] * len(placed)
                 records += placed.items()
-        are_whole = self._sent(tenant, records)
+        are_whole = self._send_records(tenant, records)
         if isinstance(are_whole, Rejection):
             return are_whole
         counts = [0] * len(parts)
         for number, (target, samples), is_whole in zip(owners, records, are_whole, strict=True):
-            taken = len(samples) if is_whole else self._taken(tenant, target, samples)
+            taken = len(samples) if is_whole else self._count_stored(tenant, target, samples)
             if isinstance(taken, Rejection):
                 return taken
             counts[number] += taken
         return counts
 
-    def _taken(self, tenant: str, target: ReplicaSet, samples: Samples[Any]) -> int | Rejection:
+    def _count_stored(self, tenant: str, target: ReplicaSet, samples: Samples[Any]) -> int | Rejection:
         """Return the number of samples that a quorum stored, for a record in which some samples were too old.
 
         Ingesters accept all samples after a cut-off time, but do not report that time. This method finds the cut-off by
@@ -70,14 +70,14 @@ class SampleWriter:
         while low < high:
             tried = np.unique(np.linspace(low, high - 1, _PROBES).astype(np.int64))
             probes = [samples.where(np.arange(len(samples)) == position) for position in places[tried].tolist()]
-            are_taken = self._sent(tenant, [(target, probe) for probe in probes])
+            are_taken = self._send_records(tenant, [(target, probe) for probe in probes])
             if isinstance(are_taken, Rejection):
                 return are_taken
             low = int(tried[~np.array(are_taken)].max(initial=low - 1)) + 1
             high = int(tried[tried >= low].min(initial=high))
         return int((samples.times_ms >= timestamps[low]).sum()) if low < len(timestamps) else 0
 
-    def _sent(self, tenant: str, records: Sequence[tuple[ReplicaSet, Samples[Any]]]) -> list[bool] | Rejection:
+    def _send_records(self, tenant: str, records: Sequence[tuple[ReplicaSet, Samples[Any]]]) -> list[bool] | Rejection:
         """Send the records and wait until each has a quorum.
 
         Returns one flag per record, which is false if some of its samples were too old. Returns a rejection if the

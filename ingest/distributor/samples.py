@@ -14,7 +14,7 @@ from typing import Any, Final
 import numpy as np
 
 from ingest.distributor.batcher import Batcher
-from ingest.distributor.deltas import AccumulatedDeltas, DeltaTotals, TotalsUnavailableError, summed
+from ingest.distributor.deltas import AccumulatedDeltas, DeltaTotals, TotalsUnavailableError, accumulate
 from ingest.distributor.ha_tracker import HATracker, without_replica
 from ingest.distributor.metric_series_cache import (
     IdentifiedSeries,
@@ -146,14 +146,14 @@ class SampleDistributor:
         known = self._memory.series(tenant, (request.labels_of, elections is not None), limits, identify)
         numbers = known.numbers(request.keys)
         try:
-            floats, passed_floats = self._chosen(
+            floats, passed_floats = self._select_samples(
                 tenant, _numbered(request, request, numbers), known, limits, rejected, elections
             )
             histograms: list[NumberedSamples[Any]] = []
             passed_histograms = 0
             if request.histograms is not None:
                 sent = _numbered(request, request.histograms, numbers)
-                chosen, passed_histograms = self._chosen(tenant, sent, known, limits, rejected, elections)
+                chosen, passed_histograms = self._select_samples(tenant, sent, known, limits, rejected, elections)
                 histograms = [part for some in chosen for part in _with_ends_apart(some)]
         except TotalsUnavailableError as error:
             message = f"The delta samples could not be added to their running totals: {error}"
@@ -176,7 +176,7 @@ class SampleDistributor:
             else 0,
         )
 
-    def _chosen(
+    def _select_samples(
         self,
         tenant: str,
         sent: NumberedSamples[V],
@@ -188,7 +188,9 @@ class SampleDistributor:
         """Return the samples to store, and the number of duplicates that are skipped. Raises TotalsUnavailableError."""
         valid = self._valid(sent, known, limits, rejected)
         elected = valid if elections is None else known.from_elected(valid, elections)
-        parts, repeated = self._whole(tenant, self._admitted(tenant, elected, known, limits, rejected), known, rejected)
+        parts, repeated = self._whole(
+            tenant, self._apply_series_limit(tenant, elected, known, limits, rejected), known, rejected
+        )
         return parts, len(valid) - len(elected) + repeated
 
     def _whole(
@@ -205,7 +207,7 @@ class SampleDistributor:
             rejected.add(_NO_TOTALS, len(deltas), _NO_TOTALS.message)
             return [others], 0
         try:
-            accumulated: AccumulatedDeltas = summed(self._totals, tenant, deltas, known.identities(deltas.numbers))
+            accumulated: AccumulatedDeltas = accumulate(self._totals, tenant, deltas, known.identities(deltas.numbers))
         except TooManySamplesError:
             rejected.add(_LARGE_DELTAS, len(deltas), _LARGE_DELTAS.message)
             return [others], 0
@@ -272,11 +274,11 @@ class SampleDistributor:
         texts = [[(key, value[:_METADATA_CHARS]) for key, value in entry._asdict().items() if value] for entry in news]
         series = [identity_of(tuple(sorted([(LABEL_NAME, METADATA), *pairs]))) for pairs in texts]
         known, described = _own(tenant, series, np.full(len(series), now_ms), np.ones(len(series)), False)
-        admitted = self._admitted(tenant, described, known, limits, _RejectedSamples())
+        admitted = self._apply_series_limit(tenant, described, known, limits, _RejectedSamples())
         if not isinstance(self._writer.write(tenant, [admitted], known), Rejection):
             self._described.update((tenant, entry) for entry in news)
 
-    def _admitted(
+    def _apply_series_limit(
         self,
         tenant: str,
         samples: NumberedSamples[V],

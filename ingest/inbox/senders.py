@@ -135,8 +135,10 @@ def notes_on(sender: Sender, work: Work | None, is_latest: bool, now_ms: int) ->
     if sender.empty == sender.profiles >= _MIN_PROFILES:
         notes.append(Note(Topic.EMPTY, f"All {sender.profiles} profiles were empty.", _if_busy(sender)))
     elif is_latest and since_last_ms > patience_ms and (sender.period_ms or sees_no_forks):
-        before = f"{sender.profiles} in {_shown(sender.last_ms - sender.first_ms)}"
-        notes.append(Note(Topic.SILENT, f"No profile for {_shown(since_last_ms)}, after {before}.", _if_busy(sender)))
+        before = f"{sender.profiles} in {_format_duration(sender.last_ms - sender.first_ms)}"
+        notes.append(
+            Note(Topic.SILENT, f"No profile for {_format_duration(since_last_ms)}, after {before}.", _if_busy(sender))
+        )
     elif is_latest and work is not None:
         span_ms = sender.last_ms - max(sender.first_ms, now_ms - RECENT_MS)
         if span_ms >= _MIN_SPAN_MS and (text := _quiet(work, span_ms)):
@@ -167,7 +169,7 @@ def findings_of(senders: Iterable[Sender]) -> list[SenderFinding]:
 
 def _quiet(work: Work, span_ms: int) -> str:
     """Describe the activity of a nearly idle program. Return an empty string if the program is not idle."""
-    during = f"In the last {_shown(span_ms)}"
+    during = f"In the last {_format_duration(span_ms)}"
     if work.waiting_ns is None:
         share = work.time_ns / (span_ms * 1e6)
         return f"{during} the program used {work.time_ns / 1e9:.1f} s of CPU time." if share < _QUIET_SHARE else ""
@@ -197,6 +199,6 @@ def _if_busy(sender: Sender) -> str:
     )
 
 
-def _shown(duration_ms: float) -> str:
+def _format_duration(duration_ms: float) -> str:
     minutes = round(duration_ms / _MINUTE_MS)
     return counted(minutes, "minute") if minutes > 1 else counted(round(duration_ms / _SECOND_MS), "second")

@@ -109,7 +109,7 @@ class HeadLog:
         replayer = Replayer(self._new_head, self._new_ulid, self._now_ns, has_block, memory_limiter)
         self._tenants = replayer.result.tenants
         log = LogReplay(self._directory, self._checkpoint, True, self._files)
-        replayed = replayer.feed(_watched(log, progress))
+        replayed = replayer.feed(_report_progress(log, progress))
         self._extents, self._tenant_of = replayed.extents, replayed.tenant_of
         self._orphan_heads = replayed.orphan_heads
         self._wal = WalWriter(self._directory, self._segment_bytes, self._files, after=self._checkpoint)
@@ -360,7 +360,7 @@ def _replaced(extent: Extent, number: int) -> Extent:
     return moved
 
 
-def _watched(log: Iterable[WalRecord], progress: Callable[[WalRecord], None]) -> Iterable[WalRecord]:
+def _report_progress(log: Iterable[WalRecord], progress: Callable[[WalRecord], None]) -> Iterable[WalRecord]:
     for record in log:
         progress(record)
         yield record

@@ -143,14 +143,14 @@ class LocalBlocks:
         """Return one timestamp per block that is not uploaded yet: the arrival time of the block's first profile."""
         return list(self._waiting.values())
 
-    def uploaded(self) -> list[str]:
+    def uploaded_ulids(self) -> list[str]:
         """Return the ULIDs of uploaded blocks, oldest first."""
         return sorted(self._blocks.keys() - self._waiting.keys())
 
     def evictable(self, uploaded_before_seconds: float) -> list[str]:
         """Return the ULIDs of blocks that were uploaded before this Unix time."""
         found: list[str] = []
-        for ulid in self.uploaded():
+        for ulid in self.uploaded_ulids():
             uploaded_at = _uploaded_at(self._blocks[ulid][1])
             if uploaded_at is not None and uploaded_at < uploaded_before_seconds:
                 found.append(ulid)

@@ -128,7 +128,7 @@ class Replayer:
             heads.sealed.append(heads.open)
             heads.open = None
             self.result.extents[mark.ulid].setdefault(segment, 0)
-            self._limiter.sealed()
+            self._limiter.on_head_sealed()
 
     def _push(self, record: WalRecord) -> None:
         try:
@@ -198,7 +198,7 @@ class ReplayMemoryLimiter:
         self._held_bytes += by_bytes
         self._enforce_bound()
 
-    def sealed(self) -> None:
+    def on_head_sealed(self) -> None:
         """Record that a head was sealed, and write blocks if the memory limit is exceeded."""
         self._has_sealed = True
         self._enforce_bound()

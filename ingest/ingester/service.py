@@ -126,7 +126,7 @@ class Ingester:
         self._store = store
         self._is_open = False
         self._on_commit = on_commit
-        self.committer = Committer(instance, store, self._committed, on_crash)
+        self.committer = Committer(instance, store, self._after_commit, on_crash)
         self.maintenance = Maintenance(store, self.committer, bucket, register, maintenance, on_shipped)
         self._readers = FairExecutor(READ_CAPACITY, "read")
         self.phase = Phase.STARTING
@@ -305,7 +305,7 @@ class Ingester:
             if all(map(self._store.blocks.has, damaged)):
                 return result
 
-    def _committed(self, codes: list[bytes]) -> None:
+    def _after_commit(self, codes: list[bytes]) -> None:
         if stored := sum(payload_codes.count(AckCode.STORED) for payload_codes in codes):
             self._stored_profiles += stored
             self._last_commit_seconds = time.monotonic()

@@ -257,7 +257,10 @@ class IngesterStore:
         wanted = ROOM_FACTOR * self._config.min_free_disk_bytes
         directory = self._config.directory
         return make_room(
-            self.blocks.uploaded(), lambda: self._files.free_bytes(directory), wanted, lambda ulid: self.evict([ulid])
+            self.blocks.uploaded_ulids(),
+            lambda: self._files.free_bytes(directory),
+            wanted,
+            lambda ulid: self.evict([ulid]),
         )
 
     def evict(self, ulids: Sequence[str]) -> None:

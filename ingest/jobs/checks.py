@@ -28,7 +28,7 @@ from ingest.alerting.rules.alert_groups import group_alerts
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.application.health_status import check_once
-from ingest.application.rule_groups import evaluated, groups_of
+from ingest.application.rule_groups import expression_result, groups_of
 from ingest.clock import unix_ms
 from ingest.inbox.types import METRICS_PUSH, PushStatus
 from ingest.insights.calls.kinds import CallKinds
@@ -229,7 +229,7 @@ def _sources(tenant: str) -> CheckSources:
         minutes=_get_minutes(),
         durations=get_duration_history(),
         verdicts=get_verdicts(),
-        draw=partial(_drawn, tenant),
+        draw=partial(_sparkline_of, tenant),
         alert_charts=lambda: dict(_charts_of_alerts(tenant)),
         last_pushes_ms=partial(_last_pushes_ms, tenant),
         links=partial(destination_records.links, tenant),
@@ -296,7 +296,7 @@ def _charts_of_alerts(tenant: str) -> Iterator[tuple[str, Sparkline]]:
                 yield alert_subject(alert), Sparkline(f"{name}, {_CHART_TEXT}", _values(vector, row), unit)
 
 
-def _drawn(tenant: str, expr: str, label: str) -> Sparkline | None:
+def _sparkline_of(tenant: str, expr: str, label: str) -> Sparkline | None:
     vector = _series(tenant, expr)
     if vector is None or not vector.labels:
         return None
@@ -309,7 +309,7 @@ def _series(tenant: str, expr: str) -> Vector | None:
     """
     until_ms = unix_ms() // _STEP_MS * _STEP_MS
     try:
-        found = evaluated(tenant, expr, Range(until_ms - _CHART_MS, until_ms, _STEP_MS))
+        found = expression_result(tenant, expr, Range(until_ms - _CHART_MS, until_ms, _STEP_MS))
     except (QueryError, RetryLaterError):
         return None
     return found if isinstance(found, Vector) else None

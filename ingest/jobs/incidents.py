@@ -61,7 +61,7 @@ def follow(tenant: str, is_active: bool, is_unsettled: bool) -> None:
 
 def update(tenant: str, findings: Sequence[Finding], now_ms: int) -> None:
     """Advance a tenant's stored incidents. Raises UnavailableError."""
-    known, reader = incident_records.tracked(tenant, now_ms), ProcessStateReader(processes.get_querier())
+    known, reader = incident_records.tracked_incidents(tenant, now_ms), ProcessStateReader(processes.get_querier())
     links, kinds = destination_records.links(tenant), CallKinds(processes.get_limits(tenant).health_check_routes)
     updated = update_incidents(reader, tenant, known, findings, links, now_ms, kinds, finding_records.aside(tenant, ""))
     incident_records.save(tenant, known, updated, _subscribers(tenant), now_ms)

@@ -8,7 +8,7 @@ import numpy as np
 import structlog
 from django.conf import settings
 
-from ingest.application.own_metrics import collected
+from ingest.application.own_metrics import collect_metrics
 from ingest.clock import unix_ms
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -28,7 +28,7 @@ def store_own_metrics() -> None:
     host = socket.gethostname()
     found = [
         (sample.value, {**sample.labels, METRIC_NAME_LABEL: sample.name, "instance": host})
-        for family in collected()
+        for family in collect_metrics()
         for sample in family.samples
     ]
     labels = [tuple(sorted((name, text) for name, text in label_set.items() if text)) for _, label_set in found]

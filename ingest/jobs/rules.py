@@ -229,7 +229,7 @@ def _tenant_notifiers(tenant: str) -> Sequence[Notifier]:
 
 def _silences(about: AlertOrigin) -> Sequence[Silence]:
     try:
-        return silences.stored(about.tenant or DEFAULT_TENANT)
+        return silences.load_silences(about.tenant or DEFAULT_TENANT)
     except UnavailableError:  # an unwanted message is better than a lost one
         return ()
 

@@ -23,7 +23,7 @@ from ingest.metrics.histograms import (
     Histograms,
     offsets_of,
 )
-from ingest.metrics.sent_histograms import BucketSide, UncheckedHistograms, checked, running_sums, signed
+from ingest.metrics.sent_histograms import BucketSide, UncheckedHistograms, running_sums, signed, validate_histograms
 from ingest.metrics.sent_samples import SentHistograms
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError, ranges, words
 from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
@@ -67,7 +67,7 @@ def read_histograms(found: Fields, series: int) -> tuple[SentHistograms | None, 
     draft = UncheckedHistograms(
         found.message, whole(_TIME), heads, negative, positive, rows, bounds, ~is_float, is_bad | is_also_bad
     )
-    return checked(draft, series)
+    return validate_histograms(draft, series)
 
 
 def _floats(fields: Fields, number: int) -> tuple[I64, F64]:

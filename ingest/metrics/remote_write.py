@@ -146,7 +146,7 @@ def _version_2(message: bytes) -> SentSamples:
         *_points(samples),
         histograms=histograms,
         refused=rejected,
-        metadata=list(_described(texts, names, bounds, inner.of(5))),
+        metadata=list(_distinct_metadata(texts, names, bounds, inner.of(5))),
         exemplars=_exemplars(
             inner.of(4),
             lambda labels, count: map(_labels_of_texts, _joined(texts, *_numbered(texts, labels, count))),
@@ -200,7 +200,7 @@ def _joined(texts: list[bytes], names: I64, bounds: I64) -> list[bytes]:
     return [b"".join([closed[name] for name in numbers[begin:end]]) for begin, end in pairwise(bounds.tolist())]
 
 
-def _described(texts: list[bytes], names: I64, bounds: I64, metadata: Fields) -> Iterator[Metadata]:
+def _distinct_metadata(texts: list[bytes], names: I64, bounds: I64, metadata: Fields) -> Iterator[Metadata]:
     """Yield the distinct metadata of a request. In remote write 2.0, every series repeats the metadata of
     its metric.
     """
@@ -221,18 +221,20 @@ def _described(texts: list[bytes], names: I64, bounds: I64, metadata: Fields) ->
 @lru_cache(10_000)
 def _family(metric: bytes, kind: int, help_text: bytes, unit: bytes) -> Metadata:
     """Return the metadata of the metric family that a series belongs to."""
-    name, word = _shown(metric), _word(kind)
-    return Metadata(_MEMBER.sub("", name) if word in _FAMILIES else name, word, _shown(help_text), _shown(unit))
+    name, word = _lossy_text(metric), _word(kind)
+    return Metadata(
+        _MEMBER.sub("", name) if word in _FAMILIES else name, word, _lossy_text(help_text), _lossy_text(unit)
+    )
 
 
 def _metadata(message: bytes) -> Metadata:
     """Decode a ``MetricMetadata``. Prometheus sends metadata separately from samples, once a minute."""
     found = {field: (start, message[start:end]) for field, _, start, end in walk(message, 0, len(message))}
-    name, help_text, unit = (_shown(found.get(number, (0, b""))[1]) for number in (2, 4, 5))
+    name, help_text, unit = (_lossy_text(found.get(number, (0, b""))[1]) for number in (2, 4, 5))
     return Metadata(name, _word(found.get(1, (0, b""))[0]), help_text, unit)
 
 
-def _shown(raw: bytes) -> str:
+def _lossy_text(raw: bytes) -> str:
     return raw.decode("utf-8", "replace")
 
 
@@ -260,7 +262,7 @@ def _sorted(pairs: list[tuple[bytes, bytes]]) -> Labels:
 
 
 def _valid_utf8(text: str) -> str:
-    return _shown(text.encode("utf-8", "surrogateescape"))
+    return _lossy_text(text.encode("utf-8", "surrogateescape"))
 
 
 def _text(raw: bytes) -> str:

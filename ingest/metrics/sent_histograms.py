@@ -69,7 +69,7 @@ class UncheckedHistograms(NamedTuple):
     is_malformed: Flags  #: histograms whose bucket indexes could not be determined
 
 
-def checked(draft: UncheckedHistograms, series: int) -> tuple[SentHistograms, list[tuple[Rejection, int]]]:
+def validate_histograms(draft: UncheckedHistograms, series: int) -> tuple[SentHistograms, list[tuple[Rejection, int]]]:
     """Return the valid histograms, and (rejection, count) pairs for the invalid histograms.
 
     ``series`` is the number of series in the request.

@@ -43,22 +43,22 @@ class RingActions:
 
     def read_only(self, instance: str) -> ActionResult:
         """Return whether an instance is read-only, and since when."""
-        return self._guarded(lambda: self._read_only_state(instance))
+        return self._catch_unreachable(lambda: self._read_only_state(instance))
 
-    def prepared(self, instance: str) -> ActionResult:
+    def shutdown_preparation(self, instance: str) -> ActionResult:
         """Return whether the ingester's next shutdown will drain it and remove it from the ring."""
-        return self._guarded(lambda: self._send_command(instance, IngesterCommand.GET_PREPARED))
+        return self._catch_unreachable(lambda: self._send_command(instance, IngesterCommand.GET_PREPARED))
 
     def unregister_on_shutdown(self, instance: str) -> ActionResult:
         """Return whether an ingester will unregister when it stops."""
-        return self._guarded(lambda: self._send_command(instance, IngesterCommand.GET_UNREGISTER))
+        return self._catch_unreachable(lambda: self._send_command(instance, IngesterCommand.GET_UNREGISTER))
 
     # ---------------------------------------------------------------------------------------------------- actions
 
     def flush(self, actor: Actor, instance: str, wait: bool) -> ActionResult:
         """Make an ingester write its heads to blocks and upload them. With ``wait``, block until it has finished."""
         command = IngesterCommand.FLUSH_AND_WAIT if wait else IngesterCommand.FLUSH
-        return self._audited(actor, RingAction.FLUSH, instance, lambda: self._send_command(instance, command))
+        return self._run_with_audit(actor, RingAction.FLUSH, instance, lambda: self._send_command(instance, command))
 
     def set_read_only(self, actor: Actor, instance: str, read_only: bool) -> ActionResult:
         """Stop or resume pushes to an instance. It continues to serve queries."""
@@ -74,11 +74,11 @@ class RingActions:
                 return _unknown(instance)
             return self._read_only_state(instance)
 
-        return self._audited(actor, action, instance, act)
+        return self._run_with_audit(actor, action, instance, act)
 
     def prepare_shutdown(self, actor: Actor, instance: str) -> ActionResult:
         """Tell the ingester to upload everything, unregister and discard its ring tokens at its next shutdown."""
-        return self._audited(
+        return self._run_with_audit(
             actor,
             RingAction.PREPARE_SHUTDOWN,
             instance,
@@ -87,7 +87,7 @@ class RingActions:
 
     def cancel_shutdown(self, actor: Actor, instance: str) -> ActionResult:
         """Undo :meth:`prepare_shutdown`."""
-        return self._audited(
+        return self._run_with_audit(
             actor,
             RingAction.CANCEL_SHUTDOWN,
             instance,
@@ -100,11 +100,13 @@ class RingActions:
         The override lasts until the ingester's process exits.
         """
         command = _UNREGISTER[unregister]
-        return self._audited(actor, RingAction.SET_UNREGISTER, instance, lambda: self._send_command(instance, command))
+        return self._run_with_audit(
+            actor, RingAction.SET_UNREGISTER, instance, lambda: self._send_command(instance, command)
+        )
 
     def shutdown(self, actor: Actor, instance: str) -> ActionResult:
         """Make an ingester upload everything and leave the ring. Its process stays up, idle and not ready."""
-        return self._audited(
+        return self._run_with_audit(
             actor, RingAction.SHUTDOWN, instance, lambda: self._send_command(instance, IngesterCommand.SHUTDOWN)
         )
 
@@ -112,7 +114,7 @@ class RingActions:
         """Undo :meth:`shutdown`: the idle process exits, and its supervisor starts a new process that joins
         the ring.
         """
-        return self._audited(
+        return self._run_with_audit(
             actor, RingAction.RESTART, instance, lambda: self._send_command(instance, IngesterCommand.RESTART)
         )
 
@@ -136,7 +138,7 @@ class RingActions:
             settled = self._queues.settle(instance, queue_action)
             return ActionResult(ActionOutcome.DONE, f"{instance} is forgotten. {settled}".strip())
 
-        return self._audited(actor, RingAction.FORGET, instance, act)
+        return self._run_with_audit(actor, RingAction.FORGET, instance, act)
 
     # ---------------------------------------------------------------------------------------------------- details
 
@@ -157,18 +159,18 @@ class RingActions:
             return _unknown(instance)
         return self._ingesters.send_command(instance, command, self._timeouts.of(command))
 
-    def _audited(
+    def _run_with_audit(
         self, actor: Actor, action: RingAction, instance: str, act: Callable[[], ActionResult]
     ) -> ActionResult:
         try:
             number = self._audit.begin(actor, action, instance)
         except ServiceUnreachableError as error:
             return ActionResult(ActionOutcome.UNAVAILABLE, f"Nothing was changed: {error}")
-        result = self._guarded(act)
+        result = self._catch_unreachable(act)
         self._audit.end(number, result.outcome, result.message)
         return result
 
-    def _guarded(self, act: Callable[[], ActionResult]) -> ActionResult:
+    def _catch_unreachable(self, act: Callable[[], ActionResult]) -> ActionResult:
         try:
             return act()
         except ServiceUnreachableError as error:

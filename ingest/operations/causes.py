@@ -220,7 +220,7 @@ def _of_duties(facts: HealthFacts, found: Mapping[str, Condition]) -> Iterator[H
         if overdue:
             names = tuple(status.ingester for status in overdue if status.ingester)
             waited = elapsed(int(min(status.waiting_seconds or 0 for status in overdue)))
-            values = {"time": waited, "ingesters": _named(names), "first": overdue[0].ingester}
+            values = {"time": waited, "ingesters": _format_names(names), "first": overdue[0].ingester}
             yield HealthCause(duty.value, text.format(**values), advice.format(**values), names)
 
 
@@ -236,16 +236,16 @@ def _of_roster(facts: HealthFacts) -> Iterator[HealthCause]:
     if absent := tuple(sorted(facts.roster.absent(facts.ring.ring))):
         yield HealthCause(
             "absent",
-            f"{_named(absent)} may have data that is not uploaded, but did not rejoin the ring.",
+            f"{_format_names(absent)} may have data that is not uploaded, but did not rejoin the ring.",
             _OF_INGESTERS[Condition.SILENT][2].format(first=absent[0]),
             absent,
             passes=facts.is_young,
         )
-    if required := facts.roster.required(facts.ring.rules.replication):
+    if required := facts.roster.required_members(facts.ring.rules.replication):
         names = tuple(sorted(required))
         yield HealthCause(
             "repair",
-            f"{_named(names)} may have the only copy of recent data, because {required[names[0]]}.",
+            f"{_format_names(names)} may have the only copy of recent data, because {required[names[0]]}.",
             f"Keep {'it' if len(names) == 1 else 'them'} running until the automatic upload is confirmed. "
             "If this persists, check on /ring that uploads succeed, and that all processes have the same version and "
             "replication settings.",
@@ -283,7 +283,7 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         yield HealthCause(
             "quarantined-blocks",
             f"Compaction has quarantined {counted(len(storage.quarantined), 'block')}, to which retention rules and "
-            f"deletions are not applied: {_named(storage.quarantined)}."
+            f"deletions are not applied: {_format_names(storage.quarantined)}."
             + _tenants_affected(storage.quarantined_tenants, facts.hides_tenants),
             'Run "phlareweb compaction status" for the reason, and "phlareweb compaction retry" after the repair.',
         )
@@ -298,7 +298,7 @@ def _of_storage(facts: HealthFacts) -> Iterator[HealthCause]:
         tenants = _tenants_affected(rejected, facts.hides_tenants)
         yield HealthCause(
             "uploads",
-            f"Uploads of {_named(failing)} fail, so new data is stored only on local disk.{tenants}",
+            f"Uploads of {_format_names(failing)} fail, so new data is stored only on local disk.{tenants}",
             f'See /status for the error; after the repair, "phlareweb ring flush {failing[0]} --wait" retries at once.',
             failing,
         )
@@ -308,7 +308,7 @@ def damaged_blocks_cause(damaged: Sequence[DamagedBlock], hides_tenants: bool = 
     """Return a HealthCause that describes one or more damaged blocks."""
     return HealthCause(
         "damaged-blocks",
-        f"{counted(len(damaged), 'block')} cannot be read: {_named([block.ulid for block in damaged])}."
+        f"{counted(len(damaged), 'block')} cannot be read: {_format_names([block.ulid for block in damaged])}."
         + _tenants_affected((block.tenant for block in damaged), hides_tenants),
         'Restore the blocks\' folders from a backup, or exclude a block with "phlareweb catalogue set-aside BLOCK".',
     )
@@ -327,7 +327,7 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
         if (fault := facts.redis_faults.get(name)) is not None:
             variable = "PHLARE_REDIS_URL" if name == MAIN_REDIS else "PHLARE_QUEUE_REDIS_URLS"
             text, advice = (
-                part.format(name=name, ingesters=_named(names), variable=variable)
+                part.format(name=name, ingesters=_format_names(names), variable=variable)
                 for part in _OF_REDISES[fault.trouble]
             )
             yield HealthCause(
@@ -340,7 +340,8 @@ def _of_redises(facts: HealthFacts) -> Iterator[HealthCause]:
         if name != MAIN_REDIS and 0 < spare_copies < len(domains):
             yield HealthCause(
                 f"redis-layout {name}",
-                f"Pushes fail if Redis {name} is lost, because it hosts the queues of {_named(sorted(domains))}.",
+                f"Pushes fail if Redis {name} is lost, because it hosts the queues of "
+                f"{_format_names(sorted(domains))}.",
                 "Give each zone its own Redis; see docs/explanation/scale.md.",
             )
 
@@ -352,10 +353,10 @@ def _tenants_affected(tenants: Iterable[str], hides_names: bool) -> str:
         return ""
     if hides_names:
         return f" This affects {counted(len(names), 'tenant')}."
-    return f" This affects the tenant{'s' if names[1:] else ''} {_named(names)}."
+    return f" This affects the tenant{'s' if names[1:] else ''} {_format_names(names)}."
 
 
-def _named(names: Sequence[str]) -> str:
+def _format_names(names: Sequence[str]) -> str:
     return ", ".join(names[:_MAX_NAMED]) + (f" and {len(names) - _MAX_NAMED} more" if names[_MAX_NAMED:] else "")
 
 
@@ -374,7 +375,9 @@ def _of_shape(facts: HealthFacts) -> Iterator[HealthCause]:
 
 def _of_ingesters(facts: HealthFacts, condition: Condition, names: tuple[str, ...]) -> Iterator[HealthCause]:
     singular, several, advice = _OF_INGESTERS[condition]
-    text = f"{_named(names)} {(singular if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
+    text = (
+        f"{_format_names(names)} {(singular if len(names) == 1 else several).format(silence=facts.silence_ms / 1000)}."
+    )
     if condition is Condition.REJECTING:  # the reason differs per ingester
         text = " ".join([text, *(facts.reports[name].rejection for name in names[:_MAX_NAMED])])
     if condition is Condition.CUT_OFF:

@@ -85,7 +85,7 @@ class HealthStatus:
     def lines(self) -> tuple[str, ...]:
         """The status for display: a summary, then one line per cause with its advice."""
         state = "Starting. " if self.state is HealthState.STARTING else ""
-        since = "" if self.since_ms is None else f" Since {_shown(self.since_ms)}."
+        since = "" if self.since_ms is None else f" Since {_format_time(self.since_ms)}."
         return f"{state}{self.summary}{since}", *(f"{cause.text} {cause.advice}" for cause in self.causes)
 
     @property
@@ -164,7 +164,7 @@ def stop_risks(facts: HealthFacts) -> dict[str, str]:
             return "Requests are failing already, so the other replicas may not suffice."
         return ""
 
-    required = facts.roster.required(rules.replication)
+    required = facts.roster.required_members(rules.replication)
     risks: dict[str, str] = {}
     by_kind: dict[tuple[str, Condition | None], str] = {}  # avoids quadratic time in a large ring
     for member in facts.ring.instances:
@@ -321,5 +321,5 @@ def _with_read_only(facts: HealthFacts, members: Collection[Instance], read_only
     return replace(facts, ring=facts.ring.updated(RingDesc.of(changed)))
 
 
-def _shown(at_ms: int) -> str:
+def _format_time(at_ms: int) -> str:
     return datetime.fromtimestamp(at_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

@@ -80,7 +80,7 @@ class RequestBudget:
             self.inflated_bytes -= size_bytes
             self._last_stream = None, 0
 
-    def exceeded(self, max_ratio: int) -> Rejection:
+    def size_rejection(self, max_ratio: int) -> Rejection:
         """Return the rejection of a request that decompresses to more than its limit."""
         message = (
             f"The request of {self.received_bytes} bytes decompresses to more than {self.max_inflated_bytes(max_ratio)}"

@@ -85,7 +85,7 @@ class NodeKinds(NamedTuple):
         return cls(~(surplus | between | unseen), surplus, between)
 
 
-def estimated(profile: StackProfile) -> tuple[StackProfile, SampledTime]:
+def estimate_cpu_time(profile: StackProfile) -> tuple[StackProfile, SampledTime]:
     """Return the estimate for CPU time that was merged with its surplus, and the sums that it rests on."""
     kinds, values = NodeKinds.of(profile.symbols), profile.node_self
     weight, surplus, between = (int(values[mask].sum()) for mask in kinds)
@@ -99,7 +99,7 @@ def estimated(profile: StackProfile) -> tuple[StackProfile, SampledTime]:
 
 
 def estimated_sums(sums: FunctionSums, time: SampledTime) -> FunctionSums:
-    """Return the observations that belong to the result of :func:`estimated`.
+    """Return the observations that belong to the result of :func:`estimate_cpu_time`.
 
     Negative entries cancel the markers in the total, and in each function of their stacks.
     """

@@ -34,7 +34,7 @@ def decompress(data: bytes, decoder: Decoder, max_bytes: int, max_ratio: int) ->
     if size_bytes <= bound:
         return content
     if budget is not None and bound < stream_bound:
-        return budget.exceeded(max_ratio)
+        return budget.size_rejection(max_ratio)
     if bound < max_bytes:
         message = (
             f"{len(data)} bytes decompressed to more than {max_ratio} times their compressed size "

@@ -243,7 +243,7 @@ def serves_other_callers(callers: Iterable[Mapping[str, float]], error_share: fl
     return False
 
 
-def explained(reason: str) -> str:
+def explain_reason(reason: str) -> str:
     """Return a reason with its meaning, as in ``ENOSPC (no space left on device)``."""
     return f"{reason} ({_MEANINGS[reason]})" if reason in _MEANINGS else reason
 
@@ -251,6 +251,6 @@ def explained(reason: str) -> str:
 def server_predicates(status: str) -> tuple[str, str]:
     """Return a server's failure in the present and the past tense, such as ``refuses connections``."""
     is_response = status.startswith(("HTTP", "gRPC", "SQLSTATE", "MySQL 1", "Redis"))
-    present = _PREDICATES.get(status) or f"{'responds' if is_response else 'fails'} with {explained(status)}"
+    present = _PREDICATES.get(status) or f"{'responds' if is_response else 'fails'} with {explain_reason(status)}"
     verb, _, rest = present.partition(" ")
     return present, f"{_PAST.get(verb, verb[:-1] + 'ed')} {rest}"

@@ -104,7 +104,7 @@ def aggregate(
     return floats
 
 
-def folded(
+def aggregate_pages(
     operation: str,
     parts: Iterable[Vector],
     group_of: Grouping,
@@ -158,7 +158,7 @@ def _aggregate(operation: str, parameter: Scalar | str | None, vector: Vector, g
     assert not isinstance(parameter, str)
     if operation in ("topk", "bottomk", "limitk", "limit_ratio"):
         assert parameter is not None
-        return _chosen(operation, parameter, vector, group_of)
+        return _select_series(operation, parameter, vector, group_of)
     if operation == "sum":
         return _sums(vector, group_of)
     members = Members(vector, group_of)
@@ -194,7 +194,7 @@ def _groups(vector: Vector, group_of: Grouping) -> tuple[list[Labels], I64]:
     return list(numbers), groups
 
 
-def _chosen(operation: str, parameter: Scalar, vector: Vector, group_of: Grouping) -> Vector:
+def _select_series(operation: str, parameter: Scalar, vector: Vector, group_of: Grouping) -> Vector:
     """Evaluate topk, bottomk, limitk or limit_ratio. The selected series retain their labels."""
     if np.isnan(parameter).any():
         raise QueryError("Ratio value is NaN" if operation == "limit_ratio" else "Parameter value is NaN")

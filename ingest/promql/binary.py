@@ -130,7 +130,7 @@ def between_vectors(
     ``group_left`` or ``group_right``.
     """
     if matching.fill_left is not None or matching.fill_right is not None:
-        left, right = _filled(left, right, matching)
+        left, right = _apply_fill_values(left, right, matching)
     one, other = (left, right) if matching.many == "right" else (right, left)
     side = "left" if matching.many == "right" else "right"
     ones, others = _by_key(one, matching), _by_key(other, matching)
@@ -176,18 +176,18 @@ def _joined(labels: Labels, of_one: Labels, matching: Matching) -> Labels:
 def _duplicates(key: Labels, found: Sequence[Labels], side: str) -> str:
     """Return the error message for duplicate series. It lists only two series, because there may be thousands."""
     return (
-        f"found duplicate series for the match group {braced(key)} on the {side} hand-side of the operation: "
-        f"[{', '.join(sorted(map(braced, found))[:2])}];many-to-many matching not allowed: "
+        f"found duplicate series for the match group {format_labels(key)} on the {side} hand-side of the operation: "
+        f"[{', '.join(sorted(map(format_labels, found))[:2])}];many-to-many matching not allowed: "
         "matching labels must be unique on one side"
     )
 
 
-def braced(labels: Labels) -> str:
+def format_labels(labels: Labels) -> str:
     """Format labels in PromQL selector syntax."""
     return "{" + ", ".join(f'{name}="{value}"' for name, value in labels) + "}"
 
 
-def _filled(left: Vector, right: Vector, matching: Matching) -> tuple[Vector, Vector]:
+def _apply_fill_values(left: Vector, right: Vector, matching: Matching) -> tuple[Vector, Vector]:
     """Apply the query's fill values, and return both operands.
 
     A missing value in one operand is replaced by that operand's fill value wherever the other operand has a value.

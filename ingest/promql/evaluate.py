@@ -22,7 +22,7 @@ from ingest.promql import (
     range_functions,
     value_functions,
 )
-from ingest.promql.aggregate import FOLDED, aggregate, folded, grouping, number_text
+from ingest.promql.aggregate import FOLDED, aggregate, aggregate_pages, grouping, number_text
 from ingest.promql.notes import Notes
 from ingest.promql.pages import pages_of, summed
 from ingest.promql.range_functions import Windows, windows_of
@@ -265,9 +265,11 @@ class Evaluator:
         group_of = grouping(names, are_dropped=are_dropped)
         if str(node.op) == "sum" and isinstance(selector := bare(node.expr), ast.VectorSelector):
             source = summed(self._source, conditions(selector), lambda name: (name in names) != are_dropped)
-            return folded("sum", self._latest(selector, steps, source=source), group_of, self.notes, self._stacked)
+            return aggregate_pages(
+                "sum", self._latest(selector, steps, source=source), group_of, self.notes, self._stacked
+            )
         if str(node.op) in FOLDED:
-            return folded(str(node.op), self._parts(node.expr, steps), group_of, self.notes, self._stacked)
+            return aggregate_pages(str(node.op), self._parts(node.expr, steps), group_of, self.notes, self._stacked)
         return aggregate(str(node.op), parameter, self._vector(node.expr, steps), group_of, self.notes)
 
     def _parts(self, node: Any, steps: I64) -> Iterable[Vector]:
@@ -277,7 +279,7 @@ class Evaluator:
             return self._latest(node, steps)
         if isinstance(node, ast.Call) and node.func.name in range_functions.OF_ONE_RANGE:
             name = node.func.name
-            return (_named(name, windows) for windows in self._of_range(name, node.args[0], steps))
+            return (_drop_metric_names(name, windows) for windows in self._of_range(name, node.args[0], steps))
         return [self._vector(node, steps)]
 
     def _stacked(self, parts: Iterable[Vector]) -> Vector:
@@ -301,7 +303,7 @@ class Evaluator:
 
         If ``are_times`` is true, the values are the samples' timestamps in seconds. ``source`` replaces the query's.
         """
-        ends = self._moved(node, steps)
+        ends = self._shifted_times(node, steps)
         self._check_window(ends, 0)
         lookback_ms = self._settings.lookback_ms
         for series in self._pages(source or self._source, node, ends, lookback_ms):
@@ -326,7 +328,7 @@ class Evaluator:
         if not isinstance(node, ast.MatrixSelector):
             raise QueryError(f"expected a range such as x[5m], got {node}")
         selector, length_ms = node.vector_selector, milliseconds(node.range)
-        ends = self._moved(selector, steps)
+        ends = self._shifted_times(selector, steps)
         self._check_window(ends, length_ms)
         for series in self._pages(self._source, selector, ends, length_ms, at_once=at_once):
             yield windows_of(series.without_stale(), ends, length_ms, steps)
@@ -365,7 +367,7 @@ class Evaluator:
             self._settings.check_window(int(ends[-1]) - window_ms, int(ends[-1]))
 
     def _subquery(self, node: ast.SubqueryExpr, steps: I64) -> Windows:
-        ends = self._moved(node, steps)
+        ends = self._shifted_times(node, steps)
         length_ms = milliseconds(node.range)
         step_ms = milliseconds(node.step) or self._settings.subquery_step_ms
         first = (int(ends[0]) - length_ms) // step_ms + 1  # subquery steps are aligned to multiples of the step
@@ -382,7 +384,7 @@ class Evaluator:
         series = Series(vector.labels, offsets, times, vector.values[vector.present], histograms)
         return windows_of(series, ends, length_ms, steps)
 
-    def _moved(self, node: Any, steps: I64) -> I64:
+    def _shifted_times(self, node: Any, steps: I64) -> I64:
         """Return the evaluation timestamps after applying the node's ``@`` and ``offset``."""
         if node.at is not None:
             steps = np.full(len(steps), fixed_time_ms(node.at, self.when.start_ms, self.when.end_ms), np.int64)
@@ -392,7 +394,7 @@ class Evaluator:
 
     def _call(self, name: str, arguments: Sequence[Any], steps: I64) -> Value:
         if name in range_functions.OF_ONE_RANGE:
-            return _named(name, self._stacked(self._of_range(name, arguments[0], steps)))
+            return _drop_metric_names(name, self._stacked(self._of_range(name, arguments[0], steps)))
         if name in value_functions.OF_VALUES:
             return self._of_values(name, arguments, steps)
         if name in value_functions.OF_TIMES:
@@ -608,7 +610,7 @@ def _negated(value: Vector | Scalar) -> Vector | Scalar:
     return Vector(value.labels, -value.values, value.present, placed).unnamed()
 
 
-def _named(function: str, found: Vector) -> Vector:
+def _drop_metric_names(function: str, found: Vector) -> Vector:
     """Drop the metric names from a range function's result, unless the function preserves them."""
     if function not in range_functions.NAME_PRESERVING:
         return found.unnamed()

@@ -66,12 +66,12 @@ class _Mixed:
         self.has_both = self.floats.filled & (self._high > self._low)
 
     def first(self, of_floats: _OfFloats) -> Vector:
-        return self._taken(of_floats, self._all.low)
+        return self._apply_to_all(of_floats, self._all.low)
 
     def last(self, of_floats: _OfFloats) -> Vector:
-        return self._taken(of_floats, self._all.high - 1)
+        return self._apply_to_all(of_floats, self._all.high - 1)
 
-    def _taken(self, of_floats: _OfFloats, places: I64) -> Vector:
+    def _apply_to_all(self, of_floats: _OfFloats, places: I64) -> Vector:
         found = of_floats(self._all)
         return Vector(found.labels, found.values, found.present, self._placed.at(places, found.present))
 

@@ -38,7 +38,7 @@ def tree(node: Any) -> dict[str, Any] | None:
             return {"type": "matrixSelector", "range": milliseconds(node.range), **selector}
         case ast.SubqueryExpr():
             inner = {"expr": tree(node.expr), "range": milliseconds(node.range), "step": milliseconds(node.step)}
-            return {"type": "subquery", **inner, **_moved(node)}
+            return {"type": "subquery", **inner, **_modifier_fields(node)}
         case ast.AggregateExpr():
             return _aggregation(node)
         case ast.BinaryExpr():
@@ -127,10 +127,16 @@ def _selector(node: ast.VectorSelector) -> dict[str, Any]:
     ]
     if node.name:
         matchers.append({"name": METRIC_NAME_LABEL, "value": node.name, "type": "="})
-    return {"name": node.name or "", "matchers": matchers, "anchored": False, "smoothed": False, **_moved(node)}
+    return {
+        "name": node.name or "",
+        "matchers": matchers,
+        "anchored": False,
+        "smoothed": False,
+        **_modifier_fields(node),
+    }
 
 
-def _moved(node: Any) -> dict[str, Any]:
+def _modifier_fields(node: Any) -> dict[str, Any]:
     """Return the fields for a node's ``offset`` and ``@`` modifiers."""
     at = node.at
     ends = ((ast.AtModifierType.Start, "start"), (ast.AtModifierType.End, "end"))

@@ -11,7 +11,7 @@ import numpy as np
 from ingest.profiles.call_types import CPU_SURPLUS, CPU_TIME
 from ingest.profiles.cpu_estimate import (
     SampledTime,
-    estimated,
+    estimate_cpu_time,
     estimated_sums,
     for_any_type,
     has_time_between_samples,
@@ -66,7 +66,7 @@ def merge_replies(
     sampled, weight = merged_profiles(sampled_replies)
     if sampled is None:
         return other, other_weight, sums_of(replies, other_weight)
-    profile, time = estimated(sampled)
+    profile, time = estimate_cpu_time(sampled)
     if request.choice.depends_on_stacks:
         profile = with_chosen_stacks(profile.symbols, profile.node_self.copy(), request.by_name, request.choice)
     if other is not None and weight:

@@ -55,7 +55,7 @@ from ingest.query_executor.messages import (
 )
 from ingest.query_executor.samples import OF_SAMPLES
 from ingest.query_executor.series_limit import TooManySeriesError
-from ingest.query_executor.slices import LIGHT_BYTES, SLICE_BLOCKS, joined
+from ingest.query_executor.slices import LIGHT_BYTES, SLICE_BLOCKS, join_replies
 from ingest.storage.block.meta import COMPACTED
 from ingest.time_units import NS_PER_HOUR
 
@@ -164,7 +164,7 @@ class QueryFanout:
         """Run a PROJECT, LABEL_NAMES or LABEL_VALUES request on all sources. These operations need no deduplication."""
         return self._read(request, self._metadata)
 
-    def held(self, request: ReadRequest) -> tuple[FanoutResult, BlockTotals]:
+    def query_stored_totals(self, request: ReadRequest) -> tuple[FanoutResult, BlockTotals]:
         """Ask the ingesters how much data they have (a HELD request). Also return the catalogue's totals for the
         bucket.
         """
@@ -321,7 +321,7 @@ class QueryFanout:
         if shared := [blocks[ulid] for ulid in _overlapping_uncompacted(totals, replies.values())]:
             more = self._query_bucket(reading, digest_request, shared)
             if BUCKET in more and BUCKET in replies:
-                more[BUCKET] = joined([replies[BUCKET], more[BUCKET]])
+                more[BUCKET] = join_replies([replies[BUCKET], more[BUCKET]])
             replies |= more
         if not reading.lacks_bucket:
             return _Inventory.of(replies, blocks, totals, ignored=frozenset(superseded))

@@ -282,7 +282,7 @@ class History:
             is_whole = requested.from_ns <= rollup.min_time_ns and rollup.max_time_ns < requested.until_ns
             if cache_key is None or not is_whole:
                 return self._read(rollup, read, until)
-            return self._cached((cache_key, rollup.key), lambda: self._read(rollup, read, until))
+            return self._read_through_cache((cache_key, rollup.key), lambda: self._read(rollup, read, until))
 
         pool = ThreadPoolExecutor(_AT_ONCE, "history")
         try:
@@ -317,7 +317,7 @@ class History:
             yield _hours_of(*times_ns)
         yield whole_hours(self._now_ms() - self._upload_ms, requested.until_ms - 1)
 
-    def _cached(self, key: Hashable, read: Callable[[], list[T] | None]) -> list[T] | None:
+    def _read_through_cache(self, key: Hashable, read: Callable[[], list[T] | None]) -> list[T] | None:
         with self._cache_lock:
             rows = self._cache.get(key)
         if rows is None and (rows := read()) is not None and len(rows) < _CACHED_TOTALS:

@@ -110,12 +110,12 @@ class ProfileMetrics:
         Function metrics are included only if the selector names a function, because there are too many functions to
         list.
         """
-        label_sets, selections = self._listed(alternatives, start_ms, end_ms)
+        label_sets, selections = self._list_series(alternatives, start_ms, end_ms)
         return label_sets.union(*(self._value_series(selection, (), limit) for selection in selections))
 
     def label_names(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> set[str]:
         """Return the label names in :meth:`label_sets`, without listing the series."""
-        label_sets, selections = self._listed(alternatives, start_ms, end_ms)
+        label_sets, selections = self._list_series(alternatives, start_ms, end_ms)
         names = {name for labels in label_sets for name, _ in labels}
         for selection in selections:
             if stored := whole(self._querier.label_names(selection)):
@@ -124,7 +124,7 @@ class ProfileMetrics:
 
     def label_values(self, alternatives: Alternatives, start_ms: int, end_ms: int, name: str, limit: int) -> set[str]:
         """Return the values of one label in :meth:`label_sets`, without listing the series."""
-        label_sets, selections = self._listed(alternatives, start_ms, end_ms)
+        label_sets, selections = self._list_series(alternatives, start_ms, end_ms)
         values: set[str] = set()
         for selection in selections:
             if name in (METRIC_NAME_LABEL, TYPE):
@@ -134,7 +134,9 @@ class ProfileMetrics:
         values.update(value for labels in label_sets for label, value in labels if label == name)
         return values
 
-    def _listed(self, alternatives: Alternatives, start_ms: int, end_ms: int) -> tuple[set[Labels], list[Selection]]:
+    def _list_series(
+        self, alternatives: Alternatives, start_ms: int, end_ms: int
+    ) -> tuple[set[Labels], list[Selection]]:
         """Return the label sets of the metrics that must be computed, and the selections of ``profile_value``."""
         label_sets: set[Labels] = set()
         selections = []
@@ -143,7 +145,7 @@ class ProfileMetrics:
             if _functions(matchers) or (VALUE not in names and names - _OF_FUNCTIONS.keys()):
                 label_sets.update(labels for labels, _, _ in self._matching(matchers, start_ms, end_ms))
             elif _matches(matchers, METRIC_NAME_LABEL, VALUE):
-                selections.append(Selection(self._tenants, _stored(matchers), None, start_ms, end_ms))
+                selections.append(Selection(self._tenants, _profile_matchers(matchers), None, start_ms, end_ms))
         return label_sets, selections
 
     def _value_series(self, selection: Selection, names: tuple[str, ...], limit: int) -> set[Labels]:
@@ -171,7 +173,7 @@ class ProfileMetrics:
     def _calls(
         self, names: Sequence[str], matchers: Sequence[Matcher], start_ms: int, end_ms: int
     ) -> Iterator[tuple[Labels, I64, F64]]:
-        stored = _stored(matcher for matcher in matchers if matcher.name != TYPE)
+        stored = _profile_matchers(matcher for matcher in matchers if matcher.name != TYPE)
         sel = Selection(self._tenants, stored, None, start_ms, end_ms)
         metrics = CallMetrics(self._querier, sel)
         for labels, points in (metrics.series(names) | self._process_state.series(names, sel, metrics.step_ms)).items():
@@ -188,7 +190,9 @@ class ProfileMetrics:
         first_ms, last_ms = (start_ms // step_ms + 1) * step_ms, end_ms // step_ms * step_ms
         if first_ms > last_ms:
             return
-        selection = Selection(self._tenants, _stored(matchers), profile_type, first_ms, last_ms, over_duration=True)
+        selection = Selection(
+            self._tenants, _profile_matchers(matchers), profile_type, first_ms, last_ms, over_duration=True
+        )
         if metric == VALUE:
             named = replace(selection, start_ms=_since_ms(first_ms - step_ms, last_ms))
             labels = [name for name in whole(self._querier.label_names(named)) if self._is_retained(name)]
@@ -214,7 +218,9 @@ class ProfileMetrics:
         end_ms: int,
     ) -> Iterator[tuple[Labels, I64, F64]]:
         group_by = tuple(sorted(filter(_is_public, self._history.labels)))
-        stored = tuple(matcher for matcher in _stored(matchers) if matcher.name not in (FUNCTION, LABEL_PROFILE_TYPE))
+        stored = tuple(
+            matcher for matcher in _profile_matchers(matchers) if matcher.name not in (FUNCTION, LABEL_PROFILE_TYPE)
+        )
         query = HistoryQuery(self._tenants, function, stored, profile_type, start_ms, end_ms, MS_PER_HOUR, group_by)
         found = self._history.of(query)
         spans = found.missing if end_ms - start_ms <= _RECENT_MS else ()
@@ -281,7 +287,7 @@ def _matches(matchers: Iterable[Matcher], name: str, value: str) -> bool:
     return all(matcher.matches(value) for matcher in matchers if matcher.name == name)
 
 
-def _stored(matchers: Iterable[Matcher]) -> tuple[Matcher, ...]:
+def _profile_matchers(matchers: Iterable[Matcher]) -> tuple[Matcher, ...]:
     """Translate PromQL matchers into matchers on the stored profile labels."""
     renamed = (
         Matcher(LABEL_PROFILE_TYPE, matcher.op, matcher.value) if matcher.name == TYPE else matcher

@@ -68,16 +68,16 @@ class QuorumReadTracker:
         """Return the members of the first ``groups`` groups, in the order in which they are queried."""
         return frozenset(member for group in self._groups[:groups] for member in group.members)
 
-    def started(self, now_seconds: float) -> NextStep:
+    def on_start(self, now_seconds: float) -> NextStep:
         """Start the read."""
         return self._go_on(now_seconds, 0)
 
-    def replied(self, source: str, is_good: bool, now_seconds: float) -> NextStep:
+    def on_reply(self, source: str, is_good: bool, now_seconds: float) -> NextStep:
         """Record a source's response. An error or a corrupt response does not count towards the quorum."""
         (self._good if is_good else self._failed).add(source)
         return self._go_on(now_seconds, 0)
 
-    def waited(self, now_seconds: float) -> NextStep:
+    def on_timer(self, now_seconds: float) -> NextStep:
         """Handle a timer event: if the hedging delay has passed, query one more group."""
         return self._go_on(now_seconds, int(now_seconds >= self._wake_at_seconds))
 

@@ -36,7 +36,7 @@ from ingest.querier.shared_reads import read_once
 from ingest.querier.time_weights import ProcessLayout
 from ingest.querier.types import MissingSource, SourceReport, UnavailableError
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply
-from ingest.query_executor.slices import joined
+from ingest.query_executor.slices import join_replies
 from ingest.storage.block.meta import COMPACTED
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.files.bucket import Bucket, LocalBucket
@@ -327,7 +327,7 @@ class RollupQuerier:
                     found.rows += sums.rows
                     found.sampled += sums.sampled
                     if len(found.sampled) > _MAX_UNMERGED_TREES:
-                        found.sampled = [joined(found.sampled)]
+                        found.sampled = [join_replies(found.sampled)]
                     found.blocks.add(rollup.block)
                     found.has_hours |= rollup.block not in rows and sums.rows > 0
                     covered.append(Coverage.from_bytes(sums.coverage))
@@ -343,7 +343,7 @@ class RollupQuerier:
         """
         try:
             file = FlameGraphFile(open_object(self._bucket, rollup.key, rollup.size_bytes))
-            cells = _chosen(file, query, span, rollup.deletions)
+            cells = _choose_cells(file, query, span, rollup.deletions)
             count = sum(cell.profiles for cell in cells)
             if rows is not None and count != rows:
                 return f"covers {count} rows, but the query needs {rows}"
@@ -419,7 +419,7 @@ def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:
     return replace(cell, stands_ns=interval_ns or cell.step_ns // max(1, cell.profiles), present=whole)
 
 
-def _chosen(
+def _choose_cells(
     file: FlameGraphFile, query: _RollupQuery, span: tuple[int, int], deletions: Sequence[Deletion]
 ) -> list[RollupCell]:
     """Choose the roll-up cells to read for ``span``.

@@ -28,7 +28,7 @@ from ingest.querier.profile_metrics import METRICS, ProfileMetrics
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
 from ingest.query_executor.messages import ALL_AT_ONCE, Page, ReadOp, ReadReply, distinct_labels, i64_column
-from ingest.query_executor.samples import MAX_SAMPLES, decoded, in_runs
+from ingest.query_executor.samples import MAX_SAMPLES, decode_sample_reply, in_runs
 from ingest.scheduling.account import call_and_charge
 from ingest.storage.metrics.exemplars import EXEMPLAR, exemplar_of, of_exemplars
 from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
@@ -159,7 +159,10 @@ class StoredSamples(PagedSource):
                 found, is_all = found + max(reply.rows for reply in replies), False
             else:
                 found += sum(
-                    map(len, merged_by_kind(decoded(encoded) for reply in replies for encoded in reply.samples))
+                    map(
+                        len,
+                        merged_by_kind(decode_sample_reply(encoded) for reply in replies for encoded in reply.samples),
+                    )
                 )
         return found, is_all
 
@@ -235,13 +238,13 @@ def _merged(replies: Sequence[ReadReply]) -> list[Samples[Any]]:
     if _are_too_many(replies):
         problem = f"the selectors match more than {MAX_SAMPLES} samples or buckets for one step"
         raise TooManySamplesError(f"{problem}; choose fewer series or a shorter range")
-    return merged_by_kind(decoded(encoded) for reply in replies for encoded in reply.samples)
+    return merged_by_kind(decode_sample_reply(encoded) for reply in replies for encoded in reply.samples)
 
 
 def _series_ranges(replies: Sequence[ReadReply]) -> list[SeriesRange]:
     """Divide the sorted series into one range per page, based on the sample counts in the sources' replies."""
     weights = [weight for reply in replies for weight in reply.weights]
-    for found in (decoded(encoded) for reply in replies for encoded in reply.samples):
+    for found in (decode_sample_reply(encoded) for reply in replies for encoded in reply.samples):
         weights += zip(found.series, np.diff(found.weights).tolist(), strict=True)
     lasts = [last for last, _ in in_runs(weights, PAGE_SAMPLES)]
     return [SeriesRange(*ends) for ends in pairwise([b"", *lasts[:-1], b""])]

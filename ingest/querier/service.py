@@ -212,7 +212,7 @@ class Querier:
     def extent(self, tenant: str) -> QueryResult[Extent | None]:
         """Return the time range of the tenant's profiles, or None if there are none."""
         request = ReadRequest(ReadOp.HELD, tenant, matchers_to_json(()), -MAX_MS * NS_PER_MS, MAX_MS * NS_PER_MS)
-        read, stored = self._fanout.held(request)
+        read, stored = self._fanout.query_stored_totals(request)
         return QueryResult(extent_of(read, stored), read.sources, 0)
 
     def cost(self, sel: Selection) -> QueryResult[QueryCost]:
@@ -220,7 +220,9 @@ class Querier:
         start_ms, end_ms = self._bounds(sel, required=False)
         start_ns, end_ns = start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS
         request = ReadRequest(ReadOp.HELD, "", matchers_to_json(sel.conditions), start_ns, end_ns)
-        each = [self._fanout.held(msgspec.structs.replace(request, tenant=tenant)) for tenant in sel.tenants]
+        each = [
+            self._fanout.query_stored_totals(msgspec.structs.replace(request, tenant=tenant)) for tenant in sel.tenants
+        ]
         series = self.series(sel, ())
         cost = QueryCost(
             added([held_by_ingesters(read) for read, _ in each]),
@@ -284,7 +286,7 @@ class Querier:
             steps = replace(sel, start_ms=start_ms + step_ms - 1, end_ms=end_ms)
             points = self.profile_counts(steps, step_ms, PROCESS_LABELS)
             activity, reports = activity_of(points.value, step_ms), [points.sources]
-        merged = self._merged(sel, by_name=True, observe_ms=activity.step_ms)
+        merged = self._merge_stacks(sel, by_name=True, observe_ms=activity.step_ms)
         read = merged.read
         side = Side(merged.profile, merged.observations, read.rows, merged.unit, activity.process_ms, sel.is_gauge)
         return QueryResult(side, together([*reports, read.sources]), read.rows)
@@ -470,10 +472,10 @@ class Querier:
             plain = replace(sel, frames=EVERY_FRAME, choice=replace(sel.choice, call_site=()))
             profile, read = self._merge(plain, by_name=False)
             return chosen_frames(profile, sel.frames, sel.choice.call_site), read
-        merged = self._merged(sel, by_name, nodes=nodes)
+        merged = self._merge_stacks(sel, by_name, nodes=nodes)
         return scaled(merged.profile, merged.unit) if merged.weight else merged.profile, merged.read
 
-    def _merged(self, sel: Selection, by_name: bool, observe_ms: int = 0, nodes: int = 0) -> _MergedProfile:
+    def _merge_stacks(self, sel: Selection, by_name: bool, observe_ms: int = 0, nodes: int = 0) -> _MergedProfile:
         bounds = self._bounds(sel, required=True)
         symbolizer = Symbolizer.of(sel, self._names) if self._names is not None else None
         request = ReadRequest(

@@ -83,7 +83,7 @@ class PeriodReader:
         if (simpler := self._without_idle_matchers(request, read_sums)) is None:
             return ReadReply()
         if request.op is not ReadOp.POINTS:
-            reply = self._cached(simpler, read_sums)
+            reply = self._read_through_cache(simpler, read_sums)
             return read_sums(request) if reply == _TOO_LARGE else reply
         steps = steps_of(np.arange(request.start_ns, request.end_ns, NS_PER_HOUR), request.origin_ns, request.step_ns)
         step_ns = NS_PER_HOUR if steps[0] < steps[-1] else request.end_ns - request.start_ns
@@ -94,7 +94,7 @@ class PeriodReader:
             origin_ns=request.start_ns + step_ns - NS_PER_MS,
             limit=max(1, MAX_CELLS_PER_DAY * days // len(request.sums)),
         )
-        if (reply := self._cached(fixed, read_sums)) is None:
+        if (reply := self._read_through_cache(fixed, read_sums)) is None:
             return None
         return read_sums(request) if reply == _TOO_LARGE else _in_steps(reply, steps)
 
@@ -110,7 +110,7 @@ class PeriodReader:
         listing = ReadRequest(
             ReadOp.LABEL_VALUES, *scope, labels=[label], max_series=request.max_series, sums=request.sums
         )
-        releases = self._cached(listing, read_sums)
+        releases = self._read_through_cache(listing, read_sums)
         if releases is None or releases == _TOO_LARGE:
             return request
         accepted = candidates = ["", *releases.strings]
@@ -123,7 +123,7 @@ class PeriodReader:
             return msgspec.structs.replace(request, matchers=matchers_to_json(others))
         return request
 
-    def _cached(self, request: ReadRequest, read_sums: SumReader) -> ReadReply | None:
+    def _read_through_cache(self, request: ReadRequest, read_sums: SumReader) -> ReadReply | None:
         """Return the reply or ``_TOO_LARGE``, or None if the workers fail."""
         key = _key_of(request)
         if (reply := self._cache.get(request.tenant, key)) is not None:

@@ -76,7 +76,7 @@ class SumQuerier:
         hours = range(-(-request.start_ns // NS_PER_HOUR), request.end_ns // NS_PER_HOUR)
         if len(hours) < MIN_HOURS or not _is_linear(request):
             return read_profiles(request)
-        checked = self._checked(request.tenant, _days_of(hours))
+        checked = self._check_days(request.tenant, _days_of(hours))
         if (view := checked.view) is None:
             return read_profiles(request)
         exact = _exact_hours(request, hours, view)
@@ -98,7 +98,7 @@ class SumQuerier:
             results.append(read_profiles(_narrowed(request, start_ns, request.end_ns)))
         return combined(results)
 
-    def _checked(self, tenant: str, days: range) -> _CheckedDays:
+    def _check_days(self, tenant: str, days: range) -> _CheckedDays:
         """Check ``days``, unless an earlier query of the response has checked a range that includes them."""
         earlier = read_once((_CheckedDays, tenant), list[_CheckedDays])
         checked = next((known for known in earlier if days[0] in known.days and days[-1] in known.days), None)

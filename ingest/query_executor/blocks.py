@@ -29,7 +29,7 @@ from ingest.query_executor.messages import (
 )
 from ingest.query_executor.samples import OF_SAMPLES, execute_sample_read
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
-from ingest.query_executor.slices import joined
+from ingest.query_executor.slices import join_replies
 from ingest.query_executor.sums import execute_on_sums
 from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.block.reader import Block
@@ -77,7 +77,7 @@ def execute_on_blocks(request: ReadRequest, blocks: Iterable[Block], damaged: li
             counter.add(replies[-1])
         except TooManySeriesError as error:
             return ReadReply(excess=error.excess)
-    whole = joined(replies) if replies else ReadReply()
+    whole = join_replies(replies) if replies else ReadReply()
     gone = sorted(selections) if names_parts else []
     return msgspec.structs.replace(whole, gone=gone, damaged=damaged + whole.damaged)
 
@@ -90,10 +90,10 @@ def _execute_ahead(request: ReadRequest, op: ReadOp, blocks: Iterable[Block], da
         rows += sum(int(i64_column(digest.count).sum()) for digest in digested[-1].digests)
         if digested[-1].digests and rows <= _AHEAD_ROWS:
             results.append(execute_on_all_rows(msgspec.structs.replace(request, op=op), [block], []))
-    digests = joined([*digested, ReadReply(damaged=damaged)])
+    digests = join_replies([*digested, ReadReply(damaged=damaged)])
     if rows > _AHEAD_ROWS or not results or any(reply.damaged for reply in (digests, *results)):
         return digests
-    return msgspec.structs.replace(joined(results), digests=digests.digests, whole=digests.whole)
+    return msgspec.structs.replace(join_replies(results), digests=digests.digests, whole=digests.whole)
 
 
 def _execute_cached(block: Block, request: ReadRequest) -> ReadReply:

@@ -144,10 +144,10 @@ class _Reader:
                 digests = [digest for digest in self._over(self._in_range(), self._digest) if digest is not None]
                 return ReadReply(damaged=self._damaged, digests=digests, strings=sorted(self._sample_labels))
             case ReadOp.IDENTITIES if self._request.timestamps:
-                timestamps = list(self._over(self._selected(), self._timestamps))
+                timestamps = list(self._over(self._selected_parts(), self._timestamps))
                 return ReadReply(damaged=self._damaged, gone=sorted(self._gone), timestamps=timestamps)
             case ReadOp.IDENTITIES:
-                identities = list(self._over(self._selected(), self._identities))
+                identities = list(self._over(self._selected_parts(), self._identities))
                 return ReadReply(damaged=self._damaged, gone=sorted(self._gone), identities=identities)
             case ReadOp.MERGE:
                 if self._request.costs is not None:
@@ -164,7 +164,7 @@ class _Reader:
             case ReadOp.VALUES:
                 return self._values()
             case ReadOp.HELD:
-                return ReadReply(damaged=self._damaged, held=list(self._over(self._in_range(), self._held)))
+                return ReadReply(damaged=self._damaged, held=list(self._over(self._in_range(), self._describe_part)))
             case ReadOp.LABEL_NAMES if self._request.min_values:
                 counts = list(chain.from_iterable(self._over(self._in_range(), self._cardinalities)))
                 return ReadReply(damaged=self._damaged, cardinalities=counts)
@@ -188,7 +188,7 @@ class _Reader:
             except StorageError as error:
                 self._damaged.append(f"{part.part_id} {error}")
 
-    def _selected(self) -> Iterator[Part]:
+    def _selected_parts(self) -> Iterator[Part]:
         """Yield the parts that the request lists. Listed parts that no longer exist here are reported as gone."""
         for part in self._parts:
             if part.part_id in self._gone:
@@ -204,12 +204,12 @@ class _Reader:
             matching, rows = self._rows_to_read(part)
             return [read(*batch) for batch in matching.profiles(rows, names, with_totals)]
 
-        return chain.from_iterable(self._over(self._selected(), read_part))
+        return chain.from_iterable(self._over(self._selected_parts(), read_part))
 
     def _matching(self, part: Part) -> MatchingRows:
         return MatchingRows(self._request, self._matchers, part)
 
-    def _held(self, part: Part) -> PartHeldReply:
+    def _describe_part(self, part: Part) -> PartHeldReply:
         matching = self._matching(part)
         return PartHeldReply(
             part.part_id,
@@ -293,7 +293,7 @@ class _Reader:
         sampled: list[_MergedBatch] = []
 
         def read(part: RowSource, rows: Rows) -> _MergedBatch:
-            if request.estimates and (own := (classified := SampledRows(part, rows)).sampled()) is not None:
+            if request.estimates and (own := (classified := SampledRows(part, rows)).profiler_rows()) is not None:
                 sampled.append(merge(unfiltered, part, own))
                 if not len(rows := classified.of_other_profilers()):
                     return _MergedBatch(None)
@@ -318,7 +318,7 @@ class _Reader:
         costs = list(chain.from_iterable(self._over_profiles(read, (), with_totals=False)))
         return ReadReply(sum(table.rows for table in costs), sorted(self._gone), self._damaged, costs=costs)
 
-    def _timed(self, weighting: TimeWeighting, part: RowSource, rows: Rows) -> TimedRows:
+    def _timed_rows(self, weighting: TimeWeighting, part: RowSource, rows: Rows) -> TimedRows:
         """Return the rows to read, with their time weights. Rows that cover no part of the range are omitted.
 
         The result may include rows that do not match the selector.
@@ -335,7 +335,7 @@ class _Reader:
     def _merge_weighted(
         self, weighting: TimeWeighting, request: ReadRequest, part: RowSource, rows: Rows
     ) -> _MergedBatch:
-        timed = self._timed(weighting, part, rows)
+        timed = self._timed_rows(weighting, part, rows)
         if (band := request.choice.band) is not None:
             timed = timed.take(np.flatnonzero(self._matches(part, timed.rows) & self._is_in_range(timed.rows)))
             timed = timed.take(_in_band(part, timed.rows, band))
@@ -370,7 +370,7 @@ class _Reader:
                 terms.append(classified.terms(request))
                 rows = classified.without_surplus()
             if self._weighting is not None:
-                timed = self._timed(self._weighting, part, rows)
+                timed = self._timed_rows(self._weighting, part, rows)
                 rows, matches = timed.rows, self._matches(part, timed.rows)
                 total = part.row_totals(rows.row_index, request.choice) if request.choice.picks_samples else rows.total
                 integrals.add(part, timed, total * matches)
@@ -392,11 +392,11 @@ class _Reader:
 
         def read(part: Part) -> list[GroupSums]:
             matching, rows = self._rows_to_read(part)
-            return list(map(self._counted, matching.sums(rows, request.labels, step_of)))
+            return list(map(self._check_series_limit, matching.sums(rows, request.labels, step_of)))
 
-        return chain.from_iterable(self._over(self._selected(), read))
+        return chain.from_iterable(self._over(self._selected_parts(), read))
 
-    def _counted(self, sums: Sums) -> Sums:
+    def _check_series_limit(self, sums: Sums) -> Sums:
         """Return ``sums``. Raises TooManySeriesError if its groups take the result past the limit."""
         self._groups.update(sums.groups)
         check_series(self._request, self._groups)
@@ -421,9 +421,12 @@ class _Reader:
 
         def read(part: Part) -> list[tuple[Totals, int]]:
             matching, rows = self._rows_to_read(part)
-            return [(self._counted(table), count) for table, count in matching.leaf_sums(rows, request.labels, step_of)]
+            return [
+                (self._check_series_limit(table), count)
+                for table, count in matching.leaf_sums(rows, request.labels, step_of)
+            ]
 
-        sums = list(chain.from_iterable(self._over(self._selected(), read)))
+        sums = list(chain.from_iterable(self._over(self._selected_parts(), read)))
         return self._totals_reply(sum(count for _, count in sums), [table for table, _ in sums])
 
     def _totals_reply(self, counted: int, tables: Sequence[Totals]) -> ReadReply:
@@ -456,7 +459,7 @@ class _Reader:
 
 
 class _AllRowsReader(_Reader):
-    def _selected(self) -> Iterator[Part]:
+    def _selected_parts(self) -> Iterator[Part]:
         for part in self._parts:
             self._whole.append(part.part_id)
             yield part

@@ -78,6 +78,6 @@ def cardinalities(part: Part, series: I64, min_values: int) -> list[LabelCardina
         check_wanted()
         examined = label_set[bounds[number] : bounds[number + 1]][: _EXAMINED_FACTOR * min_values]
         for name in label_sets.label_names(examined):
-            if (values := len(label_sets.column(name, examined).used())) >= min_values:
+            if (values := len(label_sets.column(name, examined).distinct_codes())) >= min_values:
                 counts.append(LabelCardinality(label_value(services[number], LABEL_SERVICE_NAME), name, values))
     return counts

@@ -9,7 +9,7 @@ import msgspec
 from ingest.query_executor.blocks import execute_on_blocks
 from ingest.query_executor.executor import execute_read, execute_read_ahead
 from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest, parts_version
-from ingest.query_executor.slices import joined
+from ingest.query_executor.slices import join_replies
 from ingest.storage.block.reader import Block
 from ingest.storage.parts.part import Part
 
@@ -27,4 +27,4 @@ def _read_costs(request: ReadRequest, parts: Sequence[Part]) -> ReadReply:
     of_blocks = [selection for selection in request.parts if selection.part_id in blocks]
     of_heads = [selection for selection in request.parts if selection.part_id not in blocks]
     from_blocks = execute_on_blocks(msgspec.structs.replace(request, parts=of_blocks), blocks.values(), [])
-    return joined([from_blocks, execute_read(msgspec.structs.replace(request, parts=of_heads), parts)])
+    return join_replies([from_blocks, execute_read(msgspec.structs.replace(request, parts=of_heads), parts)])

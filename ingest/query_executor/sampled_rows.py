@@ -61,7 +61,7 @@ class SampledRows:
     def without_surplus(self) -> Rows:
         return self._without(self._is_surplus)
 
-    def sampled(self) -> Rows | None:
+    def profiler_rows(self) -> Rows | None:
         """Return the Python profiler's rows, if there are any. A surplus does not count as a profile."""
         if not self._is_sampled.any():
             return None
@@ -69,8 +69,8 @@ class SampledRows:
         return rows if self._is_sampled.all() else rows.take(np.flatnonzero(self._is_sampled))
 
     def terms(self, request: ReadRequest) -> Totals | None:
-        """Sum :meth:`sampled` by the groups and steps of a timeline. The table has each :class:`Term` as a leaf."""
-        if (rows := self.sampled()) is None:
+        """Sum :meth:`profiler_rows` by the groups and steps of a timeline. Each :class:`Term` is one leaf."""
+        if (rows := self.profiler_rows()) is None:
             return None
         symbols = self._part.symbols()
         kinds, selected = NodeKinds.of(symbols), selected_nodes(symbols, request.choice)

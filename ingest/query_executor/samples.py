@@ -114,7 +114,7 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
             "the query selects native histograms, which require every process to run version 0.7.0 or later"
         )
     is_small = sum(kind.weight for kind in kinds) <= MAX_SAMPLES
-    samples = [_encoded(kind, request.takes_packed) for kind in kinds] if is_small else []
+    samples = [_encode_sample_reply(kind, request.takes_packed) for kind in kinds] if is_small else []
     whole = [part.part_id for part in read]
     return ReadReply(rows=sum(map(len, kinds)), damaged=damaged, samples=samples, whole=whole)
 
@@ -177,7 +177,7 @@ def _range_ms(request: ReadRequest) -> tuple[int, int]:
     return -(-request.start_ns // NS_PER_MS), (request.end_ns - 1) // NS_PER_MS
 
 
-def _encoded(samples: Samples[Any], is_packed: bool) -> SamplesReply:
+def _encode_sample_reply(samples: Samples[Any], is_packed: bool) -> SamplesReply:
     """Encode samples for a reply."""
     series, counts = list(samples.series), i64_bytes(samples.counts)
     times = _ZSTD.compress(samples.times_ms, asbytes=True) if is_packed else i64_bytes(samples.times_ms)
@@ -187,7 +187,7 @@ def _encoded(samples: Samples[Any], is_packed: bool) -> SamplesReply:
     return SamplesReply(series, counts, times, b"", is_packed, (_ZSTD.compress(written, asbytes=True), len(written)))
 
 
-def decoded(reply: SamplesReply) -> Samples[Any]:
+def decode_sample_reply(reply: SamplesReply) -> Samples[Any]:
     """Decode the samples of a reply."""
     offsets = np.concatenate(([0], np.cumsum(i64_column(reply.count))))
     times = _ZSTD.decompress(reply.time_ms, 8 * int(offsets[-1])) if reply.is_packed else reply.time_ms

@@ -46,7 +46,7 @@ _CONCATENATED = (
 )  # fmt: skip
 
 
-def sliced(request: ReadRequest) -> list[ReadRequest]:
+def split_request(request: ReadRequest) -> list[ReadRequest]:
     """Split ``request`` into one or more requests, each for a consecutive subset of its blocks."""
     if request.sums:
         starts = range(0, len(request.sums), SLICE_SUMS)
@@ -64,7 +64,7 @@ def sliced(request: ReadRequest) -> list[ReadRequest]:
     return slices
 
 
-def joined(replies: Sequence[ReadReply]) -> ReadReply:
+def join_replies(replies: Sequence[ReadReply]) -> ReadReply:
     """Merge the replies to all slices. Apart from ordering, the result is the same as for the unsliced request."""
     if len(replies) == 1:
         return replies[0]
@@ -115,7 +115,7 @@ def _value_range(replies: Sequence[ReadReply]) -> tuple[int, int] | None:
 
 def _joined_sampled(replies: Sequence[ReadReply]) -> list[ReadReply]:
     sampled = _all(reply.sampled for reply in replies)
-    return [joined(sampled)] if sampled else []
+    return [join_replies(sampled)] if sampled else []
 
 
 def _is_filtered(replies: Sequence[ReadReply]) -> bool:

@@ -12,7 +12,7 @@ from ingest.query_executor.executor import execute_on_all_rows
 from ingest.query_executor.listings import Listing
 from ingest.query_executor.messages import Excess, ReadOp, ReadReply, ReadRequest
 from ingest.query_executor.series_limit import TooManySeriesError
-from ingest.query_executor.slices import joined
+from ingest.query_executor.slices import join_replies
 from ingest.query_executor.time_weights import IntegralTimeline, TimedRows
 from ingest.storage.block.reader import Block
 from ingest.storage.files.errors import StorageError
@@ -49,7 +49,7 @@ def _execute(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) 
             damaged.append(f"{block.part_id} {error}")
         except TooManySeriesError as error:
             return ReadReply(excess=error.excess)
-    return joined([*replies, ReadReply(damaged=damaged)])
+    return join_replies([*replies, ReadReply(damaged=damaged)])
 
 
 def _matchers(request: ReadRequest, op: str) -> tuple[Matcher, ...]:

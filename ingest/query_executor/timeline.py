@@ -176,13 +176,13 @@ def _joined(first: Observations, second: Observations) -> Observations:
 def add_points(request: ReadRequest, part: RowSource, rows: Rows, timeline: Timeline) -> int:
     """Add each row's total to its step, and return the number of rows counted."""
     counted = 0
-    for seen in _observed(request, part, rows, ExemplarKind.INDIVIDUAL, timeline):
+    for seen in _observation_batches(request, part, rows, ExemplarKind.INDIVIDUAL, timeline):
         timeline.add(seen)
         counted += int(seen.count.sum())
         if request.exemplars is ExemplarKind.INDIVIDUAL:
             timeline.suggest(part.series, seen)
     if request.exemplars is ExemplarKind.SPAN:
-        for seen in _observed(request, part, rows, ExemplarKind.SPAN, timeline):
+        for seen in _observation_batches(request, part, rows, ExemplarKind.SPAN, timeline):
             timeline.suggest(part.series, seen)
     return counted
 
@@ -190,7 +190,7 @@ def add_points(request: ReadRequest, part: RowSource, rows: Rows, timeline: Time
 def add_to_heatmap(request: ReadRequest, part: RowSource, rows: Rows, timeline: Timeline) -> int:
     """Count each row, or each of its spans, in its step and value bucket. Return the number of rows."""
     floors = np.array(request.floors, np.int64)
-    for seen in _observed(request, part, rows, request.counted, timeline):
+    for seen in _observation_batches(request, part, rows, request.counted, timeline):
         # Rows that arrived after the bounds were computed may be out of range: clamp them to the outer buckets.
         bucket = np.searchsorted(floors, seen.value, side="right") - 1
         cell = seen.cell * HEATMAP_BUCKETS + np.clip(bucket, 0, HEATMAP_BUCKETS - 1)
@@ -205,14 +205,14 @@ def values_of(request: ReadRequest, part: RowSource, rows: Rows) -> tuple[int, i
     """Return the smallest and the largest value in a heatmap of these rows, or None if it would have no values."""
     nowhere = Timeline(())
     low, high = [], []
-    for seen in _observed(request, part, rows, request.counted, nowhere):
+    for seen in _observation_batches(request, part, rows, request.counted, nowhere):
         if len(seen.value):
             low.append(int(seen.value.min()))
             high.append(int(seen.value.max()))
     return (min(low), max(high)) if low else None
 
 
-def _observed(
+def _observation_batches(
     request: ReadRequest, part: RowSource, rows: Rows, kind: ExemplarKind, timeline: Timeline
 ) -> Iterator[Observations]:
     """Yield batches of observations, with one entry per row or span that has a value."""

@@ -69,13 +69,13 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
         if isinstance(event, yaml.AliasEvent):
             node = super().compose_node(parent, index)
             if event.anchor not in self._sizes:
-                raise _exceeded(event, "an alias refers to a value that contains it")
+                raise _limit_error(event, "an alias refers to a value that contains it")
             self._count(event, *self._sizes[event.anchor])
             return node
         if event.tag and not self.allows_tags:
-            raise _exceeded(event, "YAML tags are not supported; write plain values")
+            raise _limit_error(event, "YAML tags are not supported; write plain values")
         if self._depth > self.max_depth:
-            raise _exceeded(event, self._too_deep)
+            raise _limit_error(event, self._too_deep)
         # YAML allows an anchor to be defined again, but PyYAML does not.
         if self._sizes.pop(event.anchor, None):
             del self.anchors[event.anchor]
@@ -92,10 +92,10 @@ class BoundedComposer(Composer, CParser, BaseResolver):  # type: ignore[misc]
         self._nodes += nodes
         self._chars += chars
         if self._nodes > self._max_nodes:
-            raise _exceeded(event, f"more than {self._max_nodes} keys and values, counting each use of an alias")
+            raise _limit_error(event, f"more than {self._max_nodes} keys and values, counting each use of an alias")
         if self._chars > MAX_CHARS:
-            raise _exceeded(event, f"more than {MAX_CHARS} characters, counting each use of an alias")
+            raise _limit_error(event, f"more than {MAX_CHARS} characters, counting each use of an alias")
 
 
-def _exceeded(event: yaml.Event, what: str) -> YamlLimitError:
+def _limit_error(event: yaml.Event, what: str) -> YamlLimitError:
     return YamlLimitError(f"line {event.start_mark.line + 1}: {what}")

@@ -71,18 +71,18 @@ def _name(key: yaml.Node) -> object:
 def load(text: str) -> Any:
     """Return the value of a document; None if it is empty. Raises InvalidYamlError."""
     node = compose(text)
-    with _explained(text):
+    with _translate_errors(text):
         return None if node is None else SafeConstructor().construct_document(node)
 
 
 def compose(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
     """Return a document as nodes, which have line numbers; None if it is empty. Raises InvalidYamlError."""
-    with _explained(text):
+    with _translate_errors(text):
         return _RuleComposer(text, max_nodes).get_single_node()
 
 
 @contextmanager
-def _explained(text: str) -> Iterator[None]:
+def _translate_errors(text: str) -> Iterator[None]:
     try:
         yield
     except YamlLimitError as error:

@@ -116,8 +116,8 @@ def time_row(line: _Document, duration_ns: float, has_baseline: bool = False) ->
             is_large = max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= _MIN_CALLEE_FRACTION * duration_ns
             if is_large or neighbor.get("failure_rate"):  # calls that fail at once take no time, but matter
                 name = neighbor.get("title", neighbor["name"])
-                details.append(f"{_compared(neighbor, has_baseline)} {prefix}{name}{_usage(neighbor)}")
-    return RowText(_compared(line, has_baseline), _place(line), ", ".join(parts), line["text"], details)
+                details.append(f"{_format_comparison(neighbor, has_baseline)} {prefix}{name}{_usage(neighbor)}")
+    return RowText(_format_comparison(line, has_baseline), _place(line), ", ".join(parts), line["text"], details)
 
 
 def _library_call(line: _Document) -> list[str]:
@@ -232,7 +232,7 @@ def call_figures(calls: _Document, baseline: _Document | None) -> str:
     )
 
 
-def _compared(times: _Document, has_baseline: bool) -> str:
+def _format_comparison(times: _Document, has_baseline: bool) -> str:
     now, before = ("~" * times.get(mark, False) + _duration(times[field]) for mark, field in _MARKS.items())
     return f"{now} (was {before})" if has_baseline else now
 

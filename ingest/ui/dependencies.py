@@ -20,7 +20,7 @@ from ingest.insights.service_stats.destinations import is_address
 from ingest.insights.service_stats.outcomes import outcomes_document
 from ingest.insights.service_stats.reader import including
 from ingest.insights.service_stats.services import MIN_PERIOD_MS, read_services
-from ingest.profiles.outcomes import StatusClass, explained
+from ingest.profiles.outcomes import StatusClass, explain_reason
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
 from ingest.time_units import MS_PER_SECOND
@@ -113,7 +113,7 @@ def _server_row(server: dict[str, Any]) -> dict[str, Any]:
         "failed": shown_share(server["failed"], server["count"]),
         "is_failing": server["failed"] >= 0.01 * server["count"],
         "errors": [
-            f"{shown_number(error['count'])} \N{MULTIPLICATION SIGN} {explained(error['status'])}"
+            f"{shown_number(error['count'])} \N{MULTIPLICATION SIGN} {explain_reason(error['status'])}"
             for error in errors[:_MAX_ERRORS]
         ],
     }

@@ -125,7 +125,7 @@ def _read_endpoint(scope: ServiceScope, handler: Handler) -> EndpointContext:
     context: EndpointContext = {"handler": handler}
     sel = narrowed(scope.now, *handler.exact_matchers)
     all_releases = narrowed(scope.whole, *handler.exact_matchers)
-    measures = scope.service.types.measured(ENDPOINT_MEASURES)
+    measures = scope.service.types.available_measures(ENDPOINT_MEASURES)
     timeline, context["running"] = page.reader.querier.both(
         lambda: CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), measures),
         lambda: running_panel(scope, handler),

@@ -169,7 +169,7 @@ def release_verdict(scope: ServiceScope, may_compare: bool) -> ReleaseVerdict | 
     # A baseline before the range ended within its last hour.
     earlier_ms = None if scope.has_baseline_in_range else before.end_ms + 1 - MS_PER_HOUR
     first_seen_ms = next((at_ms for at_ms, name in scope.service.deployments if name == scope.release), earlier_ms)
-    read = get_verdicts().current if may_compare and "baseline" not in page.given else get_verdicts().stored
+    read = get_verdicts().current if may_compare and "baseline" not in page.given else get_verdicts().stored_verdict
     return read(before, scope.now, first_seen_ms)
 
 

@@ -2,7 +2,7 @@
 
 The placeholders are ``@URL@``, ``@USER@`` (any name works), ``@TOKEN@`` and ``@TENANT@``. Lines with ``@USER@`` or
 ``@TOKEN@`` are for servers that require a token. Lines with ``@TENANT@`` are for multi-tenant servers without tokens.
-:func:`filled` removes the lines that a server does not need.
+:func:`fill_snippet` removes the lines that a server does not need.
 """
 
 from __future__ import annotations
@@ -205,7 +205,7 @@ AGENT_COMMAND = """claude mcp add \\
 """
 
 
-def filled(code: str, url: str, *, needs_token: bool, needs_tenant: bool) -> str:
+def fill_snippet(code: str, url: str, *, needs_token: bool, needs_tenant: bool) -> str:
     """Fill in a snippet's URL, and remove the lines that this server does not need.
 
     The token and the tenant are filled in later by the page.

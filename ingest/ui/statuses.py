@@ -7,7 +7,7 @@ from typing import Final
 from ingest.insights.calls.arrays import F64
 from ingest.insights.service_stats.outcomes import read_outcome_steps
 from ingest.profiles.call_types import CALL_OUTCOMES
-from ingest.profiles.outcomes import CallOutcome, StatusClass, explained
+from ingest.profiles.outcomes import CallOutcome, StatusClass, explain_reason
 from ingest.querier.types import Selection
 from ingest.ui.charts import TimeChartContext
 from ingest.ui.figures import shown_number
@@ -36,7 +36,7 @@ def status_charts(scope: ServiceScope, sel: Selection) -> list[TimeChartContext]
         for name, row in rows.items()
     }
     totals = [
-        (f"{_name(outcome)} {explained(outcome.reason)}".rstrip(), shown_number(int(row.sum())))
+        (f"{_name(outcome)} {explain_reason(outcome.reason)}".rstrip(), shown_number(int(row.sum())))
         for outcome, row in outcomes[:_MAX_TOTALS]
     ]
     return [{**charts.chart("Statuses", shares, "share"), "totals": totals}]

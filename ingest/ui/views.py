@@ -24,7 +24,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.promql.evaluate import function_names
 from ingest.ui.files import file_context
 from ingest.ui.service_frame import FLAME_GRAPH, frame_context
-from ingest.ui.snippets import AGENT_COMMAND, SNIPPETS, filled
+from ingest.ui.snippets import AGENT_COMMAND, SNIPPETS, fill_snippet
 
 #: The sides of a diff: their names in the API, their letters, and their roles.
 _SIDES = (("left", "A", "baseline"), ("right", "B", "comparison"))
@@ -88,7 +88,7 @@ def start(request: HttpRequest) -> HttpResponse:
     needs_tenant = settings.INGEST.multitenancy_enabled and not needs_token
 
     def fill(code: str) -> str:
-        return filled(code, origin(request), needs_token=needs_token, needs_tenant=needs_tenant)
+        return fill_snippet(code, origin(request), needs_token=needs_token, needs_tenant=needs_tenant)
 
     context = {
         "nav": "start",
@@ -115,9 +115,9 @@ def status(request: HttpRequest) -> HttpResponse:
     that format.
     """
     accept = request.META.get("HTTP_ACCEPT", "")
-    if preferred(accept, "application/json"):
+    if prefers_content_type(accept, "application/json"):
         response = json_response(status_document())
-    elif preferred(accept, "text/plain"):
+    elif prefers_content_type(accept, "text/plain"):
         response = HttpResponse(status_text(status_document()), content_type="text/plain; charset=utf-8")
     else:
         response = render(request, "ingest/status.html", {"nav": "status"})
@@ -135,7 +135,7 @@ def ring(request: HttpRequest) -> HttpResponse:
     """
     if request.method == "POST":
         return _forget(request)
-    if not preferred(request.META.get("HTTP_ACCEPT", ""), "application/json"):
+    if not prefers_content_type(request.META.get("HTTP_ACCEPT", ""), "application/json"):
         user: Any = request.user
         response = render(
             request, "ingest/ring.html", {"nav": "ring", "may_act": user.is_authenticated and user.is_staff}
@@ -163,7 +163,7 @@ def _forget(request: HttpRequest) -> HttpResponse:
     return HttpResponseRedirect(request.path) if rejection is None else rejection_response(rejection)
 
 
-def preferred(accept: str, kind: str) -> bool:
+def prefers_content_type(accept: str, kind: str) -> bool:
     """Return whether the Accept header lists the content type ``kind`` before HTML, or lists that type but not HTML."""
     kinds = [part.partition(";")[0].strip().lower() for part in accept.split(",")]
     kind_at = kinds.index(kind) if kind in kinds else len(kinds)

@@ -88,7 +88,7 @@ def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> DataVersion | 
         return None
     stored: set[Stored] = set()
     written = processes.get_write_times().since(
-        tenant, mark, meanwhile=lambda: stored.update(OrmMetrics().stored(tenant, start_ms, end_ms))
+        tenant, mark, meanwhile=lambda: stored.update(OrmMetrics().blocks_and_deletions(tenant, start_ms, end_ms))
     )
     return DataVersion(revision, frozenset(stored), *written)
 

@@ -163,7 +163,7 @@ def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, block
     connection.execute(views.SERIES)
     connection.execute(views.SAMPLES)
     for name in views.FILTERED_VIEWS:
-        connection.execute(f"CREATE VIEW {name} AS FROM all_{name} WHERE {_chosen(wanted)}")
+        connection.execute(f"CREATE VIEW {name} AS FROM all_{name} WHERE {_filter_condition(wanted)}")
     connection.execute(views.GAUGES)
     connection.execute(views.STACKS)
     connection.execute(views.CPU_SAMPLES)
@@ -216,7 +216,7 @@ def _in_range(wanted: ArchiveFilter) -> str:
     return since if wanted.until_ns is None else f"{since} AND time_ns < {wanted.until_ns}"
 
 
-def _chosen(wanted: ArchiveFilter) -> str:
+def _filter_condition(wanted: ArchiveFilter) -> str:
     """Return the SQL condition for the service and profile type."""
     conditions = ["true"]
     if wanted.service is not None:
@@ -228,8 +228,8 @@ def _chosen(wanted: ArchiveFilter) -> str:
 
 def _chosen_with_surplus(wanted: ArchiveFilter) -> str:
     if wanted.profile_type not in ("cpu", views.CPU_TIME):
-        return _chosen(wanted)
-    return f"({_chosen(wanted)}) OR ({_chosen(replace(wanted, profile_type=views.CPU_SURPLUS))})"
+        return _filter_condition(wanted)
+    return f"({_filter_condition(wanted)}) OR ({_filter_condition(replace(wanted, profile_type=views.CPU_SURPLUS))})"
 
 
 def _quoted(value: str) -> str:

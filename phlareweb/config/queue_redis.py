@@ -20,7 +20,7 @@ def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str
     If several names have the same URL, only the alphabetically first name is used, so that the ring shows which
     ingesters share a server.
     """
-    listed = _listed(env)
+    listed = _valid_entries(env)
     names = {main_url: MAIN_REDIS}
     for name, url in sorted(listed.items()):
         names.setdefault(url, name)
@@ -32,7 +32,7 @@ def queue_redis(env: Environment, main_url: str, zone: str) -> tuple[Mapping[str
     return {name: url for url, name in names.items() if name != MAIN_REDIS}, own
 
 
-def _listed(env: Environment) -> dict[str, str]:
+def _valid_entries(env: Environment) -> dict[str, str]:
     """Return the valid entries of the list of Redis servers.
 
     An invalid entry is reported by its position instead of its text, because the text may contain a password.

@@ -53,8 +53,8 @@ class BodyBuffer:
             with self._lock:
                 stalled = next((other for other in self._sizes if other.is_waiting), None)
             if stalled is None:
-                raise _overloaded()
-            stalled.abort(_overloaded())
+                raise _overload_error()
+            stalled.abort(_overload_error())
             self.release(stalled)
 
     def release(self, body: RequestBody) -> None:
@@ -143,7 +143,7 @@ class RequestBody:
             except StopAsyncIteration:
                 # Granian ends every body with an empty chunk, and reports a broken connection as a second empty chunk.
                 if self._length is not None or (empty_chunks > 1 and self._empty_chunk_is_error):
-                    raise _truncated() from None
+                    raise _truncation_error() from None
                 self.is_complete = True
                 return
             empty_chunks += not chunk
@@ -181,9 +181,9 @@ class RequestBody:
                 future.cancel()
             chunk: bytes = await future
         except asyncio.CancelledError:
-            raise self._error or _truncated() from None
+            raise self._error or _truncation_error() from None
         except RuntimeError:  # Granian's error for a connection that was closed or reset
-            raise _truncated() from None
+            raise _truncation_error() from None
         finally:
             self._future = None
         return chunk
@@ -213,9 +213,9 @@ class RequestBody:
         self._buffer = self._receiver.disk
 
 
-def _overloaded() -> BodyError:
+def _overload_error() -> BodyError:
     return BodyError(HTTPStatus.SERVICE_UNAVAILABLE, "Too many request bodies are in progress. Try again later.")
 
 
-def _truncated() -> BodyError:
+def _truncation_error() -> BodyError:
     return BodyError(HTTPStatus.BAD_REQUEST, "The connection ended before the request body was complete.")

@@ -45,7 +45,7 @@ class DatabaseWrapper(base.DatabaseWrapper):
 
     def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
         """Return an idle connection from the pool, or open a new connection."""
-        pool = self._shared()
+        pool = self._get_pool()
         if pool is None:
             return self._connect(conn_params)
         try:
@@ -92,14 +92,14 @@ class DatabaseWrapper(base.DatabaseWrapper):
             raise
 
     def _close(self) -> None:
-        pool, connection = self._shared(), self.connection
+        pool, connection = self._get_pool(), self.connection
         if pool is None or connection is None:
             super()._close()
         else:
             is_idle = not connection.closed and connection.info.transaction_status is TransactionStatus.IDLE
             pool.give(connection, is_idle and connection.autocommit and not self.errors_occurred)
 
-    def _shared(self) -> ConnectionPool | None:
+    def _get_pool(self) -> ConnectionPool | None:
         """Return this database's connection pool, or None if pooling is disabled."""
         most = self.settings_dict.get("MAX_CONNECTIONS")
         if self.alias == NO_DB_ALIAS or not most:

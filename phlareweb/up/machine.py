@@ -203,7 +203,7 @@ class Supervision:
         done: list[Instruction] = []
         match event:
             case Exited(name, code):
-                done.extend(self._exited(self._processes[name], code, now))
+                done.extend(self._on_exit(self._processes[name], code, now))
             case BecameReady(name) if self._processes[name].state is ProcessState.STARTING:
                 self._processes[name].move(ProcessState.READY)
                 self._processes[name].was_ready = True
@@ -232,7 +232,7 @@ class Supervision:
         """Return the processes in ``state``."""
         return [name for name, process in self._processes.items() if process.state is state]
 
-    def _exited(self, process: _Process, code: int, now: float) -> Iterator[Instruction]:
+    def _on_exit(self, process: _Process, code: int, now: float) -> Iterator[Instruction]:
         rules = process.rules
         if self.is_stopping:
             process.move(ProcessState.STOPPED)

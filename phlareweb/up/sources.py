@@ -16,7 +16,7 @@ class SourceWatch:
         self._folders = list(folders)
         self._seen = dict(self._files())
 
-    def changed(self) -> list[Path]:
+    def poll_changes(self) -> list[Path]:
         """Return the files that were changed, added or removed since the last call."""
         found = dict(self._files())
         changed = sorted(path for path, _ in found.items() ^ self._seen.items())

@@ -84,7 +84,7 @@ class Supervisor:
 
     def _reload_changed_sources(self) -> None:
         """Restart the processes after a source change, unless a changed file has a syntax error."""
-        changed = self._sources.changed() if self._sources else []
+        changed = self._sources.poll_changes() if self._sources else []
         if not changed:
             return
         self._changed = list(dict.fromkeys([*self._changed, *changed]))

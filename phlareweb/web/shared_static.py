@@ -46,7 +46,7 @@ class SharedStatic:
             return
         pipeline = self._client.pipeline(transaction=True)
         for name in names:
-            packed = _packed(folder / name)
+            packed = _gzipped_content(folder / name)
             pipeline.set(static_file_key(name), signature_of(name, packed) + packed, ex=2 * RENEW_SECONDS)
         pipeline.set(static_version_key(version), "", ex=RENEW_SECONDS)
         pipeline.execute()
@@ -79,7 +79,7 @@ def connect() -> SharedStatic:
     return SharedStatic(redis_client(settings.REDIS_URL, seconds, seconds, **settings.REDIS_SOCKET_OPTIONS))
 
 
-def _packed(file: Path) -> bytes:
+def _gzipped_content(file: Path) -> bytes:
     """Return a file's gzipped content, using the precompressed copy if there is one."""
     beside = file.with_name(f"{file.name}.gz")
     return beside.read_bytes() if beside.exists() else gzip.compress(file.read_bytes(), compresslevel=1)

@@ -101,7 +101,7 @@ def read_extent(snapshot: Snapshot, now_ms: int, silent: Collection[str] = (), r
         return Coverage.NONE
     absent = roster.absent(snapshot.ring)
     unavailable += absent
-    if not roster.required(rules.replication).keys().isdisjoint(unavailable):
+    if not roster.required_members(rules.replication).keys().isdisjoint(unavailable):
         return Coverage.SOME
     zones = rules.failure_domains({member.id: member.zone for member in members} | absent)
     return Coverage.ALL if nothing_is_lost(unavailable, zones, rules.replication_factor) else Coverage.SOME

@@ -159,7 +159,7 @@ def start(plan: InstancePlan, view: View, file_tokens: tuple[int, ...], clock_ms
     if base.state is InstanceState.ACTIVE and base.tokens:
         tokens = base.tokens
         if found is not None and found.state is InstanceState.LEAVING:
-            tokens = _resized(plan, tokens, view.ring, rng)
+            tokens = _resize_tokens(plan, tokens, view.ring, rng)
         entry = replace(base, tokens=tokens)
         revision = view.revision if tokens != base.tokens else None
         membership = Membership(plan, entry)
@@ -319,7 +319,7 @@ def _join(membership: Membership, found: Instance, view: View, clock_ms: int, rn
     plan = membership.plan
     taken = view.ring.taken_tokens(besides=plan.id)
     held = attributed_tokens(view.ring, plan.id) or tuple(t for t in membership.spare_tokens if t not in taken)
-    tokens = _filled(plan, held, taken, rng)
+    tokens = _fill_tokens(plan, held, taken, rng)
     return _publish_tokens(membership, found, tokens, InstanceState.JOINING, view, clock_ms)
 
 
@@ -332,7 +332,7 @@ def _end_observation(membership: Membership, found: Instance, view: View, clock_
     owned = attributed_tokens(view.ring, plan.id)
     if owned and len(owned) == len(found.tokens):
         return _publish_tokens(membership, found, owned, InstanceState.ACTIVE, view, clock_ms)
-    tokens = _filled(plan, owned, view.ring.taken_tokens(besides=plan.id), rng)
+    tokens = _fill_tokens(plan, owned, view.ring.taken_tokens(besides=plan.id), rng)
     return _publish_tokens(membership, found, tokens, InstanceState.JOINING, view, clock_ms)
 
 
@@ -359,7 +359,7 @@ def _publish_tokens(
     return Step(after, instructions)
 
 
-def _filled(plan: InstancePlan, held: tuple[int, ...], taken: set[int], rng: random.Random) -> tuple[int, ...]:
+def _fill_tokens(plan: InstancePlan, held: tuple[int, ...], taken: set[int], rng: random.Random) -> tuple[int, ...]:
     """Return the tokens in ``held``, plus as many new tokens as are needed to reach the configured number."""
     missing = plan.tokens_per_instance - len(held)
     if missing <= 0:
@@ -367,10 +367,10 @@ def _filled(plan: InstancePlan, held: tuple[int, ...], taken: set[int], rng: ran
     return tuple(sorted((*held, *plan.token_source(plan.id, missing, taken | set(held), rng))))
 
 
-def _resized(plan: InstancePlan, held: tuple[int, ...], ring: RingDesc, rng: random.Random) -> tuple[int, ...]:
+def _resize_tokens(plan: InstancePlan, held: tuple[int, ...], ring: RingDesc, rng: random.Random) -> tuple[int, ...]:
     """Return ``held`` resized to the configured number of tokens. Missing tokens are generated, and surplus tokens are
     dropped at random.
     """
     if len(held) > plan.tokens_per_instance:
         return tuple(sorted(rng.sample(held, plan.tokens_per_instance)))
-    return _filled(plan, held, ring.taken_tokens(besides=plan.id), rng)
+    return _fill_tokens(plan, held, ring.taken_tokens(besides=plan.id), rng)

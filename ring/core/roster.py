@@ -1,7 +1,7 @@
 """The roster: which ingesters have accepted writes, and which of them a read quorum cannot do without.
 
 **Invariant.** Every acknowledged write that still exists is in the bucket, or on a write quorum of the roster's
-members, or on a member that :meth:`Roster.required` returns.
+members, or on a member that :meth:`Roster.required_members` returns.
 
 A read that reaches a read quorum and all required members, and then lists the bucket, is therefore complete. The
 invariant is about arrival, not about timestamps, so it also covers out-of-order data.
@@ -76,7 +76,7 @@ class Roster:
 
     # --------------------------------------------------------------------------------------------------- reading
 
-    def required(self, expected: Replication) -> dict[str, str]:
+    def required_members(self, expected: Replication) -> dict[str, str]:
         """Return the members that may have the only copy of a write, each with the cause.
 
         ``expected`` is the replication from which the reader derives its quorum.
@@ -89,7 +89,7 @@ class Roster:
                 causes[name] = "earlier pushes may have used fewer replicas or zones"
         return causes
 
-    def displaced(self, expected: Replication) -> set[str]:
+    def displaced_members(self, expected: Replication) -> set[str]:
         """Return the members that may have data of tenants whose shuffle shard no longer includes them."""
         return {
             name

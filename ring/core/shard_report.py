@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from ring.core.findings import are, count
 from ring.core.hashring import Snapshot
 from ring.core.shuffle import instances_a_zone
-from ring.core.tenant_shards import lifted, write_shard
+from ring.core.tenant_shards import effective_shard_size, write_shard
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ def shard_report(snapshot: Snapshot, tenant: str, configured_size: int) -> Shard
 
     The shard is computed in the same way as in the distributors.
     """
-    size = lifted(configured_size, snapshot.rules.replication_factor)
+    size = effective_shard_size(configured_size, snapshot.rules.replication_factor)
     members = tuple([instance.id for instance in write_shard(snapshot, tenant, configured_size).instances])
     read_only = tuple([instance.id for instance in snapshot.instances if instance.read_only])
     reasons = _reasons(snapshot, configured_size, size, len(members)) if len(snapshot) else ["The ring is empty."]

@@ -12,14 +12,14 @@ from ring.core.desc import Instance
 from ring.core.hashring import Snapshot
 
 
-def lifted(size: int, replication_factor: int) -> int:
+def effective_shard_size(size: int, replication_factor: int) -> int:
     """Return the effective shard size: at least the replication factor, so that the shard can hold every replica."""
     return max(size, replication_factor) if size > 0 else 0
 
 
 def write_shard(snapshot: Snapshot, tenant: str, size: int) -> Snapshot:
     """Return the sub-ring that receives a tenant's writes. It never contains read-only instances."""
-    return snapshot.shuffle_shard(tenant, lifted(size, snapshot.rules.replication_factor))
+    return snapshot.shuffle_shard(tenant, effective_shard_size(size, snapshot.rules.replication_factor))
 
 
 def read_shard(snapshot: Snapshot, tenant: str, size: int, since_ms: int) -> Snapshot:
@@ -27,7 +27,7 @@ def read_shard(snapshot: Snapshot, tenant: str, size: int, since_ms: int) -> Sna
 
     ``size`` must be the largest shard size since that time; see :func:`ring.core.shard_sizes.covering_size`.
     """
-    wanted = lifted(size, snapshot.rules.replication_factor)
+    wanted = effective_shard_size(size, snapshot.rules.replication_factor)
     if wanted and snapshot.rules.zone_awareness_enabled:
         wanted = _for_fewest_zones(snapshot.instances, wanted, since_ms, len(snapshot.topology.zones))
     return snapshot.shuffle_shard(tenant, wanted, since_ms)

@@ -170,7 +170,7 @@ def _sums_of_first_day(block: Block, scratch: Path) -> tuple[PartContent, Sequen
     span = BlockSpan(meta.ulid, meta.folder, 0, NS_PER_DAY - 1, meta.stats.rows, meta.size_bytes, True, False)
     due = tuple(HourKey(hour, is_integral) for hour in range(HOURS_PER_DAY) for is_integral in (False, True))
     builder = DayBuilder(DEFAULT_TENANT, 0, HourIndex([span]), _LABELS, bucket, scratch, lambda: str(ULID()))
-    manifest = builder.updated(Manifest(), DayUpdate((), due))
+    manifest = builder.update_sums(Manifest(), DayUpdate((), due))
     [ulid] = manifest.blocks
     return Block.open(scratch / ulid).content(), manifest.hours
 

@@ -80,7 +80,7 @@ class PartOfAnHour:
         """bool[nodes]."""
         return np.arange(self.symbols.node_count) < 1 + SAMPLES * CHOICES
 
-    def picked(self, rows: I64) -> PickedSamples:
+    def samples_at(self, rows: I64) -> PickedSamples:
         """Return the samples of these rows. Each row has one stack from every group of thirty consecutive stacks."""
         random = np.random.default_rng(int(self.id_lo[rows[0]]))
         node = 1 + np.arange(SAMPLES) * CHOICES + random.integers(0, CHOICES, (len(rows), SAMPLES))

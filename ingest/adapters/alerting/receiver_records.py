@@ -133,7 +133,7 @@ class ReceiverRecords:
         with _redis():
             self._client.set(RECEIVERS_KEY, msgspec.json.encode(receivers))
 
-    def listed(self) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
+    def list_receivers(self) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
         """Return all receivers with their states, or None if no worker has announced them yet."""
         with _redis():
             raw: Any = self._client.get(RECEIVERS_KEY)
@@ -237,7 +237,7 @@ class ReceiverRecords:
         with _redis():
             pipeline.execute()
 
-    def undelivered(self, tenant: str) -> tuple[DeliveryFailure, ...]:
+    def delivery_failures(self, tenant: str) -> tuple[DeliveryFailure, ...]:
         """Return the delivery failures of a tenant's Alertmanager."""
         with _redis():
             raw: Any = self._client.hget(_UNDELIVERED_KEY, tenant)

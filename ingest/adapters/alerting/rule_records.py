@@ -225,12 +225,12 @@ def forget(stored: StoredRuleGroup) -> None:
         RuleGroup.objects.filter(id=stored.id, token=stored.token, definition="").delete()
 
 
-def decoded(row: RuleGroup) -> Group:
+def decode_group(row: RuleGroup) -> Group:
     """Decode the rule group in a row. A deleted group has no rules."""
     return msgspec.json.decode(row.definition, type=Group) if row.definition else Group(row.name, ())
 
 
 def _stored_group(row: RuleGroup, now_ms: int) -> StoredRuleGroup:
     return StoredRuleGroup(
-        row.id, row.token, row.tenant, row.namespace, decoded(row), not row.definition, bytes(row.state), now_ms
+        row.id, row.token, row.tenant, row.namespace, decode_group(row), not row.definition, bytes(row.state), now_ms
     )

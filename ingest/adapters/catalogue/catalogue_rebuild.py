@@ -67,7 +67,7 @@ def rebuild_catalogue(
     profiles: set[str] = set()
     metrics: set[str] = set()
     if not rereads_listed:
-        profiles, metrics = _listed(BlockRecord, keys), _listed(MetricBlockRecord, keys)
+        profiles, metrics = _catalogued_ulids(BlockRecord, keys), _catalogued_ulids(MetricBlockRecord, keys)
     found = _put(bucket, catalogue, progress(_without(keys, profiles | metrics)))
     found.profiles |= profiles
     found.metrics |= metrics
@@ -106,7 +106,11 @@ def add_unlisted(bucket: Bucket, catalogue: OrmCatalogue, listing: Iterable[str]
     Raises BucketError and django.db.DatabaseError.
     """
     keys = _metas(listing)
-    found = _put(bucket, catalogue, _without(keys, _listed(BlockRecord, keys) | _listed(MetricBlockRecord, keys)))
+    found = _put(
+        bucket,
+        catalogue,
+        _without(keys, _catalogued_ulids(BlockRecord, keys) | _catalogued_ulids(MetricBlockRecord, keys)),
+    )
     if found.compacted:
         sources = {(meta.folder, ulid) for meta, _ in found.compacted for ulid in meta.sources}
         visible = catalogue.visible_sources()
@@ -146,7 +150,7 @@ def _ulid_of(key: str) -> str:
     return key.split("/")[-2]
 
 
-def _listed(records: type[BlockRecord] | type[MetricBlockRecord], keys: Sequence[str]) -> set[str]:
+def _catalogued_ulids(records: type[BlockRecord] | type[MetricBlockRecord], keys: Sequence[str]) -> set[str]:
     """Return the ULIDs of the blocks among `keys` that have a row."""
     ulids: set[str] = set()
     for start in range(0, len(keys), _ROWS_AT_ONCE):

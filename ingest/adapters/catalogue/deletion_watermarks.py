@@ -59,14 +59,16 @@ def watermark_of(overlapping: PositionedDeletions, applied: Collection[Deletion]
     return max((position for position, _ in overlapping), default=0)
 
 
-def unapplied(deletions: PositionedDeletions, watermark: int, first_ns: int, last_ns: int) -> tuple[Deletion, ...]:
+def unapplied_deletions(
+    deletions: PositionedDeletions, watermark: int, first_ns: int, last_ns: int
+) -> tuple[Deletion, ...]:
     """Return the deletions that overlap a row's time range, and that the row may not reflect."""
     later = (deletion for position, deletion in deletions if position > watermark)
     return tuple(deletion for deletion in later if deletion.overlaps(first_ns, last_ns))
 
 
 def has_unapplied(deletions: PositionedDeletions, watermark: I64, first_ns: I64, last_ns: I64) -> NDArray[np.bool_]:
-    """Return a mask of the rows for which :func:`unapplied` is not empty."""
+    """Return a mask of the rows for which :func:`unapplied_deletions` is not empty."""
     mask = np.zeros(len(watermark), np.bool_)
     for position, deletion in deletions:
         mask |= (position > watermark) & (first_ns < deletion.end_ns) & (last_ns >= deletion.start_ns)

@@ -241,7 +241,7 @@ class OrmCompaction(CompactionCatalogue):
         """
         until_ms = self._lease_ms()
         with database(CompactionDatabaseError):
-            _held(claim).update(until_ms=until_ms)
+            _claimed_job(claim).update(until_ms=until_ms)
             if not connection.in_atomic_block:
                 connection.close()
 
@@ -274,7 +274,7 @@ class OrmCompaction(CompactionCatalogue):
         since_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError), transaction.atomic():
             self._record_deletions(claim, [block.ulid for block in outputs])
-            if not _held(claim).delete()[0]:
+            if not _claimed_job(claim).delete()[0]:
                 raise StaleJobError("Another worker has claimed the job.")
             replaced = step(BlockState.KEPT, RetentionAction.REPLACE)
             sources = self._sources(claim)
@@ -299,7 +299,7 @@ class OrmCompaction(CompactionCatalogue):
     def drop(self, claim: Claim) -> None:
         """Delete a stale job."""
         with database(CompactionDatabaseError):
-            _held(claim).delete()
+            _claimed_job(claim).delete()
 
     def fail(self, claim: Claim, reason: str, damaged: str | None) -> JobState:
         """Record a failure and return the job's new state. `damaged` is the ULID of the source block that caused the
@@ -307,12 +307,12 @@ class OrmCompaction(CompactionCatalogue):
         """
         now_ms = self.now_ns() // NS_PER_MS
         with database(CompactionDatabaseError):
-            row = _held(claim).first()
+            row = _claimed_job(claim).first()
             if row is None:
                 return JobState.WAITING
             if damaged is None:
-                return _count_failure(_held(claim), row, now_ms, reason)
-            _held(claim).update(
+                return _count_failure(_claimed_job(claim), row, now_ms, reason)
+            _claimed_job(claim).update(
                 state=JobState.ASIDE, sources=[damaged], until_ms=now_ms + _QUARANTINE_MS, reason=reason, failures=1
             )
             return JobState.ASIDE
@@ -448,7 +448,7 @@ def _of(job: int, token: int) -> QuerySet[CompactionJob]:
     return CompactionJob.objects.filter(id=job, token=token, state=JobState.RUNNING)
 
 
-def _held(claim: Claim) -> QuerySet[CompactionJob]:
+def _claimed_job(claim: Claim) -> QuerySet[CompactionJob]:
     return _of(claim.job, claim.token)
 
 

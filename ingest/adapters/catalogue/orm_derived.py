@@ -17,7 +17,7 @@ from ingest.storage.sums.manifest import sums_folder
 class OrmDerived(DerivedCatalogue):
     """Implements ``DerivedCatalogue``. Methods raise django.db.DatabaseError."""
 
-    def listed(self) -> Sequence[DerivedData]:
+    def list_derived(self) -> Sequence[DerivedData]:
         return [*_sum_blocks(), *_rollups()]
 
     def request_rebuild(self, damaged: DerivedData) -> None:

@@ -57,7 +57,7 @@ class OrmMetrics(GuardedReader, Catalogue):
             self._guard.check()
             return metric_deletions_in(tenant, start_ns, end_ns)
 
-    def stored(self, tenant: str, start_ms: int, end_ms: int) -> frozenset[Stored]:
+    def blocks_and_deletions(self, tenant: str, start_ms: int, end_ms: int) -> frozenset[Stored]:
         """Return the tenant's blocks and deletions that overlap a time range. Both ends are inclusive."""
         with database(UnavailableError):
             rows = rows_of(_STORED, *(tenant, start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS) * 2)

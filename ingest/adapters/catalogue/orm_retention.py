@@ -80,7 +80,7 @@ class OrmRetention(RetentionCatalogue):
         """
         kinds = _kinds(self._expirable().filter(tenant=tenant), periods, now_ns, waited_since_ns)
         with database(RetentionDatabaseError):
-            return [_held(row) for kind in kinds for row in kind[:most]]
+            return [_to_block(row) for kind in kinds for row in kind[:most]]
 
     def move(self, blocks: Sequence[CatalogueBlock], to: BlockState, since_ns: int) -> int:
         """Move blocks to a new state and return how many were moved.
@@ -179,7 +179,7 @@ def _kinds(
     )
 
 
-def _held(row: BlockRecord | RollupRecord | MetricBlockRecord) -> CatalogueBlock:
+def _to_block(row: BlockRecord | RollupRecord | MetricBlockRecord) -> CatalogueBlock:
     return CatalogueBlock(
         row.ulid,
         row.tenant,

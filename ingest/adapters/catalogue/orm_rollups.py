@@ -11,7 +11,7 @@ from django.db.models.lookups import IsNull
 
 from ingest.adapters.catalogue.deletion_records import positioned_deletions
 from ingest.adapters.catalogue.deletion_watermarks import (
-    unapplied,
+    unapplied_deletions,
 )
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.planning_scope import ends_in
@@ -74,7 +74,7 @@ class OrmRollups(GuardedReader, RollupCatalogue, FlameGraphCatalogue):
                 row.size_bytes,
                 row.min_time_ns,
                 row.max_time_ns,
-                unapplied(deletions, row.deletions_ms, row.min_time_ns, row.max_time_ns),
+                unapplied_deletions(deletions, row.deletions_ms, row.min_time_ns, row.max_time_ns),
             )
             for row in found
         ]
@@ -95,7 +95,7 @@ class OrmRollups(GuardedReader, RollupCatalogue, FlameGraphCatalogue):
                 state == BlockState.KEPT,
                 block_key(prefix, ulid, COSTS),
                 (first_ns, last_ns),
-                unapplied(deletions, watermark, first_ns, last_ns),
+                unapplied_deletions(deletions, watermark, first_ns, last_ns),
             )
             for ulid, prefix, size_bytes, watermark, first_ns, last_ns, state in found
         ]

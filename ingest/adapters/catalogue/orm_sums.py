@@ -10,7 +10,7 @@ import numpy as np
 from django.db.models import QuerySet, Sum
 
 from ingest.adapters.catalogue.deletion_records import positioned_deletions
-from ingest.adapters.catalogue.deletion_watermarks import has_unapplied, unapplied
+from ingest.adapters.catalogue.deletion_watermarks import has_unapplied, unapplied_deletions
 from ingest.adapters.catalogue.planning_scope import ends_in
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.catalogue.rollback_guard import GuardedReader
@@ -51,7 +51,7 @@ class OrmSums(GuardedReader, SumRecords):
             deletions, rows = positioned_deletions(tenant, start_ns, end_ns), rows_of(_BLOCKS, tenant, start_ns, end_ns)
         blocks = []
         for ulid, prefix, first_ns, last_ns, count, size_bytes, level, watermark in rows:
-            is_pending = bool(unapplied(deletions, watermark, first_ns, last_ns))
+            is_pending = bool(unapplied_deletions(deletions, watermark, first_ns, last_ns))
             blocks.append(BlockSpan(ulid, prefix, first_ns, last_ns, count, size_bytes, level > 1, is_pending))
         return blocks
 
@@ -83,7 +83,7 @@ class OrmSums(GuardedReader, SumRecords):
 
     def days(self, tenant: str, days: range = ALL_DAYS) -> Mapping[int, StoredDay]:
         with database(UnavailableError):
-            return {row.day: _stored(row) for row in _records_of(days).filter(tenant=tenant)}
+            return {row.day: _to_stored_day(row) for row in _records_of(days).filter(tenant=tenant)}
 
     def try_lease(self, tenant: str, day: int, until_ms: int) -> StoredDay | None:
         rows, now_ms = SumRecord.objects.filter(tenant=tenant, day=day), self.now_ns() // NS_PER_MS
@@ -91,7 +91,7 @@ class OrmSums(GuardedReader, SumRecords):
             SumRecord.objects.bulk_create([SumRecord(tenant=tenant, day=day)], ignore_conflicts=True)
             # A lease that would outlast a new one was taken before the clock was set back.
             free = rows.exclude(lease_ms__gt=now_ms, lease_ms__lte=2 * until_ms - now_ms)
-            return _stored(rows.get()) if free.update(lease_ms=until_ms) else None
+            return _to_stored_day(rows.get()) if free.update(lease_ms=until_ms) else None
 
     def save(self, tenant: str, day: int, leased_until_ms: int, stored: StoredDay) -> None:
         rows = SumRecord.objects.filter(tenant=tenant, day=day, lease_ms=leased_until_ms)
@@ -106,7 +106,7 @@ def _records_of(days: range) -> QuerySet[SumRecord]:
     return SumRecord.objects.filter(day__gte=days.start, day__lt=days.stop)
 
 
-def _stored(row: SumRecord) -> StoredDay:
+def _to_stored_day(row: SumRecord) -> StoredDay:
     return StoredDay(decode_manifest(row.manifest), row.lease_ms, row.is_suspect)
 
 

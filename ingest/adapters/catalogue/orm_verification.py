@@ -32,7 +32,11 @@ class OrmVerification(VerificationCatalogue):
     def rows(self, ulids: Collection[str]) -> Mapping[str, CatalogueRow]:
         """Return the rows of these blocks."""
         with database(RetentionDatabaseError):
-            return {row.ulid: _listed(row) for records in _DESCRIBED for row in records.objects.filter(ulid__in=ulids)}
+            return {
+                row.ulid: _to_catalogue_row(row)
+                for records in _DESCRIBED
+                for row in records.objects.filter(ulid__in=ulids)
+            }
 
     def readable(self, after: str, most: int) -> Sequence[str]:
         """Return one page of block ULIDs. Only blocks that are visible, or may become visible again, are listed.
@@ -47,13 +51,13 @@ class OrmVerification(VerificationCatalogue):
         return sorted(found)[:most]
 
 
-def described(meta: BlockMeta) -> Mapping[str, object]:
+def expected_columns(meta: BlockMeta) -> Mapping[str, object]:
     """Return the column values that the catalogue should have for a block."""
     columns = block_columns(meta, meta.folder)
     return {name: columns[name] for name in _DESCRIBED[MetricBlockRecord if meta.is_of_samples else BlockRecord]}
 
 
-def _listed(row: BlockRecord | MetricBlockRecord) -> CatalogueRow:
+def _to_catalogue_row(row: BlockRecord | MetricBlockRecord) -> CatalogueRow:
     return CatalogueRow(
         f"{row.prefix}/{row.ulid}",
         BlockState(row.state),

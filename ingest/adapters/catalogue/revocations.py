@@ -44,7 +44,7 @@ def write_revocations(bucket: Bucket, pairing: Pairing) -> None:
     """
     if not pairing.may_advance:
         return
-    recorded = _recorded(bucket)  # first, so that a concurrent new grant is not mistaken for a revoked one
+    recorded = _read_grants(bucket)  # first, so that a concurrent new grant is not mistaken for a revoked one
     current = current_grants()
     revoked = (recorded.granted | recorded.revoked | current.revoked) - current.granted
     grants = Grants(current.granted, revoked)
@@ -71,7 +71,7 @@ def recover_revocations(bucket: Bucket) -> None:
 
     Raises BucketError and django.db.DatabaseError.
     """
-    recorded = _recorded(bucket)
+    recorded = _read_grants(bucket)
     if revived := recorded.revoked & current_grants().granted:
         with transaction.atomic():
             _restrict_tokens(revived)
@@ -148,7 +148,7 @@ def _user_grant(user: Any, right: str) -> str:
     return f"user/{user.pk}@{user.date_joined.timestamp():.6f}/{right}"
 
 
-def _recorded(bucket: Bucket) -> Grants:
+def _read_grants(bucket: Bucket) -> Grants:
     try:
         return _DECODER.decode(bucket.get(GRANTS_KEY))
     except ObjectNotFoundError:

@@ -85,7 +85,7 @@ class IngesterProcess:
         # 4. Pages show the progress of the replay.
         self._status_thread.start()
         # 5. Replay the WAL. If data may be missing, the roster makes the other replicas upload theirs.
-        self._replica.opened(self.ingester.open().may_lack_data)
+        self._replica.on_replay_finished(self.ingester.open().may_lack_data)
         if self._replica.fenced_by is not None:
             raise self._replica.fenced_by
         # 6. A copy of this directory may have uploaded heads with the same ids.

@@ -57,7 +57,7 @@ def listen(client: redis.Redis, members: Collection[Instance], max_queue_message
     left_ms, waiting, stored_records, (seconds, microseconds), *replies = pipeline.execute()
     reports, duties = {}, list[DutyStatus]()
     for member, raw, ttl_seconds, depth in zip(members, replies[0::3], replies[1::3], replies[2::3], strict=True):
-        status, age_seconds = parsed(raw), max(0, STATUS_TTL_SECONDS - ttl_seconds)
+        status, age_seconds = parse_status(raw), max(0, STATUS_TTL_SECONDS - ttl_seconds)
         may_have_writes = depth > 0 or member.queue_redis != MAIN_REDIS
         writes = writes_duty(member.id, status, age_seconds, may_have_writes)
         duties += (writes, uploads_duty(member.id, status, age_seconds))
@@ -72,7 +72,7 @@ def writes_duty(ingester: str, status: Mapping[str, Any], age_seconds: float, ma
     waiting_seconds = status.get("write_stall_seconds")
     if may_have_writes and age_seconds > _STALE_STATUS_SECONDS:
         waiting_seconds = max(waiting_seconds or 0, age_seconds)
-    success_age_seconds = _aged(status.get("write_age_seconds"), age_seconds)
+    success_age_seconds = _add_age(status.get("write_age_seconds"), age_seconds)
     if status.get("read_only_reason"):  # its writes finish, but fail
         waiting_seconds = success_age_seconds
     return DutyStatus(Duty.WRITES, WRITE_DEADLINE_SECONDS, success_age_seconds, waiting_seconds, ingester)
@@ -81,12 +81,12 @@ def writes_duty(ingester: str, status: Mapping[str, Any], age_seconds: float, ma
 def uploads_duty(ingester: str, status: Mapping[str, Any], age_seconds: float) -> DutyStatus:
     """Return the state of an ingester's uploads. It is unknown for an ingester of an older version."""
     deadline = status.get("upload_deadline_seconds") or deadline_seconds(Duty.UPLOADS, settings.INGEST)
-    success_age_seconds = _aged(status.get("upload_age_seconds"), age_seconds)
-    waiting_seconds = _aged(status.get("upload_wait_seconds"), age_seconds)
+    success_age_seconds = _add_age(status.get("upload_age_seconds"), age_seconds)
+    waiting_seconds = _add_age(status.get("upload_wait_seconds"), age_seconds)
     return DutyStatus(Duty.UPLOADS, deadline, success_age_seconds, waiting_seconds, ingester)
 
 
-def _aged(seconds: float | None, age_seconds: float) -> float | None:
+def _add_age(seconds: float | None, age_seconds: float) -> float | None:
     return None if seconds is None else seconds + age_seconds
 
 
@@ -112,7 +112,7 @@ def why_not_ready(status: Mapping[str, Any]) -> str:
     return str(status.get("why_not_ready", "")) or (f"{rejection} {DISK_ADVICE}" if rejection else "")
 
 
-def parsed(status: bytes | None) -> Mapping[str, Any]:
+def parse_status(status: bytes | None) -> Mapping[str, Any]:
     """Decode an ingester's published status. The result is empty if the ingester has published nothing for a minute."""
     found = json.loads(status) if status else {}
     return found if isinstance(found, dict) else {}

@@ -146,11 +146,11 @@ def _replica_sets(
     # stored once for each order.
     distinct: dict[Hashable, ReplicaSet | NoReplicaSet] = {}
     ports = {key: _as_port(ring_set) for key, ring_set in made.items()}
-    sets = {key: distinct.setdefault(_unordered(replica_set), replica_set) for key, replica_set in ports.items()}
+    sets = {key: distinct.setdefault(_replica_set_key(replica_set), replica_set) for key, replica_set in ports.items()}
     return [sets[id(ring_set)] for ring_set in ring_sets]
 
 
-def _unordered(replica_set: ReplicaSet | NoReplicaSet) -> Hashable:
+def _replica_set_key(replica_set: ReplicaSet | NoReplicaSet) -> Hashable:
     """Return a key that identifies a replica set regardless of the order of its ingesters."""
     if isinstance(replica_set, ReplicaSet):
         return frozenset(replica_set.instances), replica_set.max_errors, frozenset(replica_set.absent)
@@ -183,7 +183,7 @@ class RingReaders(ReadRing):
         (snapshot, roster), now_ms = self._ring.membership(), self._ring.now_ms()
         rules = snapshot.rules
         instances = self._shard(snapshot, now_ms, tenant).instances
-        if len(instances) < len(snapshot) and (displaced := roster.displaced(rules.replication)):
+        if len(instances) < len(snapshot) and (displaced := roster.displaced_members(rules.replication)):
             names = displaced.union(instance.id for instance in instances)
             instances = tuple(instance for instance in snapshot.instances if instance.id in names)
         members = [instance for instance in instances if instance.state in READ.healthy]
@@ -203,7 +203,7 @@ class RingReaders(ReadRing):
             missing=tuple(missing),
             zones=rules.failure_domains({member.id: member.zone for member in members} | absent),
             replication_factor=rules.replication_factor,
-            required=roster.required(rules.replication),
+            required=roster.required_members(rules.replication),
             incarnations={name: member.incarnation for name, member in {**roster.departed, **roster.members}.items()},
             newer=partial(self._newer, tenant, snapshot, roster),
         )

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import redis
 
-from ingest.adapters.cluster.ingester_status import STATUS_TTL_SECONDS, parsed
+from ingest.adapters.cluster.ingester_status import STATUS_TTL_SECONDS, parse_status
 from ingest.adapters.cluster.outcome_buckets import read_buckets
 from ingest.adapters.redis.keys import ingester_status_key, payload_key, read_queue, shut_down_key, write_queue
 from ingest.adapters.write_path.redis_queues import payload_names
@@ -96,7 +96,9 @@ class RingView:
         for instance, more in self._waiting_elsewhere(members).items():
             waiting[instance] = _together(waiting[instance], more)
         return [
-            InstanceCard(member, waiting[member.id].depth, reads, waiting[member.id].age_seconds, dict(parsed(status)))
+            InstanceCard(
+                member, waiting[member.id].depth, reads, waiting[member.id].age_seconds, dict(parse_status(status))
+            )
             for member, reads, status in zip(members, replies[0::2], replies[1::2], strict=True)
         ]
 
@@ -122,7 +124,11 @@ class RingView:
             statuses: Any = self._client.mget(map(ingester_status_key, names)) if names else []
         except redis.RedisError:
             return []
-        return [name for name, status in zip(names, statuses, strict=True) if parsed(status).get("phase") == Phase.LEFT]
+        return [
+            name
+            for name, status in zip(names, statuses, strict=True)
+            if parse_status(status).get("phase") == Phase.LEFT
+        ]
 
     def _waiting_elsewhere(self, members: Sequence[InstanceStatus]) -> dict[str, _Backlog]:
         """Return the queue backlogs of the ring members whose queues are not on the main Redis server.

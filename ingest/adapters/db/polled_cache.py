@@ -44,7 +44,7 @@ class PolledCache(ABC, Generic[T]):
         """Read the records if they have changed. Raises DatabaseError."""
 
     @abstractmethod
-    def _dated(self) -> RecordsSnapshot[T] | None:
+    def _records_snapshot(self) -> RecordsSnapshot[T] | None:
         """Return the cached records, or None before the first load."""
 
     @abstractmethod
@@ -84,7 +84,7 @@ class PolledCache(ABC, Generic[T]):
         """Synchronize the cache with its copy in Redis. Whichever has the newer records overwrites the other."""
         if self._copy is None:
             return
-        own = self._dated()
+        own = self._records_snapshot()
         try:
             if not is_fresh and (later := self._copy.later_than(own.at_ms if own else 0)) is not None:
                 self._serve_copy(later)

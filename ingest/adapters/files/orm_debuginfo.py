@@ -71,7 +71,7 @@ class OrmDebugFiles(DebugFiles):
                     claimed.append((row.tenant, row.build_id))
         return claimed
 
-    def named(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:
+    def symbol_owners(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:
         with database(UnavailableError):
             rows = DebugFileRecord.objects.filter(tenant__in=tenants, has_names=True, build_id__in=list(build_ids))
             return {row.build_id: (row.tenant, row.changed_at_ms) for row in rows}

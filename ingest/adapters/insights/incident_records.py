@@ -75,22 +75,22 @@ def unsettled_tenants() -> set[str]:
         return {*unclosed, *IncidentDelivery.objects.values_list("incident__tenant", flat=True)}
 
 
-def tracked(tenant: str, now_ms: int) -> list[Incident]:
+def tracked_incidents(tenant: str, now_ms: int) -> list[Incident]:
     """Return the incidents that are not closed, or were closed lately."""
     with database(UnavailableError):
-        return _tracked(tenant, now_ms)
+        return _load_tracked(tenant, now_ms)
 
 
 def save(
     tenant: str, known: Sequence[Incident], updated: Sequence[Incident], receivers: Collection[str], now_ms: int
 ) -> None:
-    """Replace the result of :func:`tracked`, and put the due messages for ``receivers`` into the outbox.
+    """Replace the result of :func:`tracked_incidents`, and put the due messages for ``receivers`` into the outbox.
 
     Does nothing if another worker has changed the tenant's incidents meanwhile.
     """
     rows = IncidentRecord.objects.filter(tenant=tenant)
     with tenant_lock(tenant):
-        if _tracked(tenant, now_ms) != list(known):
+        if _load_tracked(tenant, now_ms) != list(known):
             return
         rows.filter(key__in={old.id for old in known} - {new.id for new in updated}).delete()
         for incident in (incident for incident in updated if incident not in known):
@@ -109,14 +109,14 @@ def deliveries(tenant: str, clock_ms: Callable[[], int]) -> list[Delivery]:
         return [
             Delivery(row.id, row.receiver, incident, row.sent_ms, row.escalation, clock_ms)
             for row in rows
-            for incident in _decoded([row.incident])
+            for incident in _decode_incidents([row.incident])
         ]
 
 
 def ongoing(tenant: str) -> list[Incident]:
     """Return the incidents that have not ended."""
     with database(UnavailableError):
-        return list(_decoded(IncidentRecord.objects.filter(tenant=tenant, ended_ms=0)))
+        return list(_decode_incidents(IncidentRecord.objects.filter(tenant=tenant, ended_ms=0)))
 
 
 def in_range(tenant: str, start_ms: int, end_ms: int, limit: int, periods: Periods, now_ms: int) -> list[Incident]:
@@ -151,22 +151,22 @@ def delete_expired(periods_of: Callable[[str], Periods], now_ms: int) -> None:
                 candidates |= Q(
                     since_ms__lte=max(deletion.end_ns for deletion in deletions) // NS_PER_MS + RECURRENCE_MS
                 )
-            for incident in _decoded(closed.filter(candidates, tenant=tenant)):
+            for incident in _decode_incidents(closed.filter(candidates, tenant=tenant)):
                 if is_expired(incident, periods, deletions, now_ms):
                     IncidentRecord.objects.filter(tenant=tenant, key=incident.id).delete()
 
 
-def _tracked(tenant: str, now_ms: int) -> list[Incident]:
+def _load_tracked(tenant: str, now_ms: int) -> list[Incident]:
     rows = IncidentRecord.objects.filter(Q(closed_ms=0) | Q(closed_ms__gt=now_ms - RECURRENCE_MS), tenant=tenant)
-    return list(_decoded(rows.order_by("id")))
+    return list(_decode_incidents(rows.order_by("id")))
 
 
 def _unexpired(tenant: str, rows: Iterable[IncidentRecord], periods: Periods, now_ms: int) -> list[Incident]:
     deletions = deletions_in(tenant, 0, now_ms * NS_PER_MS)
-    return [incident for incident in _decoded(rows) if not is_expired(incident, periods, deletions, now_ms)]
+    return [incident for incident in _decode_incidents(rows) if not is_expired(incident, periods, deletions, now_ms)]
 
 
-def _decoded(rows: Iterable[IncidentRecord]) -> Iterator[Incident]:
+def _decode_incidents(rows: Iterable[IncidentRecord]) -> Iterator[Incident]:
     for row in rows:
         with suppress(msgspec.MsgspecError):  # a later version may store other kinds of symptom
             yield decode_incident(bytes(row.document))

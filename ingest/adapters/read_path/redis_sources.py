@@ -31,7 +31,7 @@ from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
 from ingest.query_executor.progress import current
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
-from ingest.query_executor.slices import LIGHT, joined, sliced
+from ingest.query_executor.slices import LIGHT, join_replies, split_request
 from ingest.scheduling.account import MEMORY_PER_REPLY_BYTE, charge_cpu, current_client, reserve_memory
 from ingest.scheduling.cancellation import check_wanted
 from ingest.scheduling.errors import QueryCancelledError
@@ -149,7 +149,7 @@ class RedisSources(Sources, QuorumSources):
         replies: dict[str, ReadReply | str] = {}
         with self._round(timeout_seconds) as fanout:
             started_seconds = time.monotonic()
-            step = tracker.started(started_seconds)
+            step = tracker.on_start(started_seconds)
             while True:
                 now_seconds = time.monotonic()
                 left_seconds = started_seconds + timeout_seconds - now_seconds
@@ -162,11 +162,11 @@ class RedisSources(Sources, QuorumSources):
                 reply = self._next_reply(fanout, left_seconds)
                 now_seconds = time.monotonic()
                 if reply is None:
-                    step = tracker.waited(now_seconds)
+                    step = tracker.on_timer(now_seconds)
                     continue
                 replies[reply.source] = result = reply.error or decode_reply(reply.body)
                 is_good = not isinstance(result, str) and not result.damaged
-                step = tracker.replied(reply.source, is_good, now_seconds)
+                step = tracker.on_reply(reply.source, is_good, now_seconds)
         return _by_source(fanout.labels, replies, time.monotonic() - started_seconds)
 
     @contextmanager
@@ -234,7 +234,7 @@ class RedisSources(Sources, QuorumSources):
 
     def _send_to_workers(self, fanout: _Round, request: ReadRequest) -> None:
         slices, fanout.slice_series = [], SeriesCounter(request)
-        for number, sliced_request in enumerate(sliced(request)):
+        for number, sliced_request in enumerate(split_request(request)):
             label = f"{BUCKET}/{number}"
             slices.append(Slice(label, fanout.name(label), reply_key(fanout.query)))
             fanout.store_request(slices[-1].request_name, sliced_request)
@@ -309,7 +309,7 @@ def _by_source(
     found: dict[str, ReadReply | str] = {}
     for source, given in results.items():
         errors = [reply for reply in given if isinstance(reply, str)]
-        found[source] = errors[0] if errors else joined([reply for reply in given if not isinstance(reply, str)])
+        found[source] = errors[0] if errors else join_replies([reply for reply in given if not isinstance(reply, str)])
     return found
 
 

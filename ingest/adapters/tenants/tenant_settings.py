@@ -156,7 +156,7 @@ class TenantSettings(PolledCache[TenantRecords]):
                 self._sizes_lost_seconds = read_at_seconds
         self._known = _in_force(self._defaults, revision, records, read_at_seconds)
 
-    def _dated(self) -> RecordsSnapshot[TenantRecords] | None:
+    def _records_snapshot(self) -> RecordsSnapshot[TenantRecords] | None:
         known = self._known
         return None if known is None else RecordsSnapshot(known.records, known.revision.now_ms)
 

@@ -96,7 +96,7 @@ class TokenTable(PolledCache[Tokens]):
         if self._polls % _POLLS_PER_USAGE_UPDATE == 0:
             self.note_use()
 
-    def _dated(self) -> RecordsSnapshot[Tokens] | None:
+    def _records_snapshot(self) -> RecordsSnapshot[Tokens] | None:
         known = self._known
         return None if known is None else RecordsSnapshot(known.tokens, known.at_ms)
 

@@ -29,7 +29,7 @@ class FormatSchedule(PolledCache[int]):
         if self._known is None:
             self._known = storage_format.label_sets_from_ns()
 
-    def _dated(self) -> RecordsSnapshot[int] | None:
+    def _records_snapshot(self) -> RecordsSnapshot[int] | None:
         return None if self._known is None else RecordsSnapshot(self._known, at_ms=1)
 
     def _serve_copy(self, copy: RecordsSnapshot[int]) -> None:

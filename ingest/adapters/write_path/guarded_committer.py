@@ -24,6 +24,6 @@ class GuardedCommitter(WriteTarget):
             message for message in messages if replica.admit(Replication.of_batch(message.batch_id), needs_lease)
         ]
         acks = self._committer.commit(admitted)
-        replica.committed()
+        replica.on_commit()
         may_have_lost_name = replica.fenced_by is not None or (needs_lease and replica.why_not_serving())
         return () if may_have_lost_name else acks

@@ -69,7 +69,7 @@ class RedisPublisher(Publisher):
         commands: list[Command] = []
         plans = [self._plan(batch, commands) for batch in batches]
         replies = self._send(commands) if commands else []
-        return [self._excused(plan, replies) for plan in plans]
+        return [self._failure_codes(plan, replies) for plan in plans]
 
     def _plan(self, batch: Batch, commands: list[Command]) -> _Plan:
         """Append the commands that store the payloads and enqueue one message per target."""
@@ -101,7 +101,7 @@ class RedisPublisher(Publisher):
             self._memory.saw_full()
         return replies
 
-    def _excused(self, plan: _Plan, replies: Sequence[object] | None) -> dict[str, AckCode]:
+    def _failure_codes(self, plan: _Plan, replies: Sequence[object] | None) -> dict[str, AckCode]:
         if replies is None:
             failed = dict.fromkeys(plan.targets, AckCode.UNREACHABLE)
         else:

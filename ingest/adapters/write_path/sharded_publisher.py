@@ -70,7 +70,7 @@ class RedisShard:
         If the batch cannot be queued, return the ingesters that will miss it, with the reason for each ingester.
         """
         if self._memory.rejection() is not None and self._memory.unavailable_since_ms is None:
-            return _missed(batch, "memory", AckCode.OVERLOADED)
+            return _count_missed(batch, "memory", AckCode.OVERLOADED)
         with self._changed:
             if self._waiting_bytes < self._max_waiting_bytes and time.monotonic() >= self._paused_until_seconds:
                 self._waiting.append(batch)
@@ -80,7 +80,7 @@ class RedisShard:
                     self._unacked.popitem(last=False)
                 self._changed.notify()
                 return {}
-        return _missed(batch, "unreachable", AckCode.UNREACHABLE)
+        return _count_missed(batch, "unreachable", AckCode.UNREACHABLE)
 
     def deliver(self, ack: Ack) -> None:
         """Pass an ack that arrived through this Redis server on to the batcher."""
@@ -88,13 +88,13 @@ class RedisShard:
         self._batcher.deliver(ack)
 
     def _run(self) -> None:
-        while batches := self._gathered():
+        while batches := self._wait_for_batches():
             try:
                 self._send(batches)
             except Exception:  # a bug must not kill the thread, or its ingesters would get no more pushes
                 log.exception("push_lane_failed")
 
-    def _gathered(self) -> list[Batch]:
+    def _wait_for_batches(self) -> list[Batch]:
         """Wait for a batch, then return all queued batches. Returns an empty list once the shard is closed
         and drained.
         """
@@ -158,7 +158,7 @@ class ShardedPublisher(Publisher):
         """Do nothing: each shard deletes its own payloads."""
 
 
-def _missed(batch: Batch, cause: str, code: AckCode) -> dict[str, AckCode]:
+def _count_missed(batch: Batch, cause: str, code: AckCode) -> dict[str, AckCode]:
     instances = (*batch.messages, *batch.hints)
     for instance in instances:
         count_hint(instance, skipped=cause)

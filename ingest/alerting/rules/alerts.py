@@ -64,7 +64,7 @@ def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, float],
     return alerts
 
 
-def ended(alerts: Iterable[Alert], time_ms: int) -> list[Alert]:
+def resolve_all(alerts: Iterable[Alert], time_ms: int) -> list[Alert]:
     """Resolve the alerts of a deleted rule. Return the alerts that must be retained so that receivers can
     be notified.
     """

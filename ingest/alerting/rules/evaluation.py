@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 import numpy as np
 
-from ingest.alerting.rules.alerts import Alert, AlertState, ended, step
+from ingest.alerting.rules.alerts import Alert, AlertState, resolve_all, step
 from ingest.alerting.rules.groups import Group, Rule, Texts
 from ingest.alerting.rules.hanging_calls import handler_key, hanging_expression
 from ingest.alerting.rules.templates import Subject, expand, expand_pieces
@@ -126,7 +126,7 @@ def _retire_rule(state: RuleState, last_ms: int, every_ms: int, write: Write) ->
             with suppress(QueryError):  # rejected markers are dropped; the series then end with PromQL's lookback
                 write([Series(list(series), np.arange(len(series) + 1), times_ms, values)])
             series = ()
-    return RuleState(state.until_ms if series else 0, alerts=tuple(ended(state.alerts, last_ms)), series=series)
+    return RuleState(state.until_ms if series else 0, alerts=tuple(resolve_all(state.alerts, last_ms)), series=series)
 
 
 def _replaced_until_ms(rule: Rule, removed: States) -> int:
@@ -213,7 +213,7 @@ def _evaluate_rule(
     if results > min(group.limit or most, most):
         raise QueryError(f"the rule has {results} results, at most {min(group.limit or most, most)} are allowed")
     if not rule.is_alert:
-        samples, series = recorded(rule.name, group.labels_of(rule), state.series, value, when)
+        samples, series = recording_samples(rule.name, group.labels_of(rule), state.series, value, when)
         return RuleState(when.end_ms, series=series), samples
     active: dict[Labels, list[int]] = defaultdict(list)
     alerts = _alerts(group, rule, state, value, when, run_query, site, active)
@@ -257,11 +257,11 @@ def _template_context(time_ms: int, run_query: RunQuery, site: str) -> Subject:
 def _alerts_series(
     before: tuple[Texts, ...], active: Mapping[Labels, Sequence[int]], when: Range
 ) -> tuple[Series, tuple[Texts, ...]]:
-    """Return the ``ALERTS`` series for the active alerts, as Prometheus writes them; see :func:`recorded`."""
+    """Return the ``ALERTS`` series for the active alerts, as Prometheus writes them; see :func:`recording_samples`."""
     present = np.zeros((len(active), len(when.steps)), np.bool_)
     for row, steps in enumerate(active.values()):
         present[row, steps] = True
-    return recorded(ALERTS, (), before, Vector(list(active), np.ones(present.shape), present), when)
+    return recording_samples(ALERTS, (), before, Vector(list(active), np.ones(present.shape), present), when)
 
 
 def _alerts(
@@ -314,14 +314,14 @@ def _annotated(alert: Alert, rule: Rule, subject: Subject) -> Alert:
     return msgspec.structs.replace(alert, annotations=tuple(annotations.items()), summary=texts.get(summary_name, ()))
 
 
-def recorded(
+def recording_samples(
     name: str, added: Texts, before: tuple[Texts, ...], vector: Vector, when: Range
 ) -> tuple[Series, tuple[Texts, ...]]:
     """Return the samples that a recording rule writes, and the series that are present at the last step.
 
     ``before`` lists the series of the previous evaluation. A series that disappears gets a staleness marker.
     """
-    vector = vector.renamed(_named(labels, name, added) for labels in vector.labels)
+    vector = vector.renamed(_recorded_labels(labels, name, added) for labels in vector.labels)
     there = set(vector.labels)
     lost = [labels for labels in before if labels not in there]
     labels = [*vector.labels, *lost]
@@ -339,6 +339,6 @@ def recorded(
     return Series(labels, offsets, times_ms, values[is_written], vector.histograms_at(is_written)), series
 
 
-def _named(labels: Labels, name: str, added: Texts) -> Labels:
+def _recorded_labels(labels: Labels, name: str, added: Texts) -> Labels:
     found = {**dict(labels), **dict(added), METRIC_NAME_LABEL: name}
     return tuple(sorted((label, text) for label, text in found.items() if text))

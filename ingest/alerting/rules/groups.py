@@ -12,7 +12,7 @@ import msgspec
 import yaml
 
 from ingest.alerting.rules.template_syntax import TemplateSyntaxError
-from ingest.alerting.rules.templates import compiled
+from ingest.alerting.rules.templates import compile_template
 from ingest.promql.series import QueryError, QuerySyntaxError
 from ingest.promql.syntax import parse, reads_profiles
 from ingest.text.bounded_yaml import MAX_NODES
@@ -115,13 +115,13 @@ def _reads_profiles(expr: str) -> bool:
 
 def parse_file(text: str) -> tuple[Group, ...]:
     """Return the groups of a rule file. Raises InvalidRulesError."""
-    node = _composed(text, max_nodes=MAX_CHARS)  # only the operator loads files, and not in a web process
+    node = _compose_yaml(text, max_nodes=MAX_CHARS)  # only the operator loads files, and not in a web process
     return () if node is None else _file(node)
 
 
 def parse_groups(text: str) -> tuple[Group, ...]:
     """Parse a single group, or a rule file with at least one group. Raises InvalidRulesError."""
-    node = _composed(text)
+    node = _compose_yaml(text)
     is_file = isinstance(node, yaml.MappingNode) and any(key.value == "groups" for key, _ in node.value)
     groups = () if node is None else _file(node) if is_file else (_group(node),)
     if not groups:
@@ -146,7 +146,7 @@ def parse_group(text: str) -> Group:
     return group
 
 
-def _composed(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
+def _compose_yaml(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
     if len(text) > MAX_CHARS:
         raise InvalidRulesError(f"The rules have {len(text)} characters, at most {MAX_CHARS} are allowed.")
     try:
@@ -306,7 +306,7 @@ def _texts(node: yaml.Node | None, with_templates: bool = False) -> Texts:
             raise _fault(value, f"{name} has more than {_MAX_TEXT} characters")
         if with_templates:
             try:
-                compiled(found[name])
+                compile_template(found[name])
             except TemplateSyntaxError as error:
                 raise _fault(value, f"{name}: {error}") from error
     return tuple(sorted(found.items()))

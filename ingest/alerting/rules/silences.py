@@ -29,7 +29,7 @@ class _ApiMatcher(msgspec.Struct, rename="camel"):
     is_regex: bool
     is_equal: bool = True
 
-    def converted(self) -> Matcher:
+    def to_matcher(self) -> Matcher:
         positive, negative = ("=~", "!~") if self.is_regex else ("=", "!=")
         return Matcher(self.name, positive if self.is_equal else negative, self.value)
 
@@ -52,7 +52,7 @@ def active_silences(body: bytes) -> list[Silence]:
     return [
         Silence(
             silence.id,
-            tuple(matcher.converted() for matcher in silence.matchers),
+            tuple(matcher.to_matcher() for matcher in silence.matchers),
             round(silence.ends_at.timestamp() * 1000),
             silence.created_by,
             silence.comment,

@@ -33,19 +33,19 @@ _IN_SCRIPTS: Final = {
 }
 
 
-def bounded(text: str) -> str:
+def check_length(text: str) -> str:
     """Return ``text``, or raise ValueError if it exceeds ``MAX_CHARS``."""
     if len(text) > MAX_CHARS:
         raise ValueError(f"a string in the template has more than {MAX_CHARS} characters")
     return text
 
 
-def shown(value: object) -> str:
+def format_value(value: object) -> str:
     """Format a value the way a Go template prints it by default."""
     if isinstance(value, Mapping):
-        return bounded(f"map[{' '.join(f'{name}:{shown(item)}' for name, item in sorted(value.items()))}]")
+        return check_length(f"map[{' '.join(f'{name}:{format_value(item)}' for name, item in sorted(value.items()))}]")
     if isinstance(value, list):
-        return bounded(f"[{' '.join(map(shown, value))}]")
+        return check_length(f"[{' '.join(map(format_value, value))}]")
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, datetime):
@@ -65,7 +65,7 @@ def shown(value: object) -> str:
 
 def _digits(value: float) -> str:
     """Format a number with four significant digits."""
-    return f"{value:.4g}" if math.isfinite(value) else shown(value)
+    return f"{value:.4g}" if math.isfinite(value) else format_value(value)
 
 
 def _scaled(value: float, base: int, units: Sequence[str]) -> str:
@@ -75,7 +75,7 @@ def _scaled(value: float, base: int, units: Sequence[str]) -> str:
     return f"{_digits(value)}{units[power]}"
 
 
-def _reduced(value: float) -> str:
+def _format_fraction(value: float) -> str:
     """Format a number below 1 with an SI prefix."""
     power = 0
     while abs(value) < 1 and power < len(_SMALL) - 1:
@@ -88,7 +88,7 @@ def humanize(value: Any) -> str:
     number = float(value)
     if number == 0 or not math.isfinite(number):
         return _digits(number)
-    return _scaled(number, 1000, _LARGE) if abs(number) >= 1 else _reduced(number)
+    return _scaled(number, 1000, _LARGE) if abs(number) >= 1 else _format_fraction(number)
 
 
 def humanize_1024(value: Any) -> str:
@@ -102,7 +102,7 @@ def humanize_duration(value: Any) -> str:
     if not math.isfinite(number):
         return _digits(number)
     if 0 < abs(number) < 1:
-        return f"{_reduced(number)}s"
+        return f"{_format_fraction(number)}s"
     if abs(number) < 60:
         return f"{_digits(number)}s"
     minutes, seconds = divmod(int(abs(number)), 60)
@@ -152,20 +152,20 @@ def printf(template: Any, *values: Any) -> str:
             return f"%!{verb}(MISSING)"
         value = left.pop(0)
         if verb in "feEgG":
-            return f"%{flags}{verb}" % float(value) if math.isfinite(float(value)) else shown(float(value))
+            return f"%{flags}{verb}" % float(value) if math.isfinite(float(value)) else format_value(float(value))
         if verb in "doxX":
             return f"%{flags}{verb}" % int(float(value))
-        text = shown(value)
+        text = format_value(value)
         return f"%{flags}s" % (msgspec.json.encode(text).decode() if verb == "q" else text)
 
     return _VERB.sub(put, str(template))
 
 
-def joined(*values: Any) -> str:
+def go_print(*values: Any) -> str:
     """Implement Go's ``print``: a space is added between two operands if neither is a string."""
     is_text = [isinstance(value, str) for value in values]
     blanks = [bool(at) and not (is_text[at - 1] or is_text[at]) for at in range(len(values))]
-    return "".join(" " * blank + shown(value) for blank, value in zip(blanks, values, strict=True))
+    return "".join(" " * blank + format_value(value) for blank, value in zip(blanks, values, strict=True))
 
 
 def first(results: Any) -> object:
@@ -204,8 +204,8 @@ def replace_all(pattern: Any, replacement: Any, text: Any) -> str:
             name = braced or plain
             group = None if name is None else int(name) if name.isdigit() else regex.groupindex.get(name)
             value = "$" if name is None else found.group(group) if group is not None and group <= regex.groups else ""
-            made = bounded(made + (value or "") + written)
-        made, end = bounded(made), found.end()
+            made = check_length(made + (value or "") + written)
+        made, end = check_length(made), found.end()
     return f"{made}{text[max(0, end) :]}"
 
 
@@ -240,36 +240,36 @@ FUNCTIONS: Final[Mapping[str, Callable[..., object]]] = {
     "eq": lambda value, other, *more: value in (other, *more),
     "first": first,
     "graphLink": _link(0),
-    "html": lambda *values: html.escape(joined(*values)).replace("&quot;", "&#34;").replace("&#x27;", "&#39;"),
+    "html": lambda *values: html.escape(go_print(*values)).replace("&quot;", "&#34;").replace("&#x27;", "&#39;"),
     "humanize": humanize,
     "humanize1024": humanize_1024,
     "humanizeDuration": humanize_duration,
     "humanizePercentage": humanize_percentage,
     "humanizeTimestamp": humanize_timestamp,
     "index": index,
-    "js": lambda *values: joined(*values).translate(_IN_SCRIPTS),
+    "js": lambda *values: go_print(*values).translate(_IN_SCRIPTS),
     "label": lambda name, result: result.labels.get(name, ""),
     "len": lambda value: len(value.encode() if isinstance(value, str) else value),
     "match": lambda pattern, text: _regex(pattern).search(str(text)) is not None,
     "not": operator.not_,
     "parseDuration": seconds_of,
-    "print": joined,
+    "print": go_print,
     "printf": printf,
-    "println": lambda *values: " ".join(map(shown, values)) + "\n",
+    "println": lambda *values: " ".join(map(format_value, values)) + "\n",
     "reReplaceAll": replace_all,
-    "safeHtml": shown,
+    "safeHtml": format_value,
     "slice": lambda value, start=0, end=None: value[start:end],
     "sortByLabel": _sorted_by_label,
     "stripDomain": strip_domain,
     "stripPort": strip_port,
     "strvalue": lambda result: result.labels.get("__value__", ""),
     "tableLink": _link(1),
-    "title": lambda text: re.sub(r"\b\w", lambda found: found[0].upper(), shown(text)),
+    "title": lambda text: re.sub(r"\b\w", lambda found: found[0].upper(), format_value(text)),
     "toDuration": lambda seconds: timedelta(seconds=float(seconds)),
-    "toLower": lambda text: shown(text).lower(),
+    "toLower": lambda text: format_value(text).lower(),
     "toTime": to_time,
-    "toUpper": lambda text: shown(text).upper(),
-    "urlQueryEscape": lambda text: quote_plus(shown(text)),
-    "urlquery": lambda *values: quote_plus(joined(*values)),
+    "toUpper": lambda text: format_value(text).upper(),
+    "urlQueryEscape": lambda text: quote_plus(format_value(text)),
+    "urlquery": lambda *values: quote_plus(go_print(*values)),
     "value": lambda result: result.value,
 }

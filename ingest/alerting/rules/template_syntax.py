@@ -195,7 +195,7 @@ class _Parser:
         if word := self._accept("word", "if", "with", "range"):
             return self._control(word)
         if word := self._accept("word", "define", "block", "template"):
-            return self._named(word)
+            return self._parse_name(word)
         node: Node
         if self._loops and (word := self._accept("word", "break", "continue")):
             node = Jump(word)
@@ -225,7 +225,7 @@ class _Parser:
         self._depth -= 1
         return Control(word, pipeline, body, otherwise)
 
-    def _named(self, word: str) -> Node:
+    def _parse_name(self, word: str) -> Node:
         name = self._accept("text")
         if not name:
             raise TemplateSyntaxError(f"{word!r} needs a name in quotes")
@@ -255,7 +255,7 @@ class _Parser:
         self._depth = depth
         if sign == ":=":
             self._variables += variables
-        return Pipeline(expression, list(map(self._known, variables)), sign == ":=")
+        return Pipeline(expression, list(map(self._check_defined, variables)), sign == ":=")
 
     def _command(self, piped: Sequence[Expression]) -> Expression:
         word = self.next.text
@@ -282,7 +282,7 @@ class _Parser:
             return Constant(_unquoted(text))
         if text := self._accept("path"):
             variable, *names = text.removesuffix(".").split(".")
-            return Fields(self._known(variable) if variable else ".", names)
+            return Fields(self._check_defined(variable) if variable else ".", names)
         if text := self._accept("word", *_CONSTANTS):
             return Constant(_CONSTANTS[text])
         if text := self._accept("word"):
@@ -298,7 +298,7 @@ class _Parser:
             raise TemplateSyntaxError("a bracket is not closed")
         return Fields(inner, self._accept("chained").split(".")[1:])
 
-    def _known(self, variable: str) -> str:
+    def _check_defined(self, variable: str) -> str:
         if variable not in self._variables:
             raise TemplateSyntaxError(
                 f"{variable!r} is not defined; available variables: {', '.join(dict.fromkeys(self._variables))}"

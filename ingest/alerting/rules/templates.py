@@ -14,7 +14,7 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
-from ingest.alerting.rules.template_functions import FUNCTIONS, MAX_CHARS, bounded, shown
+from ingest.alerting.rules.template_functions import FUNCTIONS, MAX_CHARS, check_length, format_value
 from ingest.alerting.rules.template_syntax import (
     Call,
     Constant,
@@ -48,7 +48,7 @@ class Subject:
     site: str = field(default="", repr=False)  #: external URL
 
     def __str__(self) -> str:
-        return f"{{{shown(self.labels)} {shown(self.value)}}}"
+        return f"{{{format_value(self.labels)} {format_value(self.value)}}}"
 
 
 class Piece(NamedTuple):
@@ -88,13 +88,13 @@ def expand_pieces(text: str, subject: Subject) -> tuple[Piece, ...]:
     the literal text unchanged.
     """
     try:
-        return _Expansion(compiled(text), subject).pieces()
+        return _Expansion(compile_template(text), subject).pieces()
     except _FAULTS as error:
         return (Piece(f"<error expanding template: {str(error)[:500]}>", is_written=False),)
 
 
 @lru_cache(maxsize=10_000)
-def compiled(text: str) -> Template:
+def compile_template(text: str) -> Template:
     """Parse a template, with caching. Raises TemplateSyntaxError."""
     return parse_template(text, list(_VARIABLES), _check_call)
 
@@ -148,16 +148,16 @@ class _Expansion:
                 case str():
                     self._add(node, is_written=True)
                 case Pipeline():
-                    value = self._piped(node, scope)
+                    value = self._run_pipeline(node, scope)
                     if not node.variables:
-                        self._add(shown(value), is_written=False)
+                        self._add(format_value(value), is_written=False)
                 case Control():
                     if jump := self._control(node, scope.new_child()):
                         return jump
                 case Use():
                     if node.name not in self._template.defined:
                         raise ValueError(f"template {node.name!r} not defined")
-                    given = dict.fromkeys(".$", self._piped(node.pipeline, scope))
+                    given = dict.fromkeys(".$", self._run_pipeline(node.pipeline, scope))
                     self._run(self._template.defined[node.name], ChainMap(given))
                 case Jump():
                     return node
@@ -170,7 +170,7 @@ class _Expansion:
         self._pieces.append(Piece(text, is_written))
 
     def _control(self, node: Control, scope: Scope) -> Jump | None:
-        value = self._piped(node.pipeline, scope)
+        value = self._run_pipeline(node.pipeline, scope)
         if not value:
             return self._run(node.otherwise, scope)
         if node.word != "range":
@@ -181,7 +181,7 @@ class _Expansion:
                 break
         return None
 
-    def _piped(self, pipeline: Pipeline, scope: Scope) -> Any:
+    def _run_pipeline(self, pipeline: Pipeline, scope: Scope) -> Any:
         value = self._value(pipeline.expression, scope)
         _assign(pipeline, (value, value), scope)
         return value
@@ -192,13 +192,15 @@ class _Expansion:
             case Constant():
                 return expression.value
             case Fields():
-                value = scope[expression.of] if isinstance(expression.of, str) else self._piped(expression.of, scope)
+                value = (
+                    scope[expression.of] if isinstance(expression.of, str) else self._run_pipeline(expression.of, scope)
+                )
                 for number, name in enumerate(expression.names, 1):
                     given = expression.arguments if number == len(expression.names) else ()
                     value = _field(value, name, [self._value(argument, scope) for argument in given])
             case Call():
                 value = self._call(expression.name, (self._value(argument, scope) for argument in expression.arguments))
-        return bounded(value) if isinstance(value, str) else value
+        return check_length(value) if isinstance(value, str) else value
 
     def _call(self, name: str, arguments: Iterable[Any]) -> Any:
         if name in ("and", "or"):  # short-circuit evaluation
@@ -219,7 +221,7 @@ def _entries(value: Any) -> Iterable[tuple[object, object]]:
         return sorted(value.items())
     if isinstance(value, list | int):
         return enumerate(range(value) if isinstance(value, int) else value)
-    raise ValueError(f"range can't iterate over {shown(value)}")
+    raise ValueError(f"range can't iterate over {format_value(value)}")
 
 
 def _assign(pipeline: Pipeline, values: tuple[object, object], scope: Scope) -> None:
@@ -240,4 +242,4 @@ def _field(value: Any, name: str, arguments: Sequence[Any]) -> Any:
         return value.get(name, "")
     if isinstance(value, Subject) and name in _FIELDS:
         return _FIELDS[name](value)
-    raise ValueError(f"can't evaluate field {name} of {shown(value)}")
+    raise ValueError(f"can't evaluate field {name} of {format_value(value)}")

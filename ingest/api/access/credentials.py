@@ -173,7 +173,7 @@ def _by_password(request: Request, credentials: str) -> Principal | Rejection:
         return _by_token(token)
     name, password = halves
     is_a_name = "\0" not in name  # PostgreSQL rejects strings with a NUL
-    user = _authenticated(request, name, password) if is_a_name else None
+    user = _check_password(request, name, password) if is_a_name else None
     if user is None:
         return _unauthenticated("Wrong user name or password, or too many failed sign-ins.")
     return principal_of_user(user, "")
@@ -188,7 +188,7 @@ def _basic(credentials: str) -> tuple[str, str] | None:
     return (name, password) if colon else None
 
 
-def _authenticated(request: Request, name: str, password: str) -> Any:
+def _check_password(request: Request, name: str, password: str) -> Any:
     """Return the user with this name and password, or None. Always None for requests that bypass Django's
     middleware.
     """

@@ -24,12 +24,12 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
     is missing, the credentials also determine the tenant.
     """
     if not settings.ACCESS_ENABLED:
-        return _named(request, scope)
+        return _requested_tenants(request, scope)
     principal = principal_of(request)
     if isinstance(principal, Rejection):
         audit_denial(request, principal)
         return principal
-    tenants = _decided(request, principal, scope)
+    tenants = _resolve_tenants(request, principal, scope)
     if isinstance(tenants, Rejection):
         if tenants.reason is Reason.FORBIDDEN:
             audit_denial(request, tenants, principal.name)
@@ -57,15 +57,15 @@ def only_one(tenants: tuple[str, ...]) -> str | Rejection:
     return tenants[0]
 
 
-def _decided(request: Request, principal: Principal, scope: Scope) -> tuple[str, ...] | Rejection:
+def _resolve_tenants(request: Request, principal: Principal, scope: Scope) -> tuple[str, ...] | Rejection:
     """Return the tenants that the request names. If it names none, derive the tenant from ``principal``."""
     named: tuple[str, ...] | Rejection = ()
     if request.META.get("HTTP_X_SCOPE_ORGID") or not settings.INGEST.multitenancy_enabled:
-        named = _named(request, scope)
+        named = _requested_tenants(request, scope)
     return named if isinstance(named, Rejection) else resolve_tenants(principal, named)
 
 
-def _named(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
+def _requested_tenants(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
     """Return the tenants named by the request, without regard to its credentials."""
     if not settings.INGEST.multitenancy_enabled:
         return (DEFAULT_TENANT,)

@@ -46,7 +46,7 @@ def upload(call: RpcCall, request: messages.AdHocProfilesUploadRequest) -> RpcRe
     entry = pages.get_adhoc_profiles().add(tenant, name, content)
     if entry is None:
         raise invalid("The file exceeds the total size allowed for uploads.")
-    return _found(entry, profiles, "", nodes)
+    return _profile_response(entry, profiles, "", nodes)
 
 
 def get(call: RpcCall, request: messages.AdHocProfilesGetRequest) -> RpcResponse:
@@ -54,7 +54,7 @@ def get(call: RpcCall, request: messages.AdHocProfilesGetRequest) -> RpcResponse
     tenant = call.tenant
     nodes = _nodes(tenant, request)
     entry, profiles = _fetch(tenant, request.id)
-    return _found(entry, profiles, request.profile_type, nodes)
+    return _profile_response(entry, profiles, request.profile_type, nodes)
 
 
 def list_all(call: RpcCall, _request: messages.AdHocProfilesListRequest) -> RpcResponse:
@@ -107,7 +107,9 @@ def _read(tenant: str, content: bytes) -> tuple[UploadedProfile, ...]:
     return profiles
 
 
-def _found(entry: AdHocUpload, profiles: tuple[UploadedProfile, ...], chosen: str, nodes: int) -> RpcResponse:
+def _profile_response(
+    entry: AdHocUpload, profiles: tuple[UploadedProfile, ...], chosen: str, nodes: int
+) -> RpcResponse:
     names = _types(profiles)
     if chosen and chosen not in names:
         raise invalid(

@@ -40,11 +40,11 @@ _IN_BUCKET = (DebugState.UPLOADED, DebugState.READY, DebugState.UNUSABLE)
 def should_initiate_upload(call: RpcCall, request: messages.ShouldInitiateUploadRequest) -> RpcResponse:
     """Return whether the server needs the debug information of a binary."""
     if why_not := _why_closed():
-        return _offered(Offer(False, why_not))
+        return _offer_response(Offer(False, why_not))
     offer = debuginfo.get_debug_uploads().offer(call.tenant, request.file.gnu_build_id, request.file.name)
     if isinstance(offer, Rejection):
         raise rejection_error(offer)
-    return _offered(offer)
+    return _offer_response(offer)
 
 
 def upload_finished(call: RpcCall, request: messages.UploadFinishedRequest) -> RpcResponse:
@@ -116,7 +116,7 @@ def _why_closed() -> str:
     return "" if debuginfo.can_read() else "the server lacks the libraries of phlareweb[symbols]"
 
 
-def _offered(offer: Offer) -> RpcResponse:
+def _offer_response(offer: Offer) -> RpcResponse:
     message = messages.ShouldInitiateUploadResponse(should_initiate_upload=offer.is_wanted, reason=offer.reason)
     return RpcResponse(MessageBody(message), headers=((STATE_HEADER, offer.became),) if offer.became else ())
 

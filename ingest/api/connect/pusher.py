@@ -130,17 +130,17 @@ def push_error(result: PushResult) -> ConnectError:
         if result.failed or first is None:
             failed = next((item for item in bad if item.outcome is Outcome.FAILED), bad[0])
             named = {"Phlare-Reason": (failed.reason or Reason.UNKNOWN).value}
-            error = ConnectError(ConnectCode.UNAVAILABLE, _joined(bad), named)
+            error = ConnectError(ConnectCode.UNAVAILABLE, _failure_message(bad), named)
             retry_after = result.retry_after_seconds or _DEFAULT_RETRY_AFTER_SECONDS
             error.headers["Retry-After"] = str(retry_after)
         else:
             reason = first.reason or Reason.UNKNOWN
-            error = ConnectError(CONNECT_CODE[reason], _joined(bad), {"Phlare-Reason": reason.value})
+            error = ConnectError(CONNECT_CODE[reason], _failure_message(bad), {"Phlare-Reason": reason.value})
     error.headers["Phlare-Push-Id"] = result.push_id
     return error
 
 
-def _joined(items: list[ItemResult]) -> str:
+def _failure_message(items: list[ItemResult]) -> str:
     named = [
         f"series {item.series} profile {item.profile}: {(item.reason or Reason.UNKNOWN).value}: {item.message}"
         for item in items[:_MAX_NAMED]

@@ -34,7 +34,7 @@ _STACKS, _PROFILES, _TRACES, _SPANS = (
 )
 
 
-def selected(call: RpcCall, request: Any) -> Selection:
+def selection_of(call: RpcCall, request: Any) -> Selection:
     """Return the selection of a Select request: profile type, label selector, time range, ids and stack filter."""
     if not request.label_selector.strip():
         raise invalid("label_selector is missing. Use {} to select everything.")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ingest.api.connect.responses import FlameGraphBody, FlameGraphDiffBody, PprofBody, PprofFieldBody
-from ingest.api.connect.selection import max_nodes, selected
+from ingest.api.connect.selection import max_nodes, selection_of
 from ingest.api.proto import querier_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import ConnectError, invalid
@@ -22,7 +22,7 @@ _FLAME_GRAPH = (querier_pb2.PROFILE_FORMAT_UNSPECIFIED, querier_pb2.PROFILE_FORM
 def select_merge_stacktraces(call: RpcCall, request: querier_pb2.SelectMergeStacktracesRequest) -> RpcResponse:
     """Merge the matching profiles into a flame graph, tree, DOT graph or pprof profile, depending on ``format``."""
     _reject_async(request)
-    sel, nodes = selected(call, request), max_nodes(request)
+    sel, nodes = selection_of(call, request), max_nodes(request)
     match request.format:
         case querier_pb2.PROFILE_FORMAT_UNSPECIFIED | querier_pb2.PROFILE_FORMAT_FLAMEGRAPH:
             return _flamegraph(sel, nodes)
@@ -40,7 +40,7 @@ def select_merge_stacktraces(call: RpcCall, request: querier_pb2.SelectMergeStac
 
 def select_merge_span_profile(call: RpcCall, request: querier_pb2.SelectMergeSpanProfileRequest) -> RpcResponse:
     """Merge the samples of the given spans into a flame graph or a tree."""
-    sel, nodes = selected(call, request), max_nodes(request)
+    sel, nodes = selection_of(call, request), max_nodes(request)
     if request.format in _FLAME_GRAPH:
         return _flamegraph(sel, nodes)
     if request.format != querier_pb2.PROFILE_FORMAT_TREE:
@@ -54,7 +54,7 @@ def select_merge_span_profile(call: RpcCall, request: querier_pb2.SelectMergeSpa
 
 def select_merge_profile(call: RpcCall, request: querier_pb2.SelectMergeProfileRequest) -> RpcResponse:
     """Merge the matching profiles into one pprof message, which is empty if nothing matches."""
-    result = processes.get_querier().merge_profile(selected(call, request), max_nodes(request))
+    result = processes.get_querier().merge_profile(selection_of(call, request), max_nodes(request))
     return RpcResponse(PprofBody(result.value), result.sources, profiles_header(result))
 
 
@@ -65,7 +65,7 @@ def diff(call: RpcCall, request: querier_pb2.DiffRequest) -> RpcResponse:
             raise invalid(f"{side} is missing.")
         _reject_async(getattr(request, side))
     nodes = max(max_nodes(side) or 0 for side in (request.left, request.right))
-    result = processes.get_querier().diff(selected(call, request.left), selected(call, request.right), nodes)
+    result = processes.get_querier().diff(selection_of(call, request.left), selection_of(call, request.right), nodes)
     return RpcResponse(FlameGraphDiffBody(result.value), result.sources, profiles_header(result))
 
 

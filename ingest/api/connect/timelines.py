@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import Any
 
 from ingest.api.connect.responses import TimelineBody
-from ingest.api.connect.selection import selected
+from ingest.api.connect.selection import selection_of
 from ingest.api.connect.stacktraces import profiles_header
 from ingest.api.proto import querier_pb2, types_pb2
 from ingest.api.rpc.codec import Body, MessageBody
@@ -55,7 +55,7 @@ def select_series(call: RpcCall, request: querier_pb2.SelectSeriesRequest) -> Rp
     If the request enables exemplars, each point includes its largest profile or span.
     """
     result = processes.get_querier().select_series(
-        selected(call, request),
+        selection_of(call, request),
         _step_ms(request.step),
         tuple(request.group_by),
         _limit(request),
@@ -84,7 +84,7 @@ def select_heatmap(call: RpcCall, request: querier_pb2.SelectHeatmapRequest) -> 
         raise invalid("start must be before end.")
     with_exemplars = _EXEMPLARS[request.exemplar_type] is not ExemplarKind.NONE
     result = processes.get_querier().heatmap(
-        selected(call, request),
+        selection_of(call, request),
         _step_ms(request.step),
         tuple(request.group_by),
         _limit(request),

@@ -52,7 +52,7 @@ def info(request: HttpRequest) -> HttpResponse:
 
 
 @audience(Audience.EVERYBODY)
-def unwanted(request: HttpRequest) -> HttpResponse:
+def accept_and_discard(request: HttpRequest) -> HttpResponse:
     """Accept a request and discard its data."""
     return json_response(_ZERO_SAMPLING_RATE if _TRACES.search(request.path) else {})
 
@@ -68,7 +68,7 @@ def view(request: HttpRequest) -> HttpResponse:
     return response
 
 
-for _view in (unwanted, view):
+for _view in (accept_and_discard, view):
     _view.csrf_exempt = True  # type: ignore[attr-defined]
 
 
@@ -79,7 +79,9 @@ def _handle(request: HttpRequest) -> HttpResponse:
         return _push(request)
     except Exception:
         logger.exception("push of a Datadog profiler failed")
-        return responses.rejected(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
+        return responses.rejection_response(
+            Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500
+        )
 
 
 def _push(request: HttpRequest) -> HttpResponse:
@@ -89,7 +91,7 @@ def _push(request: HttpRequest) -> HttpResponse:
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return responses.rejected(tenant, responses.status_before_the_body(tenant))
+        return responses.rejection_response(tenant, responses.status_before_the_body(tenant))
     origin = PushOrigin(tenant, Endpoint.DATADOG, _client(request), content_length(environ))
     limits = processes.get_limits(tenant)
     with reserve_upload(origin.body_bytes) as rejection:
@@ -98,7 +100,7 @@ def _push(request: HttpRequest) -> HttpResponse:
         body = read_body(environ, _max_body_bytes(limits))
         if isinstance(body, Rejection):
             return _unread(origin, body, responses.status_of_body(body))
-        converted = _converted(body, environ.get("CONTENT_TYPE", ""), limits)
+        converted = _convert_upload(body, environ.get("CONTENT_TYPE", ""), limits)
         if isinstance(converted, Rejection):
             return _unread(origin, converted, responses.status_of_conversion(converted, BodyFormat.FORM))
         result = store(origin, [RawSeries(profile.labels, (profile.pprof,)) for profile in converted])
@@ -110,7 +112,7 @@ def _max_body_bytes(limits: Limits) -> int:
     return min(limits.ingestion_body_limit_bytes, max(MAX_BATCH_BYTES, 2 * limits.max_profile_size_bytes))
 
 
-def _converted(body: bytes, content_type: str, limits: Limits) -> list[ConvertedProfile] | Rejection:
+def _convert_upload(body: bytes, content_type: str, limits: Limits) -> list[ConvertedProfile] | Rejection:
     parts = read_parts(body, content_type, _MAX_PARTS)
     if isinstance(parts, Rejection):
         return parts
@@ -128,4 +130,4 @@ def _client(request: HttpRequest) -> str:
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:
     reject_unread(origin, rejection)
-    return responses.rejected(rejection, status)
+    return responses.rejection_response(rejection, status)

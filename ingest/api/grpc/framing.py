@@ -54,7 +54,7 @@ def only_message(framed: bytes, encoding: str, max_bytes: int, max_ratio: int) -
     return gunzip_bounded(message, max_bytes, max_ratio)
 
 
-def unpacked(message: bytes, max_bytes: int, max_ratio: int) -> bytes | Rejection:
+def decompress_message(message: bytes, max_bytes: int, max_ratio: int) -> bytes | Rejection:
     """Decompress a message that has no frame header, enforcing the size limits.
 
     The gRPC library removes the header, including the compression flag, so gzip is detected by its magic number. An

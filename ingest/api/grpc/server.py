@@ -33,7 +33,7 @@ from django.db import close_old_connections
 from ingest.access.types import Scope
 from ingest.api.access.queues import origin_of
 from ingest.api.grpc import status
-from ingest.api.grpc.framing import unpacked
+from ingest.api.grpc.framing import decompress_message
 from ingest.api.grpc.health import HEALTH_PATH, check_health
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import Codec
@@ -175,7 +175,7 @@ class GrpcServer:
         incoming = IncomingCall(
             _Request(_headers(context)),
             len(message),
-            partial(unpacked, message),
+            partial(decompress_message, message),
             Codec.PROTO,
             float("inf") if remaining is None else time.perf_counter() + remaining,
         )

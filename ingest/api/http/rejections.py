@@ -37,7 +37,7 @@ class RequestRejectedError(Exception):
         self.rejection = rejection
 
 
-def accepted(result: T | Rejection) -> T:
+def raise_if_rejected(result: T | Rejection) -> T:
     """Return the result of a step of a view. Raises RequestRejectedError if it is a rejection."""
     if isinstance(result, Rejection):
         raise RequestRejectedError(result)

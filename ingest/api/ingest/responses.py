@@ -38,12 +38,12 @@ _CODE_OF_STATUS: dict[int, ConnectCode] = {
 }
 
 
-def stored(push_id: str) -> HttpResponse:
+def success_response(push_id: str) -> HttpResponse:
     """Return the response to a push that was stored or had nothing to store."""
     return HttpResponse(b"", content_type="text/plain", headers={"Phlare-Push-Id": push_id} if push_id else {})
 
 
-def rejected(rejection: Rejection, status: int, headers: Mapping[str, str] | None = None) -> HttpResponse:
+def rejection_response(rejection: Rejection, status: int, headers: Mapping[str, str] | None = None) -> HttpResponse:
     """Return the error response for ``rejection`` with ``status``."""
     code = _CODE_OF_STATUS.get(status, ConnectCode.UNKNOWN)
     content = msgspec.json.encode({"code": code.value, "message": rejection.message[:MAX_MESSAGE_CHARS]})
@@ -72,18 +72,18 @@ def status_of_conversion(rejection: Rejection, body_format: BodyFormat) -> int:
         return http_status(rejection.reason)
     if rejection.reason is Reason.BAD_REQUEST and body_format not in _STRICT_FORMATS:
         return 400
-    return 429 if _exhausted(rejection.reason) else _UNPROCESSABLE
+    return 429 if _is_resource_exhausted(rejection.reason) else _UNPROCESSABLE
 
 
 def status_of_push(reason: Reason, body_format: BodyFormat) -> int:
     """Return the status for a profile that was parsed and then rejected."""
     status = http_status(reason)
-    if status >= 500 or _exhausted(reason) or body_format not in _STRICT_FORMATS:
+    if status >= 500 or _is_resource_exhausted(reason) or body_format not in _STRICT_FORMATS:
         return status
     return _UNPROCESSABLE
 
 
-def _exhausted(reason: Reason) -> bool:
+def _is_resource_exhausted(reason: Reason) -> bool:
     return CONNECT_CODE[reason] is ConnectCode.RESOURCE_EXHAUSTED
 
 
@@ -91,13 +91,13 @@ def ingest_response(result: PushResult, body_format: BodyFormat) -> HttpResponse
     """Return the response for a push result. Server failures take precedence over rejections."""
     headers = {"Phlare-Push-Id": result.push_id}
     if result.ok:
-        return stored(result.push_id)
+        return success_response(result.push_id)
     if result.retry_after_seconds is not None or result.failed:
         headers["Retry-After"] = str(result.retry_after_seconds or _RETRY_AFTER_SECONDS)
     rejection = result.request_rejection
     if rejection is None:
         rejection = _rejection_of(result)
-    return rejected(rejection, status_of_push(rejection.reason, body_format), headers)
+    return rejection_response(rejection, status_of_push(rejection.reason, body_format), headers)
 
 
 def _rejection_of(result: PushResult) -> Rejection:

@@ -58,7 +58,9 @@ def _handle(request: HttpRequest) -> HttpResponse:
     except Exception:
         # An HTML page would hide the cause from the agent's log.
         logger.exception("ingest failed")
-        return responses.rejected(Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500)
+        return responses.rejection_response(
+            Rejection(Reason.INTERNAL, "Internal server error; see the server's log."), 500
+        )
 
 
 def _ingest(request: HttpRequest) -> HttpResponse:
@@ -66,7 +68,7 @@ def _ingest(request: HttpRequest) -> HttpResponse:
     tenants = tenants_of(request, Scope.PUSH)
     tenant = tenants if isinstance(tenants, Rejection) else only_one(tenants)
     if isinstance(tenant, Rejection):
-        return responses.rejected(tenant, responses.status_before_the_body(tenant))
+        return responses.rejection_response(tenant, responses.status_before_the_body(tenant))
     origin = PushOrigin(tenant, Endpoint.INGEST, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
     query = _query(environ.get("QUERY_STRING", ""))
     if isinstance(query, Rejection):
@@ -82,7 +84,7 @@ def _ingest(request: HttpRequest) -> HttpResponse:
         if isinstance(body, Rejection):
             return _unread(origin, body, responses.status_of_body(body))
         if parameters.app.labels.get(_LABEL_PROFILE_ID):
-            return responses.stored("")
+            return responses.success_response("")
         body_format = format_of(query.get("format", ""), content_type)
         return _convert_and_store(origin, body_format, content_type, body, parameters)
 
@@ -101,7 +103,7 @@ def _convert_and_store(
     if isinstance(converted, Rejection):
         return _unread(origin, converted, responses.status_of_conversion(converted, body_format))
     if not converted:
-        return responses.stored("")
+        return responses.success_response("")
     result = store(origin, [RawSeries(profile.labels, profile.stored) for profile in converted])
     response = responses.ingest_response(result, body_format)
     if notes := dict.fromkeys(note for profile in converted for note in profile.notes):
@@ -111,7 +113,7 @@ def _convert_and_store(
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:
     reject_unread(origin, rejection)
-    return responses.rejected(rejection, status)
+    return responses.rejection_response(rejection, status)
 
 
 def _query(query_string: str) -> dict[str, str] | Rejection:

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 import msgspec
 from msgspec import Meta
 
-from ingest.api.mcp.text import CUT, DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, shown
+from ingest.api.mcp.text import CUT, DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, one_line
 from ingest.api.sources import check_complete
 from ingest.profiles.call_types import COUNT_NAMES, MAIN_COUNTS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
@@ -149,16 +149,16 @@ def selection_of(caller: Caller, args: ProfileArguments) -> Selection:
 
     If no profile matches, raise a ToolError that lists the available data.
     """
-    return typed(untyped(caller, args), args.profile_type)
+    return typed_selection(untyped_selection(caller, args), args.profile_type)
 
 
-def untyped(caller: Caller, args: ProfileArguments) -> Selection:
+def untyped_selection(caller: Caller, args: ProfileArguments) -> Selection:
     """Return the selection for a tool's arguments, without a profile type. The selection may match no profiles."""
     start_ms, end_ms = range_ms(args.start, args.until, caller.now_ns)
     return Selection(caller.tenants, matchers_of(args.service), None, start_ms, end_ms)
 
 
-def typed(selection: Selection, wanted: str) -> Selection:
+def typed_selection(selection: Selection, wanted: str) -> Selection:
     """Return the selection with a profile type added.
 
     The type is chosen among the stored profile types whose id contains the text ``wanted``. If several types match,
@@ -178,15 +178,15 @@ def typed(selection: Selection, wanted: str) -> Selection:
 
 
 def short_type(profile_type: ProfileType) -> str:
-    """Return the short name of a profile type for tool output. The name is also valid input for :func:`typed`."""
-    return shown(f"{profile_type.name}:{profile_type.sample_type}")
+    """Return the short name of a profile type for tool output. :func:`typed_selection` accepts that name."""
+    return one_line(f"{profile_type.name}:{profile_type.sample_type}")
 
 
 def about(selection: Selection) -> str:
     """Describe a selection in one line."""
     assert selection.profile_type is not None
     return (
-        f"{shown(selector_text(selection.matchers))}, {short_type(selection.profile_type)}, "
+        f"{one_line(selector_text(selection.matchers))}, {short_type(selection.profile_type)}, "
         f"{span(selection.start_ms, selection.end_ms)}"
     )
 
@@ -230,15 +230,17 @@ def function_named(names: Collection[str], wanted: str) -> str:
     if len(found) == 1:
         return found[0]
     if found:
-        raise ToolError(f"Several functions have {shown(wanted)} in their name: {_listed(found)}. Use the full name.")
+        raise ToolError(
+            f"Several functions have {one_line(wanted)} in their name: {_format_names(found)}. Use the full name."
+        )
     similar = get_close_matches(wanted, names, _SIMILAR, cutoff=0.5)
-    hint = f"Similar names: {_listed(similar)}." if similar else "top_functions lists the functions."
-    raise ToolError(f"No function {shown(wanted)} is in these profiles. {hint}")
+    hint = f"Similar names: {_format_names(similar)}." if similar else "top_functions lists the functions."
+    raise ToolError(f"No function {one_line(wanted)} is in these profiles. {hint}")
 
 
-def _listed(names: Iterable[str]) -> str:
+def _format_names(names: Iterable[str]) -> str:
     shortest = sorted(names, key=lambda name: (len(name), name))
-    return ", ".join(map(shown, shortest[:_SIMILAR])) + (", …" if len(shortest) > _SIMILAR else "")
+    return ", ".join(map(one_line, shortest[:_SIMILAR])) + (", …" if len(shortest) > _SIMILAR else "")
 
 
 def _nothing_there(selection: Selection) -> str:
@@ -246,12 +248,11 @@ def _nothing_there(selection: Selection) -> str:
     between = span(selection.start_ms, selection.end_ms)
     everything = Selection(selection.tenants, (), None, selection.start_ms, selection.end_ms)
     services = complete(processes.get_querier().label_values(everything, LABEL_SERVICE_NAME))
-    message = f"No profile matches {shown(selector_text(selection.matchers))} from {between}."
+    message = f"No profile matches {one_line(selector_text(selection.matchers))} from {between}."
     if not services:
         return f"{message} No service has data in this range. Call why_no_data."
-    return (
-        f"{message} Services with data in this range: {_listed(services)}. If a service is missing, call why_no_data."
-    )
+    names = _format_names(services)
+    return f"{message} Services with data in this range: {names}. If a service is missing, call why_no_data."
 
 
 def _type_priority(profile_type: ProfileType) -> tuple[bool | str, ...]:

@@ -6,8 +6,17 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from ingest.api.mcp.arguments import Caller, RangeArguments, ToolError, complete, matchers_of, range_ms, span, typed
-from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.mcp.arguments import (
+    Caller,
+    RangeArguments,
+    ToolError,
+    complete,
+    matchers_of,
+    range_ms,
+    span,
+    typed_selection,
+)
+from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.insights.calls.reader import names_one_service
 from ingest.insights.calls.rows import MEAN_TITLES, ROUGH_NOTE
 from ingest.profiles.labels.selector import selector_text
@@ -34,21 +43,21 @@ def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
     if not names_one_service(matchers):
         raise ToolError("Name one service from list_services.")
     sel = Selection(caller.tenants, matchers, None, *range_ms(args.start, args.until, caller.now_ns))
-    sel = typed(sel, ":cpu:nanoseconds:")
+    sel = typed_selection(sel, ":cpu:nanoseconds:")
     table = complete(get_call_costs().table(sel, processes.get_limits(caller.tenants[0]).release_label))
     selector = selector_text(matchers)
     report = TextBuilder(caller.link("calls", query=selector, from_=sel.start_ms, until=sel.end_ms))
-    report.add(f"{shown(selector)}, {span(table.start_ms, table.end_ms)}")
-    report.add(*(shown(note, _NOTE_CHARS) for note in table.notes))
+    report.add(f"{one_line(selector)}, {span(table.start_ms, table.end_ms)}")
+    report.add(*(one_line(note, _NOTE_CHARS) for note in table.notes))
     if not table.rows:
         report.add("top_functions and compare work without call counts.")
         return report
     report.add(f"{share(round(table.outside_ns), round(table.cpu_ns))} of the CPU time is outside any call.")
     report.add(*([ROUGH_NOTE] if any(row.is_rough for row in table.rows) else []))
     release = table.release
-    change = "" if release is None else f" | from release {shown(release.before)} to {shown(release.value)}"
+    change = "" if release is None else f" | from release {one_line(release.before)} to {one_line(release.value)}"
     report.add(f"label=name | calls per second | {' | '.join(f'{title} per call' for title in MEAN_TITLES)}{change}")
     for row in table.rows:
-        name = f"{row.label}={shown(row.name)}" if row.label else row.title
+        name = f"{row.label}={one_line(row.name)}" if row.label else row.title
         report.add(" | ".join(filter(None, (name, *row.figures, row.change_text))))
     return report

@@ -16,9 +16,9 @@ from ingest.api.mcp.arguments import (
     matchers_of,
     range_ms,
     selection_of,
-    typed,
+    typed_selection,
 )
-from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.insights.releases.analysis.comparison import FunctionChange
 from ingest.insights.releases.analysis.summary import caveat, summary_lines
 from ingest.insights.releases.analysis.upgrades import describe_upgrades
@@ -60,19 +60,19 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
     """Report the changes in cost per call, and the functions that changed, each with its cause or significance."""
     after = selection_of(caller, args)
     assert after.profile_type is not None
-    before = typed(_base_of(caller, args, after), after.profile_type.id)
+    before = typed_selection(_base_of(caller, args, after), after.profile_type.id)
     found = complete(get_comparer().compare(before, after, _SMALLEST_CHANGE))
     first, *others = (
-        shown(line, _SENTENCE_CHARS) for line in summary_lines(found, after.profile_type, _SMALLEST_CHANGE)
+        one_line(line, _SENTENCE_CHARS) for line in summary_lines(found, after.profile_type, _SMALLEST_CHANGE)
     )
     report = TextBuilder(_link(caller, before, after))
     report.add(
         first,
-        f"Verdict: {found.verdict}. {found.why_unsure or caveat(found, shown)}".rstrip(),
+        f"Verdict: {found.verdict}. {found.why_unsure or caveat(found, one_line)}".rstrip(),
         f"Before: {about(before)}: {amount(before, found.left.total, found.left.profiles)}",
         f"After: {about(after)}: {amount(after, found.right.total, found.right.profiles)}",
     )
-    report.add(*others, *filter(None, [describe_upgrades(found.upgrades, shown)]))
+    report.add(*others, *filter(None, [describe_upgrades(found.upgrades, one_line)]))
     if found.findings:
         report.add("Columns: total share before, total share after, significance, function, callers:")
     report.add(*map(_row, found.findings))
@@ -101,10 +101,10 @@ def _row(change: FunctionChange) -> str:
     sure = "cause" if change.is_cause else "certain" if change.code_points else "load"
     if not change.is_certain:
         sure = "may be chance"
-    callers = f", called by {', '.join(map(shown, change.callers))}" if change.callers else ""
+    callers = f", called by {', '.join(map(one_line, change.callers))}" if change.callers else ""
     return (
         f"{100 * change.left_share:5.1f}% {100 * change.right_share:5.1f}%  {sure}: "
-        f"{shown(change.function)} ({change.change}){callers}"
+        f"{one_line(change.function)} ({change.change}){callers}"
     )
 
 

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 from msgspec import Meta
 
 from ingest.api.mcp.arguments import Caller, RangeArguments, ToolArguments, ToolError, complete, matchers_of, range_ms
-from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.api.rest.findings import findings_document
 from ingest.api.rest.incidents import history_document
 from ingest.insights.service_stats.activity import aligned
@@ -70,7 +70,7 @@ def what_is_wrong(caller: Caller, args: WhatIsWrong) -> TextBuilder:
 
 def list_endpoints(caller: Caller, args: ListEndpoints) -> TextBuilder:
     """Return a line for each route and task."""
-    compared = _compared(caller, args, args.base)
+    compared = _compare_releases(caller, args, args.base)
     document = endpoints_document(compared)
     complete(compared.reader.log.result(None))
     return _text(_link(caller, "service", compared), endpoint_lines(document))
@@ -78,7 +78,7 @@ def list_endpoints(caller: Caller, args: ListEndpoints) -> TextBuilder:
 
 def read_endpoint_lines(caller: Caller, args: EndpointLines) -> TextBuilder:
     """Return the table of lines."""
-    compared = _compared(caller, args, "" if args.run else args.base)
+    compared = _compare_releases(caller, args, "" if args.run else args.base)
     if args.run:
         document = run_document(compared, args.run, args.base)
         link = _link(caller, "service", compared, tab="runs", run=args.run, base_run=args.base)
@@ -92,7 +92,7 @@ def read_endpoint_lines(caller: Caller, args: EndpointLines) -> TextBuilder:
     return _text(link, line_table_lines(document))
 
 
-def _compared(caller: Caller, args: ListEndpoints, base: str) -> ComparedService:
+def _compare_releases(caller: Caller, args: ListEndpoints, base: str) -> ComparedService:
     reader, matchers = get_page_reader(caller.tenants), matchers_of(args.service)
     named = {matcher.name: matcher for matcher in matchers if matcher.op == "="}
     if LABEL_SERVICE_NAME not in named:
@@ -120,4 +120,4 @@ def _link(caller: Caller, page: str, compared: ComparedService, **labels: str) -
 
 
 def _text(link: str, lines: Iterable[str]) -> TextBuilder:
-    return TextBuilder(link, [shown(line, _LINE_CHARS) for line in lines])
+    return TextBuilder(link, [one_line(line, _LINE_CHARS) for line in lines])

@@ -18,7 +18,7 @@ from ingest.api.mcp.arguments import (
     function_named,
     selection_of,
 )
-from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.profiles.flamegraph.flamegraph import top_functions as table_of
 from ingest.profiles.stacks.callers import callers_and_callees
 from ingest.profiles.stacks.function_lines import lines_of_function
@@ -52,7 +52,7 @@ def top_functions(caller: Caller, args: TopFunctions) -> TextBuilder:
         rows.sort(key=lambda row: (-row[2], row[0]))
     report = TextBuilder(explore_link(caller, selection, view="table", q=args.contains))
     report.add(_headline(selection, whole, merged.profiles), f"{counted(len(rows), 'function')}: self, total, name")
-    report.add(*(f"{part(own, whole)} {part(total, whole)}  {shown(name)}" for name, own, total in rows))
+    report.add(*(f"{part(own, whole)} {part(total, whole)}  {one_line(name)}" for name, own, total in rows))
     return report
 
 
@@ -67,13 +67,13 @@ def function_neighbors(caller: Caller, args: FunctionArguments) -> TextBuilder:
     report = TextBuilder(explore_link(caller, selection, fn=function))
     report.add(
         _headline(selection, whole, merged.profiles),
-        f"{shown(function)}: self {part(found.own, whole).strip()}, total {part(found.total, whole).strip()} of all",
-        f"Its most expensive stack, from the root: {' > '.join(map(shown, found.path[-12:]))}",
+        f"{one_line(function)}: self {part(found.own, whole).strip()}, total {part(found.total, whole).strip()} of all",
+        f"Its most expensive stack, from the root: {' > '.join(map(one_line, found.path[-12:]))}",
         "Called by (as a share of this function's total):",
     )
-    report.add(*(f"{part(value, found.total)}  {shown(name) or '(the root)'}" for name, value in found.callers[:10]))
+    report.add(*(f"{part(value, found.total)}  {one_line(name) or '(the root)'}" for name, value in found.callers[:10]))
     report.add("Calls (as a share of this function's total):", f"{part(found.own, found.total)}  (itself)")
-    report.add(*(f"{part(value, found.total)}  {shown(name)}" for name, value in found.callees))
+    report.add(*(f"{part(value, found.total)}  {one_line(name)}" for name, value in found.callees))
     return report
 
 
@@ -85,16 +85,19 @@ def function_lines(caller: Caller, args: FunctionArguments) -> TextBuilder:
     function = function_named(set(function_names(profile.symbols)), args.function)
     found = lines_of_function(profile, function, _MAX_LINES)
     if not any(row.line for row in found.lines):
-        raise ToolError(f"The profiler of this service recorded no line numbers for {shown(function)}.")
+        raise ToolError(f"The profiler of this service recorded no line numbers for {one_line(function)}.")
     total, rows = found.total_value, sorted(found.lines, key=lambda row: (-row.total_value, row.file, row.line))
     report = TextBuilder(explore_link(caller, selection, fn=function))
     report.add(
         _headline(selection, found.whole, merged.profiles),
-        f"{shown(function)}: total {part(total, found.whole).strip()} of all. Columns: self share of that "
+        f"{one_line(function)}: total {part(total, found.whole).strip()} of all. Columns: self share of that "
         "total, share including callees, file and line",
     )
     report.add(
-        *(f"{part(row.self_value, total)} {part(row.total_value, total)}  {shown(row.file)}:{row.line}" for row in rows)
+        *(
+            f"{part(row.self_value, total)} {part(row.total_value, total)}  {one_line(row.file)}:{row.line}"
+            for row in rows
+        )
     )
     return report
 

@@ -19,11 +19,11 @@ from ingest.api.mcp.arguments import (
     format_time,
     function_named,
     span,
-    typed,
-    untyped,
+    typed_selection,
+    untyped_selection,
 )
 from ingest.api.mcp.functions import part
-from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.reasons import Rejection
@@ -70,16 +70,16 @@ class Point(NamedTuple):
 
 def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
     """Return a function's share of the total over time, and the time at which that share changed most."""
-    selection = untyped(caller, args)
+    selection = untyped_selection(caller, args)
     notes: list[str] = []
     if selection.end_ms - selection.start_ms <= _FROM_PROFILES_MS:
-        selection = typed(selection, args.profile_type)
+        selection = typed_selection(selection, args.profile_type)
         function, points = _from_profiles(selection, args.function)
     else:
-        function, selection = args.function, _outlived(selection, args.profile_type)
+        function, selection = args.function, _typed_rollup_selection(selection, args.profile_type)
         points, notes = _from_rollups(selection, function)
     report = TextBuilder(explore_link(caller, selection, fn=function))
-    report.add(f"{shown(function)} in {about(selection)}")
+    report.add(f"{one_line(function)} in {about(selection)}")
     if not any(point.total for point in points):
         report.add("The function was not found in this range. Give its full name, as top_functions prints it.", *notes)
         return report
@@ -93,14 +93,14 @@ def function_history(caller: Caller, args: FunctionHistory) -> TextBuilder:
     return report
 
 
-def _outlived(selection: Selection, wanted: str) -> Selection:
+def _typed_rollup_selection(selection: Selection, wanted: str) -> Selection:
     """Return the selection with a profile type added, even if the selected range has only roll-ups.
 
     Roll-ups remain after their profiles have been deleted or have left the queryable range. In that case the stored
     profile types cannot be looked up, so ``wanted`` must be a complete profile type id.
     """
     try:
-        return typed(selection, wanted)
+        return typed_selection(selection, wanted)
     except (ToolError, QueryRejectedError):
         whole = parse_profile_type(wanted or _CPU)
         if isinstance(whole, Rejection):

@@ -101,7 +101,7 @@ def _result(message: dict[str, Any], headers: Mapping[str, str], toolbox: Toolbo
         result = _modern_result(message["method"], params, toolbox)
         return {"resultType": "complete", "_meta": {f"{_META}/serverInfo": toolbox.info}, **result}
     if version and version not in HANDSHAKE and message["method"] != "initialize":
-        raise _unsupported(version)
+        raise _version_error(version)
     return _handshake_result(message["method"], params, toolbox)
 
 
@@ -120,10 +120,10 @@ def _check_modern(method: str, params: dict[str, Any], meta: dict[str, Any], hea
         if headers.get(header) != value:
             raise _ProtocolError(HEADER_MISMATCH, f"The header {header} does not match the body.")
     if version not in MODERN:
-        raise _unsupported(version)
+        raise _version_error(version)
 
 
-def _unsupported(version: str) -> _ProtocolError:
+def _version_error(version: str) -> _ProtocolError:
     data = {"supported": [*MODERN, *HANDSHAKE], "requested": version}
     return _ProtocolError(UNSUPPORTED_VERSION, "Unsupported protocol version", data=data)
 
@@ -136,7 +136,7 @@ def _modern_result(method: str, params: dict[str, Any], toolbox: Toolbox) -> dic
         case "tools/list":
             return {"tools": toolbox.listing(), **_LISTING}
         case "tools/call":
-            return _called(params, toolbox)
+            return _call_tool(params, toolbox)
     raise _ProtocolError(METHOD_NOT_FOUND, f"There is no method {method[:100]!r}.", status=404)
 
 
@@ -155,11 +155,11 @@ def _handshake_result(method: str, params: dict[str, Any], toolbox: Toolbox) -> 
         case "tools/list":
             return {"tools": toolbox.listing()}
         case "tools/call":
-            return _called(params, toolbox)
+            return _call_tool(params, toolbox)
     raise _ProtocolError(METHOD_NOT_FOUND, f"There is no method {method[:100]!r}.", status=200)
 
 
-def _called(params: dict[str, Any], toolbox: Toolbox) -> dict[str, Any]:
+def _call_tool(params: dict[str, Any], toolbox: Toolbox) -> dict[str, Any]:
     name, arguments = params.get("name"), params.get("arguments") or {}
     if not isinstance(name, str) or not isinstance(arguments, dict):
         raise _ProtocolError(INVALID_PARAMS, "name must be a string, and arguments an object.", status=200)

@@ -18,7 +18,7 @@ from ingest.api.mcp.arguments import (
     range_ms,
     span,
 )
-from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.api.rest.limits import used_now
 from ingest.inbox.documents import words_of
 from ingest.inbox.types import PushStatus, Row
@@ -49,15 +49,15 @@ def why_no_data(caller: Caller, args: WhyNoData) -> TextBuilder:
     matchers = matchers_of(args.service)
     start_ms, end_ms = range_ms(args.start, args.until, caller.now_ns)
     report = TextBuilder(caller.link("inbox"))
-    report.add(*_stored(Selection((tenant,), matchers, None, start_ms, end_ms)))
+    report.add(*_describe_stored(Selection((tenant,), matchers, None, start_ms, end_ms)))
     report.add(*_limits(tenant))
     report.add(*_pushes(tenant, matchers))
     return report
 
 
-def _stored(selection: Selection) -> list[str]:
+def _describe_stored(selection: Selection) -> list[str]:
     """Report whether the range has matching profiles. If not, report which time range and services do have data."""
-    querier, what = processes.get_querier(), shown(selector_text(selection.matchers))
+    querier, what = processes.get_querier(), one_line(selector_text(selection.matchers))
     between = span(selection.start_ms, selection.end_ms)
     if complete(querier.series(selection, (LABEL_SERVICE_NAME,))):
         return [f"There is data for {what} from {between}. The other tools can read it."]
@@ -72,7 +72,7 @@ def _stored(selection: Selection) -> list[str]:
     return [
         f"No data is stored for {what} from {between}.",
         f"The stored data of all services covers {span(extent.oldest_ms, extent.newest_ms)}.",
-        f"Services with data at any time: {', '.join(map(shown, services[:20]))}"
+        f"Services with data at any time: {', '.join(map(one_line, services[:20]))}"
         + (", …" if len(services) > 20 else ""),
     ]
 
@@ -114,8 +114,8 @@ def _service(row: Row) -> str:
 
 def _format_row(row: Row) -> str:
     document: dict[str, Any] = row.document
-    who = shown(_service(row) or document["client"] or "an unknown sender")
+    who = one_line(_service(row) or document["client"] or "an unknown sender")
     limit = f" Limit: {document['limit']}." if document["limit"] else ""
-    why = shown(" ".join(words_of(document)))
+    why = one_line(" ".join(words_of(document)))
     reason = document["reason"] or ", ".join(document["suspects"])
     return f"- {format_time(document['at_ms'])} {who}: {row.count} {document['verdict']} ({reason}). {why}{limit}"

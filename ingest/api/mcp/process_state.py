@@ -8,7 +8,7 @@ from typing import Annotated, Final
 from msgspec import Meta
 
 from ingest.api.mcp.arguments import Caller, RangeArguments, complete, matchers_of, range_ms
-from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.insights.process_state.documents import deaths_document, running_document, runs_document
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.outcomes import outcomes_document
@@ -64,4 +64,4 @@ def _selection(caller: Caller, args: ProcessStateArguments) -> Selection:
 def _text(caller: Caller, sel: Selection, tab: str, lines: Iterable[str]) -> TextBuilder:
     names = [matcher.value for matcher in sel.matchers if (matcher.name, matcher.op) == (LABEL_SERVICE_NAME, "=")]
     link = caller.link("service", service=names[0], tab=tab, from_=sel.start_ms, until=sel.end_ms) if names else ""
-    return TextBuilder(link, [shown(line, _LINE_CHARS) for line in lines])
+    return TextBuilder(link, [one_line(line, _LINE_CHARS) for line in lines])

@@ -11,7 +11,7 @@ from django.conf import settings
 from msgspec import Meta
 
 from ingest.api.mcp.arguments import Caller, RangeArguments, complete, format_time, range_ms, short_type, span
-from ingest.api.mcp.text import TextBuilder, shown
+from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import make_matcher
@@ -49,14 +49,14 @@ def list_services(caller: Caller, args: ListServices) -> TextBuilder:
     wanted = sorted(name for name in found if args.contains.lower() in name.lower())
     report = TextBuilder(caller.link("explore", from_=start_ms, until=end_ms))
     if not wanted:
-        which = f" with {shown(args.contains)!r} in its name" if args.contains else ""
+        which = f" with {one_line(args.contains)!r} in its name" if args.contains else ""
         report.add(f"No service{which} has data from {span(start_ms, end_ms)}. Call why_no_data to find out why.")
         return report
     last_ms = _last_data(everything, wanted)
     report.add(f"{counted(len(wanted), 'service')} with data from {span(start_ms, end_ms)}:")
     for service in wanted:
         last = format_time(last_ms.get(service, end_ms))
-        report.add(f"- {shown(service)}: {_types(found[service].pop(LABEL_PROFILE_TYPE, set()))}; last data {last}")
+        report.add(f"- {one_line(service)}: {_types(found[service].pop(LABEL_PROFILE_TYPE, set()))}; last data {last}")
         if labels_of := [_label(name, values) for name, values in sorted(found[service].items())]:
             report.add(f"  labels: {'; '.join(labels_of)}")
     return report
@@ -91,5 +91,5 @@ def _types(ids: set[str]) -> str:
 
 
 def _label(name: str, values: set[str]) -> str:
-    listed = ", ".join(map(shown, sorted(values)[:_VALUES]))
-    return f"{shown(name)}={listed}" + (f" and {len(values) - _VALUES} more" if len(values) > _VALUES else "")
+    listed = ", ".join(map(one_line, sorted(values)[:_VALUES]))
+    return f"{one_line(name)}={listed}" + (f" and {len(values) - _VALUES} more" if len(values) > _VALUES else "")

@@ -51,7 +51,7 @@ def _fitting(lines: Sequence[str], budget_bytes: int) -> int:
     return len(lines)
 
 
-def shown(text: str, most_chars: int = _NAME_CHARS) -> str:
+def one_line(text: str, most_chars: int = _NAME_CHARS) -> str:
     """Escape untrusted text and shorten it to one line, so that the text cannot add fake lines to a tool result."""
     clean = "".join(character if character.isprintable() else f"\\x{ord(character):02x}" for character in text)
     if len(clean) <= most_chars:

@@ -32,7 +32,7 @@ from ingest.api.mcp.process_state import (
     script_runs,
 )
 from ingest.api.mcp.services import ListServices, list_services
-from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder, shown
+from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder, one_line
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.text.units import no_count, parse_count
 
@@ -244,7 +244,7 @@ def _plain(name: str, value: Any, is_count: bool) -> Any:
 
 def _failure(text: str) -> dict[str, Any]:
     """Return an error. It is escaped like a result, because it may quote names from profiles."""
-    escaped = shown(text[:DEFAULT_BYTES], DEFAULT_BYTES)
+    escaped = one_line(text[:DEFAULT_BYTES], DEFAULT_BYTES)
     return _result(escaped.encode()[:DEFAULT_BYTES].decode("utf-8", "ignore"), is_error=True)
 
 

@@ -47,7 +47,7 @@ def export(origin: PushOrigin, data: bytes) -> otlp_pb2.ExportProfilesServiceRes
         result = store(origin, [RawSeries(profile.labels, (profile.pprof,)) for profile in converted.profiles])
         return _response(converted, result)
     if converted.rejected:
-        raise rejection_error(Rejection(converted.rejected[0][1].reason, _described(converted, {})))
+        raise rejection_error(Rejection(converted.rejected[0][1].reason, _describe_rejections(converted, {})))
     return _partial(0, f"None of the {converted.profile_count} profiles has a sample; there was nothing to store.")
 
 
@@ -70,7 +70,7 @@ def _response(converted: ConvertedRequest, result: PushResult) -> otlp_pb2.Expor
         if stored:
             return otlp_pb2.ExportProfilesServiceResponse()
         return _partial(0, "The profiles were accepted, but nothing was stored: all their values are zero.")
-    described = _described(converted, rejected)
+    described = _describe_rejections(converted, rejected)
     if all(item.outcome is Outcome.REJECTED for item in result.items):
         error = push_error(result)
         raise ConnectError(error.code, described, error.headers)
@@ -83,7 +83,7 @@ def _partial(count: int, message: str) -> otlp_pb2.ExportProfilesServiceResponse
     return otlp_pb2.ExportProfilesServiceResponse(partial_success=partial)
 
 
-def _described(converted: ConvertedRequest, rejected: dict[int, Rejection]) -> str:
+def _describe_rejections(converted: ConvertedRequest, rejected: dict[int, Rejection]) -> str:
     """List the rejected profiles of a request with their reasons."""
     bad = sorted({**rejected, **dict(converted.rejected)}.items())
     named = [

@@ -19,7 +19,7 @@ from ingest.api.access.credentials import actor_in, principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import accepted
+from ingest.api.http.rejections import raise_if_rejected
 from ingest.api.prometheus import responses
 from ingest.api.prometheus.rules import yaml_response
 from ingest.api.prometheus.view import PrometheusView
@@ -69,7 +69,7 @@ class _AlertmanagerView(PrometheusView):
 
     def body(self, request: Request) -> bytes:
         """Return the body of the request."""
-        return accepted(read_body(request.META, MAX_BYTES))
+        return raise_if_rejected(read_body(request.META, MAX_BYTES))
 
     def passed_on(self, request: Request, path: str, blank: object = None) -> HttpResponse:
         """Proxy the request to the tenant's Alertmanager.

@@ -13,7 +13,7 @@ from rest_framework.request import Request
 from ingest.api.http.json_responses import json_response
 from ingest.api.prometheus import responses, serializers
 from ingest.api.prometheus.names import unescaped
-from ingest.api.prometheus.view import LIMIT, BadParameterError, PrometheusView, both, selected
+from ingest.api.prometheus.view import LIMIT, BadParameterError, PrometheusView, both, parse_series_selector
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.series import Labels
 
@@ -28,7 +28,7 @@ class _CountView(PrometheusView):
 
     def active(self, request: Request, text: str) -> list[Labels]:
         """Return the label sets of the active series that match the selector ``text``."""
-        return sorted(self.source().stored.label_sets(selected(text), *self.bounds(request, _ACTIVE_MS)))
+        return sorted(self.source().stored.label_sets(parse_series_selector(text), *self.bounds(request, _ACTIVE_MS)))
 
     def top(self, request: Request) -> int:
         """Return the validated ``limit`` parameter."""
@@ -74,7 +74,11 @@ class LabelNamesCountView(_CountView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Count the distinct values of each label in the active series. The largest counts come first."""
-        pairs = {pair for labels in self.active(request, self.given(request).get("selector", "{}")) for pair in labels}
+        pairs = {
+            pair
+            for labels in self.active(request, self.request_parameters(request).get("selector", "{}"))
+            for pair in labels
+        }
         counts = Counter(name for name, _ in pairs)
         shown = _entries(counts, self.top(request), "label_name", "label_values_count")
         return json_response(
@@ -94,10 +98,10 @@ class LabelValuesCountView(_CountView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Count the active series for each value of the given labels. The largest counts come first."""
-        names = [unescaped(name) for name in self.given(request).getlist("label_names[]")]
+        names = [unescaped(name) for name in self.request_parameters(request).getlist("label_names[]")]
         if not names:
             raise BadParameterError("'label_names[]' param is required")
-        found = self.active(request, self.given(request).get("selector", "{}"))
+        found = self.active(request, self.request_parameters(request).get("selector", "{}"))
         counts: dict[str, Counter[str]] = defaultdict(Counter)
         for name, value in (pair for labels in found for pair in labels if pair[0] in names):
             counts[name][value] += 1
@@ -126,7 +130,7 @@ class ActiveSeriesView(_CountView):
     )
     def get(self, request: Request) -> HttpResponse:
         """List the active series that a selector matches."""
-        text = self.given(request).get("selector")
+        text = self.request_parameters(request).get("selector")
         if not text:
             raise BadParameterError("'selector' param is required")
         return json_response({"data": [dict(labels) for labels in self.active(request, text)]})

@@ -43,7 +43,7 @@ class _ExpressionView(PrometheusView):
     def initial(self, request: Request, *args: Any, **kwargs: Any) -> None:
         """Tolerate unavailable sources if the request sets ``partial_response``, as in Thanos."""
         super().initial(request, *args, **kwargs)
-        self.accepts_gaps = self.given(request).get("partial_response") in BooleanField.TRUE_VALUES
+        self.accepts_gaps = self.request_parameters(request).get("partial_response") in BooleanField.TRUE_VALUES
         self._gaps = self._request_scope.enter_context(accepting_gaps()) if self.accepts_gaps else []
 
     def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
@@ -53,7 +53,9 @@ class _ExpressionView(PrometheusView):
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Add the location of a syntax error to the error response."""
-        if isinstance(exc, QuerySyntaxError) and (found := locate_error(self.given(self.request).get("query", ""))):
+        if isinstance(exc, QuerySyntaxError) and (
+            found := locate_error(self.request_parameters(self.request).get("query", ""))
+        ):
             return responses.failure(400, "bad_data", str(exc), location=found._asdict())
         return super().handle_exception(exc)
 
@@ -86,7 +88,7 @@ class InstantQueryView(_ExpressionView):
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at a single timestamp, by default now."""
         time_ms = self.time_parameter(request, "time", unix_ms())
-        query = self.given(request).get("query", "")
+        query = self.request_parameters(request).get("query", "")
         expression = parse(query)
         evaluator = self.evaluator(query, Range(time_ms, time_ms))
         if is_range(expression):
@@ -116,7 +118,7 @@ class RangeQueryView(_ExpressionView):
     def get(self, request: Request) -> HttpResponse:
         """Evaluate an expression at each step of a range."""
         start_ms, end_ms = self.bounds(request, MS_PER_DAY // 24)
-        text = self.given(request).get("step", "60")
+        text = self.request_parameters(request).get("step", "60")
         seconds = float(text) if _DECIMAL.fullmatch(text) else parse_duration(text)
         step_ms = round(1000 * (seconds or 0))
         if step_ms <= 0:
@@ -128,7 +130,7 @@ class RangeQueryView(_ExpressionView):
         if (end_ms - start_ms) // step_ms > _MAX_STEPS:
             raise BadParameterError(f"more than {_MAX_STEPS} points per line; choose a longer step")
         when = Range(start_ms, end_ms, step_ms)
-        query = self.given(request).get("query", "")
+        query = self.request_parameters(request).get("query", "")
         evaluator = self.evaluator(query, when)
         tenant, *others = self.tenants()
         if others or self.accepts_gaps or "no-store" in request.META.get("HTTP_CACHE_CONTROL", ""):
@@ -159,7 +161,7 @@ class ExemplarsView(PrometheusView):
     )
     def get(self, request: Request) -> HttpResponse:
         """List the exemplars of all series that an expression selects."""
-        expression = parse(self.given(request).get("query", ""))
+        expression = parse(self.request_parameters(request).get("query", ""))
         alternatives = [group for selector in selectors(expression) for group in conditions(selector)]
         found = self.source().stored.exemplars(alternatives, *self.bounds(request))
         return responses.success([responses.exemplars(series, some) for series, some in found.items()])
@@ -175,7 +177,7 @@ class FormatView(PrometheusView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Return an expression in pretty-printed form."""
-        return responses.success(parse(self.given(request).get("query", "")).prettify())
+        return responses.success(parse(self.request_parameters(request).get("query", "")).prettify())
 
     post = both(get)
 
@@ -188,6 +190,6 @@ class ParseView(PrometheusView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Return the syntax tree of an expression."""
-        return responses.success(tree(parse(self.given(request).get("query", ""))))
+        return responses.success(tree(parse(self.request_parameters(request).get("query", ""))))
 
     post = both(get)

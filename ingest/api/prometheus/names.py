@@ -51,7 +51,7 @@ class PrometheusSeriesView(PrometheusView):
         """List the label sets of the selected series."""
         limit = self.limit(request)
         label_sets = self.source().label_sets(*self.selection(request), _with_margin(limit))
-        return responses.limited(list(map(dict, label_sets)), limit)
+        return responses.limited_success(list(map(dict, label_sets)), limit)
 
     post = both(get)
 
@@ -66,7 +66,7 @@ class LabelsView(PrometheusView):
     )
     def get(self, request: Request) -> HttpResponse:
         """List the names of the labels of the selected series."""
-        return responses.limited(self.source().label_names(*self.selection(request)), self.limit(request))
+        return responses.limited_success(self.source().label_names(*self.selection(request)), self.limit(request))
 
     post = both(get)
 
@@ -82,12 +82,12 @@ class PrometheusLabelValuesView(PrometheusView):
     def get(self, request: Request, name: str) -> HttpResponse:
         """List the values of a label of the selected series."""
         name, limit = unescaped(name), self.limit(request)
-        if name == METRIC_NAME_LABEL and not self.given(request).getlist("match[]"):
+        if name == METRIC_NAME_LABEL and not self.request_parameters(request).getlist("match[]"):
             stored = self.source().stored.label_sets([[]], *self.bounds(request), (name,))
             values = sorted({*METRICS, *(value for labels in stored for _, value in labels)})
         else:
             values = self.source().label_values(*self.selection(request), name, _with_margin(limit))
-        return responses.limited(values, limit)
+        return responses.limited_success(values, limit)
 
 
 class MetadataView(PrometheusView):
@@ -102,7 +102,7 @@ class MetadataView(PrometheusView):
         """Return the metadata of all metrics, or only of the metric given in ``metric``."""
         found = {name: [{"type": "gauge", "help": text, "unit": ""}] for name, text in METRICS.items()}
         found |= self.source().stored.metadata(*self.bounds(request))
-        wanted, each = self.given(request).get("metric"), self.limit(request, "limit_per_metric")
+        wanted, each = self.request_parameters(request).get("metric"), self.limit(request, "limit_per_metric")
         entries = [(name, some[: each or None]) for name, some in found.items() if not wanted or name == wanted]
         return responses.success(dict(entries[: self.limit(request) or None]))
 

@@ -9,7 +9,7 @@ from django.http import HttpResponse
 from rest_framework.request import Request
 
 from ingest.api.http.body import read_body
-from ingest.api.http.rejections import accepted
+from ingest.api.http.rejections import raise_if_rejected
 from ingest.api.prometheus.view import PrometheusView
 from ingest.metrics.remote_read import RemoteReadQuery, packed_response, read_request, written_series
 from ingest.metrics.remote_write import unpack_snappy
@@ -31,12 +31,12 @@ class ReadView(PrometheusView):
     def post(self, request: Request) -> HttpResponse:
         """Return the samples of the series that each query of the request selects."""
         body = read_body(request.META, _MAX_BYTES)
-        message = accepted(unpack_snappy(accepted(body), _MAX_BYTES))
-        wanted = accepted(read_request(message))
+        message = raise_if_rejected(unpack_snappy(raise_if_rejected(body), _MAX_BYTES))
+        wanted = raise_if_rejected(read_request(message))
         for query in wanted:
             check_length(self.tenants(), query.start_ms, query.end_ms)
         found = _select(self.source().stored, wanted)
-        written = packed_response(map(_written, found))
+        written = packed_response(map(_encode_series, found))
         return HttpResponse(written, content_type="application/x-protobuf", headers={"Content-Encoding": "snappy"})
 
 
@@ -64,7 +64,7 @@ def _weight(found: Series) -> int:
     return len(found.times_ms) + sum(map(len, found.labels)) + buckets
 
 
-def _written(found: Series) -> Iterator[bytes]:
+def _encode_series(found: Series) -> Iterator[bytes]:
     placed = found.histograms
     histograms = None if placed is None else (placed.flags, placed.table)
     return written_series(found.labels, found.offsets, found.times_ms, found.values, histograms)

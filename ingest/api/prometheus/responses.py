@@ -42,7 +42,7 @@ def success(data: Any, *, warnings: Sequence[str] = (), infos: Sequence[str] = (
     )
 
 
-def limited(found: Sequence[Any], limit: int, *, notes: Sequence[str] = ()) -> HttpResponse:
+def limited_success(found: Sequence[Any], limit: int, *, notes: Sequence[str] = ()) -> HttpResponse:
     """Return a success response with the first ``limit`` items. A limit of 0 means all."""
     return success(found[: limit or None], warnings=[*notes, *truncation(found, limit)])
 
@@ -125,7 +125,7 @@ def _lines_at_steps(values: F64, present: Flags, times: list[bytes], whole_line:
 @lru_cache(16)  # the panels of a dashboard share one range
 def _written_steps(when: Range) -> tuple[list[bytes], bytes]:
     """Return the encoded step timestamps, and a format string for a series that has a value at every step."""
-    times = _written(when.steps / MS_PER_SECOND).split(b",")
+    times = _encode_numbers(when.steps / MS_PER_SECOND).split(b",")
     return times, b"[[" + b',"%b"],['.join(times) + b',"%b"]]'
 
 
@@ -140,7 +140,7 @@ def _matrix(labels: Sequence[Labels], floats: Sequence[_Line], histograms: Seque
 
 
 def _lines(series: Series) -> list[_Line]:
-    times, numbers = _written(series.times_ms / MS_PER_SECOND).split(b","), _number_texts(series.values)
+    times, numbers = _encode_numbers(series.times_ms / MS_PER_SECOND).split(b","), _number_texts(series.values)
     bounds = pairwise(series.offsets.tolist())
     return [_pairs(times[first:last], numbers[first:last]) if first < last else None for first, last in bounds]
 
@@ -148,7 +148,7 @@ def _lines(series: Series) -> list[_Line]:
 def _histogram_lines(series: Series) -> list[_Line]:
     if (placed := series.histograms) is None:
         return [None] * len(series.labels)
-    times = _written(series.times_ms[placed.flags] / MS_PER_SECOND).split(b",")
+    times = _encode_numbers(series.times_ms[placed.flags] / MS_PER_SECOND).split(b",")
     points = list(map(b",".join, zip(times, _histogram_texts(placed.table), strict=True)))
     return [
         msgspec.Raw(b"[[" + b"],[".join(points[first:last]) + b"]]") if first < last else None
@@ -210,7 +210,7 @@ def _pairs(times: Iterable[bytes], numbers: Iterable[bytes]) -> msgspec.Raw:
 
 def _number_texts(values: F64) -> list[bytes]:
     """Format values like :func:`number_text`, but faster: encode them as JSON and strip each trailing ``.0``."""
-    written = _written(values)
+    written = _encode_numbers(values)
     texts = (written + b",").replace(b".0,", b",").split(b",")
     if b"e" in written or b"n" in written:  # an exponent, or null for NaN and infinity
         for place in [place for place, text in enumerate(texts) if b"e" in text or b"n" in text]:
@@ -218,6 +218,6 @@ def _number_texts(values: F64) -> list[bytes]:
     return texts
 
 
-def _written(numbers: F64) -> bytes:
+def _encode_numbers(numbers: F64) -> bytes:
     """Encode numbers as a JSON list without its brackets."""
     return msgspec.json.encode(numbers.tolist())[1:-1]

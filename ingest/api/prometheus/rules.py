@@ -25,11 +25,11 @@ from ingest.alerting.rules.groups import (
     yaml_text,
 )
 from ingest.alerting.rules.payloads import explore_path, timestamp
-from ingest.alerting.rules.template_functions import shown
+from ingest.alerting.rules.template_functions import format_value
 from ingest.api.access.credentials import actor_in
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
-from ingest.api.http.rejections import accepted
+from ingest.api.http.rejections import raise_if_rejected
 from ingest.api.prometheus import responses
 from ingest.api.prometheus.serializers import PrometheusResponse
 from ingest.api.prometheus.view import BadParameterError, PrometheusView, both
@@ -58,12 +58,12 @@ class RulesView(PrometheusView):
         Each alert has the path of the page that shows its profiles. Each group has a `lag`: how many seconds its
         evaluation is overdue.
         """
-        given = self.given(request)
+        given = self.request_parameters(request)
         kind = given.get("type", "")
         if kind not in ("", "alert", "record"):
             raise BadParameterError(f"invalid parameter 'type': {kind[:40]!r}")
-        chosen = _chosen(given.getlist("rule_name[]"))
-        in_group, in_file = _chosen(given.getlist("rule_group[]")), _chosen(given.getlist("file[]"))
+        chosen = _name_filter(given.getlist("rule_name[]"))
+        in_group, in_file = _name_filter(given.getlist("rule_group[]")), _name_filter(given.getlist("file[]"))
         with_alerts = given.get("exclude_alerts", "") not in ("true", "1")
         groups = []
         for stored in groups_of(self.tenants()):
@@ -120,7 +120,7 @@ class _ConfigView(PrometheusView):
             return responses.failure(400, "bad_data", " ".join(exc.messages))
         return super().handle_exception(exc)
 
-    def listed(self, namespace: str | None = None) -> HttpResponse:
+    def list_groups(self, namespace: str | None = None) -> HttpResponse:
         """Return the tenant's rule groups by namespace, as YAML."""
         found: dict[str, list[Any]] = {}
         for stored in groups_of((self.tenant(),), namespace):
@@ -131,11 +131,11 @@ class _ConfigView(PrometheusView):
         """Delete one group, or the whole namespace if ``name`` is None."""
         if not delete_groups(self.tenant(), namespace, name, actor_in(request._request)):
             return responses.failure(404, "not_found", "group does not exist")
-        return _accepted()
+        return _accepted_response()
 
     def set_groups(self, request: Request, namespace: str) -> HttpResponse:
         """Create or replace the rule groups in the request body."""
-        body = accepted(read_body(request.META, MAX_CHARS))
+        body = raise_if_rejected(read_body(request.META, MAX_CHARS))
         text = settings_text(body)
         if isinstance(text, Rejection):
             raise InvalidRulesError(text.message)
@@ -146,7 +146,7 @@ class _ConfigView(PrometheusView):
                 message = f"The namespace {namespace} already has a group named {', '.join(taken)}."
                 return responses.failure(412, "bad_data", message)
         save_groups(self.tenant(), namespace, groups, actor_in(request._request))
-        return _accepted()
+        return _accepted_response()
 
 
 class NamespacesView(_ConfigView):
@@ -155,7 +155,7 @@ class NamespacesView(_ConfigView):
     @extend_schema(operation_id="ruleNamespaces", responses=_GROUPS)
     def get(self, _request: Request) -> HttpResponse:
         """Return the groups of all namespaces as YAML."""
-        return self.listed()
+        return self.list_groups()
 
 
 class NamespaceView(_ConfigView):
@@ -164,7 +164,7 @@ class NamespaceView(_ConfigView):
     @extend_schema(operation_id="ruleNamespace", responses=_GROUPS)
     def get(self, _request: Request, namespace: str) -> HttpResponse:
         """Return the groups of a namespace as YAML."""
-        return self.listed(namespace)
+        return self.list_groups(namespace)
 
     @extend_schema(
         operation_id="setRuleGroup",
@@ -192,7 +192,7 @@ class GroupView(_ConfigView):
         """Return a group as YAML."""
         namespace, group = self._resolve_path(namespace, name)
         if group is None:
-            return self.listed(namespace)
+            return self.list_groups(namespace)
         for stored in groups_of((self.tenant(),), namespace):
             if stored.group.name == group:
                 return yaml_response(group_document(stored.group))
@@ -226,7 +226,7 @@ class GroupView(_ConfigView):
         return next(iter(found), (first, rest))
 
 
-def _accepted() -> HttpResponse:
+def _accepted_response() -> HttpResponse:
     response = responses.success(None)
     response.status_code = 202
     return response
@@ -237,7 +237,7 @@ def yaml_response(document: Any) -> HttpResponse:
     return HttpResponse(yaml_text(document), content_type="application/yaml")
 
 
-def _chosen(names: Sequence[str]) -> Callable[[str], bool]:
+def _name_filter(names: Sequence[str]) -> Callable[[str], bool]:
     return lambda name: not names or name in names
 
 
@@ -297,5 +297,5 @@ def _alert(alert: Alert, tenant: str) -> dict[str, Any]:
 def _scientific(value: float) -> str:
     """Format an alert's value in scientific notation, as Prometheus does."""
     if not math.isfinite(value):
-        return shown(value)
+        return format_value(value)
     return np.format_float_scientific(value, trim="-", exp_digits=2)

@@ -72,14 +72,14 @@ class PrometheusView(ApiView):
             return responses.failure(422, "execution", exc.rejection.message)
         return handle(exc, self.request)
 
-    def given(self, request: Request) -> Parameters:
+    def request_parameters(self, request: Request) -> Parameters:
         """Return the parameters of the request."""
         found: Parameters = request.form if request.method == "POST" else request.query_params
         return found
 
     def time_parameter(self, request: Request, name: str, default_ms: int) -> int:
         """Return the time parameter ``name`` in Unix milliseconds."""
-        text = self.given(request).get(name)
+        text = self.request_parameters(request).get(name)
         if not text:
             return default_ms
         if _FEW_SECONDS.fullmatch(text):
@@ -91,7 +91,7 @@ class PrometheusView(ApiView):
 
     def limit(self, request: Request, name: str = "limit", default: int = 0) -> int:
         """Return the limit parameter ``name``. 0 means no limit."""
-        text = self.given(request).get(name) or str(default)
+        text = self.request_parameters(request).get(name) or str(default)
         if not (text.isascii() and text.isdecimal()) or len(text) > 18:
             raise BadParameterError(f"invalid parameter {name!r}: {text[:40]!r} is not a non-negative integer")
         return int(text)
@@ -102,8 +102,8 @@ class PrometheusView(ApiView):
 
     def selection(self, request: Request) -> tuple[Alternatives, int, int]:
         """Return the selectors and the range of a listing. The default time range is the last day."""
-        chosen = self.given(request).getlist("match[]") or ["{}"]
-        return [group for text in chosen for group in selected(text)], *self.bounds(request)
+        chosen = self.request_parameters(request).getlist("match[]") or ["{}"]
+        return [group for text in chosen for group in parse_series_selector(text)], *self.bounds(request)
 
     def bounds(self, request: Request, length_ms: int = MS_PER_DAY) -> tuple[int, int]:
         """Return the range of the request in Unix milliseconds, by default the last day.
@@ -117,7 +117,7 @@ class PrometheusView(ApiView):
         return start_ms, end_ms
 
 
-def selected(text: str) -> Sequence[Sequence[Matcher]]:
+def parse_series_selector(text: str) -> Sequence[Sequence[Matcher]]:
     """Parse a series selector into alternative lists of matchers.
 
     A series is selected if it satisfies every matcher in at least one of the lists.

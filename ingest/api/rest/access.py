@@ -16,7 +16,7 @@ from ingest.api.access.administrators import administrator_of
 from ingest.api.access.credentials import SESSION_TENANT, actor_of, principal_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError, accepted
+from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
 from ingest.api.rest import access_serializers as shapes
 from ingest.api.rest.ring import AdministrationView
 from ingest.api.rest.ring_serializers import LinesQuery
@@ -96,7 +96,7 @@ class TenantAdminView(ApiView):
         if settings.ACCESS_ENABLED:
             self.actor = actor_of(request._request, _principal(request._request).name)
             return
-        self.actor = accepted(administrator_of(request._request))
+        self.actor = raise_if_rejected(administrator_of(request._request))
 
 
 class TokensView(TenantAdminView):
@@ -170,7 +170,7 @@ def _novelty(tenant: str) -> dict[str, object]:
 
 
 def _principal(request: HttpRequest) -> Principal:
-    return accepted(principal_of(request))
+    return raise_if_rejected(principal_of(request))
 
 
 def _who(principal: Principal) -> dict[str, object]:

@@ -17,7 +17,7 @@ from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
 from ingest.api.http.json_responses import about_values
-from ingest.api.http.rejections import RequestRejectedError, accepted
+from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
 from ingest.api.otlp_message import otlp_request
 from ingest.api.rest import export_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse
@@ -79,7 +79,7 @@ class ExportView(ApiView):
         chosen = ExportFormat(query["format"])
         exporter = EXPORTERS[chosen]
         caption = Caption(query["query"], query["profile_type"], query["from"], query["until"])
-        result = self.exported(chosen, exporter, caption, query)
+        result = self.file_content(chosen, exporter, caption, query)
         response = HttpResponse(result.value, content_type=exporter.content_type)
         response["Content-Disposition"] = f'attachment; filename="{file_name(caption, exporter.extension)}"'
         # Function names are untrusted, so a browser must never run the file as content of this site.
@@ -88,7 +88,7 @@ class ExportView(ApiView):
         self.with_result_headers(result, response)
         return response if chosen in _PACKED else compress(response, request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
-    def exported(
+    def file_content(
         self, chosen: ExportFormat, exporter: Exporter, caption: Caption, query: dict[str, Any]
     ) -> QueryResult[bytes]:
         """Return the content of the file. Raises RequestRejectedError when it would be too large."""
@@ -103,7 +103,7 @@ class ExportView(ApiView):
             return _with(merged, otlp_request(merged.value, _service_name(selection)))
         bound = {ExportInput.WHOLE: nodes or None, ExportInput.DRAWN: nodes}.get(exporter.reads)
         stacks = querier.merge_by_name(selection, bound)
-        made = accepted(exporter.encode(stacks.value, caption, nodes))
+        made = raise_if_rejected(exporter.encode(stacks.value, caption, nodes))
         return _with(stacks, made)
 
 

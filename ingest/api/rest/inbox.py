@@ -42,7 +42,7 @@ class InboxView(ApiView):
         rows = get_inbox().rows(self.tenant())
         chosen = [row for row in rows if row.sequence > query["after"] and _is_wanted(row.document, query)]
         document = {
-            "rows": [_shown(row) for row in chosen[: query["limit"]]],
+            "rows": [_row_document(row) for row in chosen[: query["limit"]]],
             "cursor": max((row.sequence for row in rows), default=query["after"]),
             "enabled": settings.INGEST.inbox_rows > 0,
         }
@@ -111,7 +111,7 @@ def _is_wanted(document: dict[str, Any], query: dict[str, Any]) -> bool:
     return all(not value or value in found for value, found in (*wanted, (query["reason"], reasons)))
 
 
-def _shown(row: Row) -> dict[str, Any]:
+def _row_document(row: Row) -> dict[str, Any]:
     document = dict(row.document)
     del document["v"]
     return {

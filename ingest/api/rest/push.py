@@ -14,7 +14,7 @@ from rest_framework.request import Request
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RETRY_AFTER_SECONDS, RequestRejectedError, accepted, rejection_response
+from ingest.api.http.rejections import RETRY_AFTER_SECONDS, RequestRejectedError, raise_if_rejected, rejection_response
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.parameter_aliases import labels_beside_pprof
@@ -90,15 +90,17 @@ class PushView(ApiView):
 
 def _read_series(request: Request, limits: Limits) -> tuple[RawSeries, Sequence[str]]:
     """Return the pushed profile with its labels, and the notes on its conversion. Raises RequestRejectedError."""
-    raw = accepted(read_decoded_body(request.environ, limits.max_profile_size_bytes, limits.max_decompression_ratio))
+    raw = raise_if_rejected(
+        read_decoded_body(request.environ, limits.max_profile_size_bytes, limits.max_decompression_ratio)
+    )
     if not raw:
         raise RequestRejectedError(Rejection(Reason.NO_PROFILES, "The body is empty; send a pprof profile."))
-    labels = accepted(labels_beside_pprof(request.query_params.pairs()))
+    labels = raise_if_rejected(labels_beside_pprof(request.query_params.pairs()))
     described = describe_pprof(raw, limits)
     # A malformed profile with a name is still pushed, so that its rejection is recorded with its series' labels.
     if isinstance(described, Rejection) and _NAME in labels:
         described = ConvertedProfile((), raw)
-    profile = accepted(described)
+    profile = raise_if_rejected(described)
     labels.setdefault(_NAME, dict(profile.labels).get(_NAME, ""))
     return RawSeries(tuple(labels.items()), (raw, *profile.alternates)), profile.notes
 
@@ -120,7 +122,7 @@ def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequenc
     return json_response(
         {
             "push_id": result.push_id,
-            "stored": [_stored(item) for item in result.items if item.profile_ids],
+            "stored": [_stored_document(item) for item in result.items if item.profile_ids],
             "rejected": [
                 {"reason": (item.reason or Reason.UNKNOWN).value, "message": item.message}
                 for item in result.items
@@ -155,5 +157,5 @@ def _rejection_of(item: ItemResult) -> Rejection:
     return Rejection(item.reason or Reason.UNKNOWN, item.message)
 
 
-def _stored(item: ItemResult) -> dict[str, Any]:
+def _stored_document(item: ItemResult) -> dict[str, Any]:
     return {"profile_ids": list(item.profile_ids), "samples": item.samples, "series": item.series_count}

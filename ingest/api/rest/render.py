@@ -21,7 +21,7 @@ from rest_framework.serializers import CharField
 from ingest.api.http.compression import compress
 from ingest.api.http.ignored import ignored_header
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError, accepted
+from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.parameters import values_of
 from ingest.api.rest.view import ApiView
@@ -98,7 +98,7 @@ class RenderView(ApiView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Return the flame graph and timeline of a query, in Pyroscope's "flamebearer" format."""
-        query = self.asked(request)
+        query = self.parse_request(request)
         nodes = _max_nodes(request)
         if _option(request, "format") == "dot":
             return self.dot(query, nodes)
@@ -136,7 +136,7 @@ class RenderView(ApiView):
         response = HttpResponse(dot_graph(result.value, unit, shown, title), content_type="text/plain; charset=utf-8")
         return self.with_result_headers(result, response)
 
-    def asked(self, request: Request, side: str = "") -> _RenderQuery:
+    def parse_request(self, request: Request, side: str = "") -> _RenderQuery:
         """Parse the query and time range of a request. For a diff, ``side`` is the prefix of the parameter names."""
         query, start, end = (f"{side}{name}" if not side else f"{side}{name.title()}" for name in _PARAMETERS)
         profile_type, matchers = _query(request.query_params.get(query, ""), query)
@@ -179,7 +179,7 @@ class RenderDiffView(RenderView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Return the diff flame graph of two queries of the same profile type."""
-        left, right = self.asked(request, "left"), self.asked(request, "right")
+        left, right = self.parse_request(request, "left"), self.parse_request(request, "right")
         if left.profile_type != right.profile_type:
             raise RequestRejectedError(
                 Rejection(Reason.BAD_REQUEST, "leftQuery and rightQuery must have the same profile type.")
@@ -210,7 +210,7 @@ class PyroscopeLabelValuesView(RenderView):
             raise RequestRejectedError(
                 Rejection(Reason.BAD_REQUEST, "label is missing. Set it to the name of a label.")
             )
-        matchers = accepted(parse_selector(request.query_params.get("query") or "{}"))
+        matchers = raise_if_rejected(parse_selector(request.query_params.get("query") or "{}"))
         now_ns = time.time_ns()
         start_ms, end_ms = (_time_ms(request, name, now_ns, 0) for name in ("from", "until"))
         name = "__profile_type__" if label == "__name__" else label
@@ -225,13 +225,13 @@ def _query(text: str, parameter: str) -> tuple[ProfileType, Any]:
     """Split a query into its profile type and its other matchers."""
     if not text:
         raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, f"{parameter} is missing."))
-    matchers = accepted(parse_selector(text))
+    matchers = raise_if_rejected(parse_selector(text))
     names = [matcher for matcher in matchers if matcher.name == "__name__" and matcher.op == "="]
     if not names:
         raise RequestRejectedError(
             Rejection(Reason.BAD_REQUEST, f"{parameter} has no profile type in front of its braces.")
         )
-    profile_type = accepted(parse_profile_type(names[0].value))
+    profile_type = raise_if_rejected(parse_profile_type(names[0].value))
     return profile_type, tuple(matcher for matcher in matchers if matcher is not names[0])
 
 

@@ -16,7 +16,7 @@ from rest_framework.request import Request
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError, accepted
+from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
 from ingest.api.rest import ring_serializers as shapes
 from ingest.api.rest.health_serializers import VerdictResponse
 from ingest.api.rest.serializers import ErrorResponse
@@ -109,7 +109,7 @@ class AdministrationView(ApiView):
 
     def initial(self, request: Request, *args: object, **kwargs: object) -> None:
         """Reject the request unless it comes from an administrator."""
-        self.actor = accepted(administrator_of(request._request))
+        self.actor = raise_if_rejected(administrator_of(request._request))
 
     def report(self, instance: str, result: ActionResult) -> HttpResponse:
         """Return the response for an action's result. Raises RequestRejectedError if the action failed."""
@@ -178,7 +178,7 @@ class PrepareShutdownView(AdministrationView):
     @_action("getPreparedShutdown", shapes.PreparedResponse)
     def get(self, request: Request, instance: str) -> HttpResponse:
         """Return whether the ingester will upload all its data the next time it stops."""
-        return self.report(instance, get_ring_actions().prepared(instance))
+        return self.report(instance, get_ring_actions().shutdown_preparation(instance))
 
     @_action("prepareShutdown", shapes.PreparedResponse)
     def post(self, request: Request, instance: str) -> HttpResponse:

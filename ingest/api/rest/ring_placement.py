@@ -54,7 +54,7 @@ class OwnersView(ApiView):
         """Show the position of a series on the ring, and the ingesters that currently receive its pushes."""
         query = self.read_query(shapes.OwnersQuery)
         tenant = _tenant(query)
-        labels = _accepted(parse_series(query["labels"], processes.get_limits(tenant)))
+        labels = _raise_if_rejected(parse_series(query["labels"], processes.get_limits(tenant)))
         placement = placement_string(labels)
         placed = processes.get_placement().owner(tenant, placement)
         document = {"series": placement, "token": placed.token, **_target(placed.target)}
@@ -73,10 +73,10 @@ def _target(found: ReplicaSet | NoReplicaSet) -> dict[str, Any]:
 
 
 def _tenant(query: dict[str, Any]) -> str:
-    return _accepted(validate_tenant(query["tenant"]))
+    return _raise_if_rejected(validate_tenant(query["tenant"]))
 
 
-def _accepted(found: T | Rejection) -> T:
+def _raise_if_rejected(found: T | Rejection) -> T:
     if isinstance(found, Rejection):
         raise RequestRejectedError(found)
     return found

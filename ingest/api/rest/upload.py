@@ -19,7 +19,7 @@ from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.compression import compress
 from ingest.api.http.form import FormPart, is_form, read_parts
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError, accepted
+from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
@@ -338,7 +338,7 @@ class InspectView(_FileView):
     def post(self, request: Request) -> HttpResponse:
         """Return the profiles of a file in any supported format as flame graphs. Nothing is stored."""
         with self.brought(request, InspectQuery) as upload:
-            return compress(_inspected(upload), request.META.get("HTTP_ACCEPT_ENCODING", ""))
+            return compress(_inspect_upload(upload), request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 
 class InspectFunctionView(_FileView):
@@ -355,7 +355,7 @@ class InspectFunctionView(_FileView):
         with self.brought(request, InspectFunctionQuery) as upload:
             query = upload.query
             wanted = query["profile"], query["function"], MAX_LINES, query["format"]
-            found = accepted(read_file(inspect_function, upload.data, upload.hints, upload.limits, *wanted))
+            found = raise_if_rejected(read_file(inspect_function, upload.data, upload.hints, upload.limits, *wanted))
             listings = [listing_document(listing, None) for listing in found.listings]
             return json_response({"whole": found.whole, "listings": listings})
 
@@ -372,7 +372,7 @@ class TimeOrderView(_FileView):
     def post(self, request: Request) -> HttpResponse:
         """Return the calls of each thread of a file in chronological order. Nothing is stored."""
         with self.brought(request, FileQuery) as upload:
-            found = accepted(
+            found = raise_if_rejected(
                 read_file(flame_chart_of_file, upload.data, upload.limits, upload.query["format"], MAX_BARS)
             )
             document = {**_fields(found), "threads": [_fields(thread) for thread in found.threads]}
@@ -387,13 +387,15 @@ def _fields(value: ThreadChart | FlameChart) -> dict[str, Any]:
     return {name: getattr(value, name) for name in value.__slots__}
 
 
-def _inspected(upload: _UploadedFile) -> HttpResponse:
+def _inspect_upload(upload: _UploadedFile) -> HttpResponse:
     limits = upload.limits
     max_nodes = upload.query["max_nodes"] or limits.max_flamegraph_nodes_default
     if max_nodes > limits.max_flamegraph_nodes_max > 0:
         message = f"max_nodes is {max_nodes}, but max_flamegraph_nodes_max is {limits.max_flamegraph_nodes_max}."
         raise RequestRejectedError(Rejection(Reason.FLAMEGRAPH_LIMIT, message))
-    inspected = accepted(read_file(inspect_file, upload.data, upload.hints, limits, max_nodes, upload.query["format"]))
+    inspected = raise_if_rejected(
+        read_file(inspect_file, upload.data, upload.hints, limits, max_nodes, upload.query["format"])
+    )
     document = {
         "format": inspected.format.value,
         "may_have_times": inspected.may_have_times,

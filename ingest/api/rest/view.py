@@ -18,7 +18,7 @@ from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import read_body
 from ingest.api.http.compression import compress
 from ingest.api.http.json_responses import json_response
-from ingest.api.http.rejections import RequestRejectedError, accepted, handle
+from ingest.api.http.rejections import RequestRejectedError, handle, raise_if_rejected
 from ingest.api.metrics import observe_request
 from ingest.api.rest.parameters import ApiRequest, unread_header, values_of
 from ingest.api.rest.schema import ApiSchema
@@ -81,12 +81,12 @@ class ApiView(APIView):
     def tenants(self) -> tuple[str, ...]:
         """Return the tenants of the request. Only the query scope allows more than one."""
         if self._tenants is None:
-            self._tenants = accepted(tenants_of(self.request._request, self.scope or Scope.QUERY))
+            self._tenants = raise_if_rejected(tenants_of(self.request._request, self.scope or Scope.QUERY))
         return self._tenants
 
     def tenant(self) -> str:
         """Return the request's single tenant. Raises RequestRejectedError if the request names several tenants."""
-        return accepted(only_one(self.tenants()))
+        return raise_if_rejected(only_one(self.tenants()))
 
     def read_query(self, serializer: type[Serializer], *, reject_others: bool = False) -> dict[str, Any]:
         """Return the validated query parameters.
@@ -109,7 +109,7 @@ class ApiView(APIView):
         """
         if self.request._request.content_type != "application/json":
             raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, "Set Content-Type to application/json."))
-        body = accepted(read_body(self.request.META, _MAX_JSON_BYTES))
+        body = raise_if_rejected(read_body(self.request.META, _MAX_JSON_BYTES))
         try:
             fields = serializer(data=msgspec.json.decode(body, type=dict))
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -78,7 +78,7 @@ class RunReporter(Reporter):
                 if self._has_terminal:
                     say(*self._summary(paths, pages, is_complete))
 
-    def delivered(self) -> None:
+    def on_delivered(self) -> None:
         """Delete the backup, because pushing it would count the run twice."""
         for path in self._backups:
             path.unlink(missing_ok=True)

@@ -107,7 +107,7 @@ class CallReader:
         log, kinds, types = QueryLog(), self.kinds(sel), summary_types(measures)
         group_by, step_ms = tuple(dict.fromkeys((*by, *HANDLER_LABELS * by_handler))), step_ms or _length_ms(sel)
         # Without a matcher on sample labels, sources can use the totals of whole profiles.
-        finished = _finished(sel) if any(MEASURE_TABLE[measure].backlog_type for measure in measures) else sel
+        finished = _finished_calls(sel) if any(MEASURE_TABLE[measure].backlog_type for measure in measures) else sel
         timed = histograms_for or sel
         timed = replace(timed, matchers=(*timed.matchers, *kinds.with_latency)) if only_latency else timed
         sums, buckets = self._querier.both(
@@ -242,11 +242,11 @@ def finished_stacks(querier: Querier, sel: Selection) -> QueryResult[StackProfil
     """See :meth:`CallReader.stacks`."""
     assert sel.profile_type is not None
     if (backlog_type := _BACKLOG_TYPES.get(sel.profile_type)) is not None:
-        sel = replace(_finished(sel), added_types=(backlog_type,))
+        sel = replace(_finished_calls(sel), added_types=(backlog_type,))
     return querier.merge_by_location(sel)
 
 
-def _finished(sel: Selection) -> Selection:
+def _finished_calls(sel: Selection) -> Selection:
     return replace(sel, matchers=(*sel.matchers, Matcher(LABEL_CALL_STATE, "=", "")))
 
 

@@ -8,7 +8,7 @@ import msgspec
 
 from ingest.insights.findings.briefs import brief_site, brief_sizes
 from ingest.insights.process_state.stacks import CodeStack
-from ingest.profiles.outcomes import Server, explained
+from ingest.profiles.outcomes import Server, explain_reason
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.text.statements import short_statement
 
@@ -68,7 +68,7 @@ class Cause(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
         if self.wait:
             return f"waiting for {self.wait}"
         operation = short_statement(self.statement) if self.statement else self.operation
-        return ": ".join(filter(None, (brief_site(self.site), operation, explained(self.reason))))
+        return ": ".join(filter(None, (brief_site(self.site), operation, explain_reason(self.reason))))
 
     @property
     def brief_ending(self) -> str:

@@ -64,10 +64,10 @@ def find_rise(steps: StepTotals, model: type[UsualLevel], size: RiseSize, patter
     if since.means[-2:].min() < pattern.above_peak * baseline.means.max():
         return None
     if pattern.ignores_burst:  # small errors of the baseline add up over the many steps that such a pattern needs
-        scores = limited(usual.upper_bound(baseline).scores(since, level), pattern)
+        scores = clip_scores(usual.upper_bound(baseline).scores(since, level), pattern)
         evidence = evidence_besides_burst(since, scores)
     else:
-        evidence = limited(scores, pattern).sum()
+        evidence = clip_scores(scores, pattern).sum()
     return point if evidence >= pattern.min_evidence else None
 
 
@@ -99,7 +99,7 @@ def _likeliest_rise(
     level = size.above(usual.mean)
     for _ in range(_MAX_ITERATIONS):
         scores = usual.scores(steps, level)
-        start, evidence = strongest_suffix(limited(scores, pattern))
+        start, evidence = strongest_suffix(clip_scores(scores, pattern))
         if start == 0 or evidence < (pattern.min_evidence if pattern.ignores_burst else CLEAR_SCORE):
             return None
         if pattern.ignores_burst and steps.ends[-1] - steps.starts[start] <= BURST_MS:
@@ -116,7 +116,7 @@ def _likeliest_rise(
     return point if point is not None and point.scores.max() > 0 else None
 
 
-def limited(scores: F64, pattern: RisePattern) -> F64:
+def clip_scores(scores: F64, pattern: RisePattern) -> F64:
     """Clip the scores to what one step may count."""
     return np.minimum(np.maximum(scores, pattern.min_score), pattern.max_score)
 

@@ -73,6 +73,6 @@ class HourlyProfiles:
         return found
 
 
-def drawn(hours: Hours) -> Values:
+def sparkline_values(hours: Hours) -> Values:
     """Convert hourly values for a sparkline: four significant digits, and None for NaN."""
     return tuple(None if np.isnan(value) else float(f"{value:.4g}") for value in hours.tolist())

@@ -11,7 +11,7 @@ import numpy as np
 from ingest.insights.findings.briefs import ARROW
 from ingest.insights.findings.change_points import find_rise
 from ingest.insights.findings.findings import Finding, Sparkline, difference, explore
-from ingest.insights.findings.hours import HourlyProfiles, Hours, drawn
+from ingest.insights.findings.hours import HourlyProfiles, Hours, sparkline_values
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.releases import slower
 from ingest.insights.findings.series import StepTotals, UsualAmount
@@ -135,7 +135,7 @@ def _finding(profiles: HourlyProfiles, kind: ProfileType, service: str, weeks: H
         size=found.cores - found.usually,
         chart=Sparkline(
             "cores in the last 24 hours, compared with a week earlier",
-            drawn(weeks[-_HOURS_OF_DAY:]),
-            usual=drawn(last_week),
+            sparkline_values(weeks[-_HOURS_OF_DAY:]),
+            usual=sparkline_values(last_week),
         ),
     )

@@ -13,7 +13,7 @@ import numpy as np
 from ingest.insights.calls.arrays import F64
 from ingest.insights.findings.briefs import brief_sizes
 from ingest.insights.findings.findings import Finding, Link, Sparkline, explore, service_page
-from ingest.insights.findings.hours import drawn
+from ingest.insights.findings.hours import sparkline_values
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.leaks import Leak, find_leaks
 from ingest.insights.findings.scope import CheckResult, CheckScope
@@ -236,4 +236,4 @@ def _chart(runs: Sequence[StepSeries], since_ms: int) -> Sparkline:
     end_ms = int(times_ms[-1])
     start_ms = max(int(times_ms[0]), since_ms - (end_ms - since_ms) // 2)
     line = np.interp(np.linspace(start_ms, end_ms, _CHART_POINTS), times_ms, values)
-    return Sparkline(f"memory in use, {_duration(end_ms - start_ms)}", drawn(line), "bytes")
+    return Sparkline(f"memory in use, {_duration(end_ms - start_ms)}", sparkline_values(line), "bytes")

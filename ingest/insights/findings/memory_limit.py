@@ -10,7 +10,7 @@ import numpy as np
 from ingest.insights.findings.briefs import ARROW
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Finding, Sparkline, service_page
-from ingest.insights.findings.hours import drawn
+from ingest.insights.findings.hours import sparkline_values
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.thresholds import (
@@ -102,6 +102,8 @@ def _finding(service: str, growth: LimitForecast, cgroup: CgroupMemory) -> Findi
         condition=Condition(kind=SymptomKind.LIMIT, cause=Cause(is_memory=True)),
         size=1 / left_minutes,
         chart=Sparkline(
-            f"memory of the cgroup, {period}", drawn(usage.values[usage.times_ms >= growth.start_ms]), "bytes"
+            f"memory of the cgroup, {period}",
+            sparkline_values(usage.values[usage.times_ms >= growth.start_ms]),
+            "bytes",
         ),
     )

@@ -75,7 +75,7 @@ class MinuteCache:
         key = sel.tenants, without_services(sel).matchers, query, deletions
         sel = of_types(sel, query.types)
         totals = _read_by_service(querier, sel, (), by_leaf=False)
-        cached = {service: self._cached((key, service), sel) for service in totals}
+        cached = {service: self._cached_minutes((key, service), sel) for service in totals}
         first_changed = min(
             (_first_difference(cached[service].values.sum(axis=0), totals[service].values[0]) for service in totals),
             default=_minutes(sel),
@@ -96,7 +96,7 @@ class MinuteCache:
             with self._lock:
                 self._entries[key] = minutes
 
-    def _cached(self, key: Hashable, sel: Selection) -> StepTable:
+    def _cached_minutes(self, key: Hashable, sel: Selection) -> StepTable:
         """Return the cached minutes from the start of a range. There may be none, and they may end at any time."""
         with self._lock:
             entry = self._entries.get(key)

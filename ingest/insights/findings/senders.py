@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 import numpy as np
 
 from ingest.insights.findings.findings import Finding, Sparkline
-from ingest.insights.findings.hours import Hours, drawn
+from ingest.insights.findings.hours import Hours, sparkline_values
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.thresholds import SENT_HOURS, START_TOLERANCE_HOURS, STOP_TOLERANCE_HOURS, STOPPED_HOURS
 from ingest.time_units import MS_PER_HOUR
@@ -101,5 +101,5 @@ def _finding(services: list[str], since_ms: int, sent: Mapping[str, Hours]) -> F
         path="/inbox" if more else f"/inbox?{urlencode({'service_name': first})}",
         since_ms=since_ms,
         size=float(len(services)),
-        chart=Sparkline(f"cores, {len(sum_of_all)} hours", drawn(sum_of_all)),
+        chart=Sparkline(f"cores, {len(sum_of_all)} hours", sparkline_values(sum_of_all)),
     )

@@ -16,7 +16,7 @@ import numpy as np
 
 from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.measures import Measure
-from ingest.insights.findings.change_points import evidence_besides_burst, limited, strongest_suffix
+from ingest.insights.findings.change_points import clip_scores, evidence_besides_burst, strongest_suffix
 from ingest.insights.findings.series import Period, StepTotals, UsualLevel
 from ingest.insights.findings.thresholds import (
     BORDERLINE_MS,
@@ -59,7 +59,7 @@ class Severity:
         if not len(uploads):
             return None
         level = 1 / 2 if measure is Measure.FAILURES else SEVERE_TIME.above(usual.mean)
-        scores = limited(usual.scores(uploads, max(level, suspect_rise(measure).above(usual.mean))), SUDDEN)
+        scores = clip_scores(usual.scores(uploads, max(level, suspect_rise(measure).above(usual.mean))), SUDDEN)
         scores = np.maximum(scores, -math.log(2) * uploads.calls)  # every other call may be a usual one
         start, evidence = strongest_suffix(scores)
         return cls(measure, usual, uploads[start:], scores[start:], count) if evidence >= CLEAR_SCORE else None

@@ -104,7 +104,12 @@ class CheckRun:
         if is_settled and (check.lane is Lane.BACKGROUND or check is SERVICES):
             return last_hour_ms(tried_ms) != last_hour_ms(self.now_ms)
         first = check.follows
-        if first and first.needs and first.needs(self._sent(row.key)) and self._row_in(first, row).tried_ms <= tried_ms:
+        if (
+            first
+            and first.needs
+            and first.needs(self._inventory_of(row.key))
+            and self._row_in(first, row).tried_ms <= tried_ms
+        ):
             return False
         pause_ms = min(_PAUSE_FACTOR * row.took_ms * subjects, check.longest_pause_minutes * MS_PER_MINUTE)
         return self._is_new_interval(row) and self.now_ms >= tried_ms + pause_ms
@@ -112,7 +117,7 @@ class CheckRun:
     def _row_in(self, check: Check, row: CheckRow[Any]) -> CheckRow[Any]:
         return self.state.row(row.key._replace(check=check.name))
 
-    def _sent(self, key: CheckKey) -> ServiceInventory:
+    def _inventory_of(self, key: CheckKey) -> ServiceInventory:
         return self.state.services.get(key.service) or ServiceInventory()
 
     def _environment(self, key: CheckKey) -> tuple[Matcher, ...]:
@@ -135,7 +140,7 @@ class CheckRun:
             sources,
             now_ms,
             key.service,
-            self._sent(key),
+            self._inventory_of(key),
             environment,
             check.follows and self._row_in(check.follows, last).result.state,
             now_ms if was_interrupted else min(now_ms, last.resumed_ms),

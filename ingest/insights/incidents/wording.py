@@ -24,7 +24,7 @@ from ingest.insights.service_stats.baselines import BEFORE, period_name
 from ingest.insights.service_stats.destinations import is_address
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.outcomes import explained, server_predicates
+from ingest.profiles.outcomes import explain_reason, server_predicates
 from ingest.text.statements import short_statement
 from ingest.text.units import counted, elapsed
 from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
@@ -196,7 +196,7 @@ def cause(symptom: Symptom) -> Iterator[Piece]:
     parts = (
         ("", "", line),
         (": ", "", detail),
-        (", ", "", explained(own.reason) if own.reason != detail else ""),
+        (", ", "", explain_reason(own.reason) if own.reason != detail else ""),
         (", ", "calling ", "" if symptom.kind is SymptomKind.UNAVAILABLE else symptom.callee or own.destination),
         (", ", "waiting for ", own.wait or ""),
         (", ", "on ", own.outlier),

@@ -35,7 +35,7 @@ from ingest.insights.releases.analysis.per_call import Proposal, propose_changes
 from ingest.insights.releases.analysis.profilers import without_overhead
 from ingest.insights.releases.analysis.script_runs import Runs, with_runs
 from ingest.insights.releases.analysis.thresholds import MAJORITY, MAX_HOOK_NS, MAX_QUERY_HOOK_NS, WARM_UP_NS
-from ingest.insights.releases.analysis.tracing import confirmed, with_causes, with_new_work
+from ingest.insights.releases.analysis.tracing import confirm_changes, with_causes, with_new_work
 from ingest.insights.releases.packages import Packages
 from ingest.insights.releases.stack_weights import StackWeights
 from ingest.profiles.call_types import (
@@ -131,7 +131,7 @@ class CallComparer:
         comparison = without_overhead(proposal.comparison, self.overhead_ns)
         notes = (_ONE_SIDED.format(measure.replace("_", " ").capitalize()) for measure in self._one_sided)
         proposal = replace(proposal, comparison=replace(comparison, limits=(*comparison.limits, *notes)))
-        comparison = confirmed(
+        comparison = confirm_changes(
             proposal, read, self._states, self.stack_ns, lambda: self._packages.profilers.have_moved_waits
         )
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
@@ -193,7 +193,7 @@ class CallComparer:
     @cached_property
     def profiles(self) -> Sequence[StackProfile]:
         """All CPU stacks of both sides, with their files."""
-        return self._merged(self._selections)
+        return self._merge_profiles(self._selections)
 
     def has_few_samples(self, site: CallSite) -> bool:
         """Return whether the CPU time of a line on the right side rests on too few samples to name it."""
@@ -210,7 +210,7 @@ class CallComparer:
     def function_stacks(self, function: str) -> Sequence[PathValues]:
         """Return the CPU stacks that contain a function, on both sides, per call of the service."""
         selections = (_with_function(sel, function) for sel in self._selections)
-        stacks = compared_stacks(self._merged(selections), (side.calls.sum() for side in self._sides))
+        stacks = compared_stacks(self._merge_profiles(selections), (side.calls.sum() for side in self._sides))
         return list(map(path_values, stacks))
 
     def overhead_ns(self, *handlers: Handler) -> float:
@@ -276,13 +276,13 @@ class CallComparer:
         return with_runs(proposal, self._handlers, *runs)
 
     def _with_killed_calls(self, proposal: Proposal) -> Proposal:
-        if not (killed := self._killed(self._selections[1])):
+        if not (killed := self._count_killed_calls(self._selections[1])):
             return proposal
         left, right = map(self._summaries, self._selections)
-        earlier = self._killed(self._selections[0])
+        earlier = self._count_killed_calls(self._selections[0])
         return with_killed_calls(proposal, {key: killed[key] for key in killed.keys() - earlier.keys()}, left, right)
 
-    def _killed(self, sel: Selection) -> Counter[Handler]:
+    def _count_killed_calls(self, sel: Selection) -> Counter[Handler]:
         """Count the calls that died with their process."""
         sel = replace(sel, profile_type=FAILURES)
         failures = self._log.value(self._querier.totals(sel, _length(sel), HANDLER_LABELS, by_leaf=True))
@@ -300,7 +300,7 @@ class CallComparer:
                 sums[self._handlers[at]] += summary
         return sums
 
-    def _merged(self, selections: Iterable[Selection]) -> list[StackProfile]:
+    def _merge_profiles(self, selections: Iterable[Selection]) -> list[StackProfile]:
         return [self._log.value(self._querier.merge_by_location(sel)) for sel in selections]
 
     def _column_of(self, labels: Labels) -> int:

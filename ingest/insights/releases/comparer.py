@@ -146,12 +146,12 @@ class PerCallComparer:
 
     def _call_comparer(self, sides: Sequence[Selection], log: QueryLog, packages: Packages) -> CallComparer | str:
         """Read the calls of both sides. If a side has none, return the reason."""
-        counted = self._querier.both(*(partial(self._counted, sel, log) for sel in sides))
+        counted = self._querier.both(*(partial(self._count_calls, sel, log) for sel in sides))
         if (without := next((side for side in counted if side.source is CallSource.NONE), None)) is not None:
             return without.problem
         return CallComparer(self._querier, self._calls, log, sides, counted, packages)
 
-    def _counted(self, sel: Selection, log: QueryLog) -> CountedCalls:
+    def _count_calls(self, sel: Selection, log: QueryLog) -> CountedCalls:
         step_ms = step_length_ms(sel, STEPS, 1)
         counted = log.value(self._series(sel, step_ms))
         filled = int(np.count_nonzero(sum(line.totals.calls for line in counted.series)))

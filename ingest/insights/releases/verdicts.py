@@ -70,7 +70,7 @@ class ReleaseVerdicts:
     store: VerdictStore
     now_ms: Callable[[], int]
 
-    def stored(self, before: Selection, after: Selection, first_seen_ms: int | None) -> ReleaseVerdict | None:
+    def stored_verdict(self, before: Selection, after: Selection, first_seen_ms: int | None) -> ReleaseVerdict | None:
         """Return the stored verdict, unless it is outdated or about another deploy than that at ``first_seen_ms``."""
         if (verdict := self.store.get(before, after)) is None:
             return None
@@ -85,7 +85,7 @@ class ReleaseVerdicts:
 
     def current(self, before: Selection, after: Selection, first_seen_ms: int | None) -> ReleaseVerdict | None:
         """Return the stored verdict, or else judge the release's first hours. None if there is no verdict on those."""
-        if (verdict := self.stored(before, after, first_seen_ms)) is not None or first_seen_ms is None:
+        if (verdict := self.stored_verdict(before, after, first_seen_ms)) is not None or first_seen_ms is None:
             return verdict
         age_ms = min(self.now_ms() - first_seen_ms, _MAX_AGE_MS)
         before, after = _within(before, after, first_seen_ms - max(MS_PER_HOUR, age_ms), first_seen_ms + age_ms)

@@ -105,7 +105,7 @@ class Explainer:
     comparer: Comparer
     repositories: Sequence[RepositoryRule]
 
-    def compared(self, left: Selection, right: Selection) -> Explanation:
+    def compare_selections(self, left: Selection, right: Selection) -> Explanation:
         """Compare two selections. The result has no source lines or flame graphs yet."""
         return Explanation(left, right, whole(self.comparer.compare(left, right, SMALLEST_CHANGE)))
 

@@ -131,7 +131,7 @@ class Reporter:
                 with _noting(failures):
                     events.append(
                         self._release_event(candidate, period)
-                        or Event(candidate, explainer.compared(candidate.left, candidate.right))
+                        or Event(candidate, explainer.compare_selections(candidate.left, candidate.right))
                     )
         left_out = len(candidates) - len(events)
         # Do not report a rise separately if a slower release explains it.
@@ -156,7 +156,7 @@ class Reporter:
         """Return the event of a release that has a stored verdict."""
         if self.verdicts is None or candidate.release is None:
             return None
-        verdict = self.verdicts.stored(candidate.left, candidate.right, None)
+        verdict = self.verdicts.stored_verdict(candidate.left, candidate.right, None)
         # The report knows only the step in which the release began. A month's steps are longer than a verdict's range.
         step_start_ms = candidate.release.first_seen_ms
         if verdict is None or verdict.end_ms < step_start_ms or verdict.start_ms > step_start_ms + period.step_ms:

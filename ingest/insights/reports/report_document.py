@@ -19,7 +19,7 @@ from ingest.insights.reports.document import Column, Content, Document, Figure, 
 from ingest.insights.reports.pictures import Chart, Tick, flames, tick
 from ingest.insights.reports.report import Event, Report
 from ingest.insights.reports.wording import Style, change, format_time, length, number
-from ingest.insights.service_stats.usage import Period, Steps, Usage, added, average
+from ingest.insights.service_stats.usage import Period, Steps, Usage, average, sum_steps
 from ingest.profiles.calls import Handler
 from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
@@ -74,7 +74,7 @@ def report_document(report: Report, style: Style) -> Document:
         warnings=list(_warnings(report, style)),
         figures=list(_figures(report, style)),
         chart=_chart(
-            added([service.line for service in report.services]),
+            sum_steps([service.line for service in report.services]),
             report.before,
             period,
             _marks(caused, period, style, with_service=not report.service),
@@ -231,7 +231,7 @@ def _services(report: Report, style: Style) -> Section:
         for service in report.services[:_MAX_SERVICES]
     ]
     if rest := report.services[_MAX_SERVICES:]:
-        line = added([event.line for event in rest])
+        line = sum_steps([event.line for event in rest])
         rows.append([counted(len(rest), "more service"), Chart(line), *cost(average(line)), "", "", ""])
     more = Column("Change", "number"), Column("Memory", "number"), Column("Release")
     names = [style.service(service) for service in report.without_cpu]

@@ -85,7 +85,7 @@ class ServiceActivity:
         periods = [ReleasePeriod(name, min(steps)[0], max(steps)[1]) for name, steps in self.steps.items() if name]
         return sorted(periods, key=lambda period: (period.start_ms, period.end_ms, period.name), reverse=True)
 
-    def seen(self) -> dict[str, list[int]]:
+    def step_ends_by_release(self) -> dict[str, list[int]]:
         """Return the end times of each named release's steps, in ascending order."""
         return {name: sorted(end for _, end in steps) for name, steps in self.steps.items() if name}
 

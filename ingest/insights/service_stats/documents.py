@@ -52,9 +52,9 @@ def read_service(reader: PageReader, sel: Selection, name: str, release: str, ba
     """Return a service with its calls. Raises QueryRejectedError if it, the release or the baseline has no profiles."""
     compared = read_compared(reader, sel, name, release, baseline)
     if compared is None:
-        raise _rejected(f"The service {name} has no profiles in this time range.")
+        raise _bad_request(f"The service {name} has no profiles in this time range.")
     if compared.notices:
-        raise _rejected(compared.notices[0].partition(". ")[0].removesuffix(".") + ".")
+        raise _bad_request(compared.notices[0].partition(". ")[0].removesuffix(".") + ".")
     return replace(compared, service=read_handler_calls(compared))
 
 
@@ -90,7 +90,7 @@ def lines_document(compared: ComparedService, title: str) -> Document:
     """
     if title == OUTSIDE_CALLS or (not title and is_only_probed(compared) and read_outside_work(compared)):
         return _outside_lines_document(compared)
-    service, handler = compared.service, _chosen(compared, title)
+    service, handler = compared.service, _choose_handler(compared, title)
     sel, summary = narrowed(compared.now, *handler.exact_matchers), service.handlers(compared.release)[handler]
     in_range = service.handlers(compared.baseline_release).get(handler, CallSummary())
     before, earlier = baseline_calls(compared, handler, in_range)
@@ -111,7 +111,7 @@ def lines_document(compared: ComparedService, title: str) -> Document:
 def _outside_lines_document(compared: ComparedService) -> Document:
     """Split the CPU time outside calls by line. There is no time per call, so ``lines`` is empty."""
     if (work := read_outside_work(compared)) is None:
-        raise _rejected(f"The service {compared.service.name} has no CPU time outside calls in this time range.")
+        raise _bad_request(f"The service {compared.service.name} has no CPU time outside calls in this time range.")
     earlier = read_baseline_work(compared)
     now, old = read_line_shares(compared, work), read_line_shares(compared, earlier)
     lines = [share_document(row) for row in line_rows(now, old, has_own_code((*now, *old)))]
@@ -140,7 +140,7 @@ def run_document(compared: ComparedService, run_id: str, baseline_id: str) -> Do
     runs = {run.id: run for run in read_runs(reader, sel)}
     for wanted in filter(None, (run_id, baseline_id)):
         if wanted not in runs:
-            raise _rejected(
+            raise _bad_request(
                 f"No run has the id {wanted} in this time range. List the runs, or start the range earlier."
             )
     run = runs[run_id]
@@ -162,7 +162,7 @@ def run_document(compared: ComparedService, run_id: str, baseline_id: str) -> Do
     }
 
 
-def _chosen(compared: ComparedService, title: str) -> Handler:
+def _choose_handler(compared: ComparedService, title: str) -> Handler:
     summaries = compared.service.handlers(compared.release)
     timed = [
         handler
@@ -173,12 +173,12 @@ def _chosen(compared: ComparedService, title: str) -> Handler:
     timed.sort(key=lambda handler: kinds.get(handler) is CallKind.HEALTH_CHECK)
     if not timed:
         problem = f"The service {compared.service.name} has no timed calls in this time range."
-        raise _rejected(f"{problem} For its other work, choose the endpoint {OUTSIDE_CALLS}.")
+        raise _bad_request(f"{problem} For its other work, choose the endpoint {OUTSIDE_CALLS}.")
     matches = [handler for handler in timed if title in ("", handler.title)][:1]
     matches = matches or [handler for handler in timed if handler.name == title]
     if len(matches) != 1:
         titles = ", ".join(handler.title for handler in (matches or timed)[:_MAX_SUGGESTED])
-        raise _rejected(
+        raise _bad_request(
             f"{'Several endpoints are' if matches else 'No endpoint is'} named {title}. Choose from: {titles}."
         )
     return matches[0]
@@ -221,5 +221,5 @@ def _line(row: LineRow, rows: Sequence[LineRow], upgrades: Sequence[Upgrade]) ->
     return {**time_document(row), "callers": callers, "upgrade": upgrade.title if upgrade else None}
 
 
-def _rejected(message: str) -> QueryRejectedError:
+def _bad_request(message: str) -> QueryRejectedError:
     return QueryRejectedError(Rejection(Reason.BAD_REQUEST, message))

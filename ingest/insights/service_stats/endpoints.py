@@ -57,7 +57,7 @@ def baseline_calls(
         return None, CallSummary()
 
     def read(sel: Selection) -> CallSummary:
-        reader, measures = compared.reader, compared.service.types.measured(ENDPOINT_MEASURES)
+        reader, measures = compared.reader, compared.service.types.available_measures(ENDPOINT_MEASURES)
         return sum(reader.log.value(reader.calls.summaries(sel, measures)).values(), CallSummary())
 
     sel = narrowed(compared.before, *handler.exact_matchers)

@@ -100,7 +100,7 @@ def explained_growth(
     is_clear = all_now - all_before >= least and value(row.now) >= _BLAMED_FACTOR * value(row.before)
     is_clear &= not row.now.has_few_samples
     path = _growth_path(row)
-    growth = path.explained(upgrades if is_clear else (), has_own_code(row.now.costs), is_work)
+    growth = path.explain_growth(upgrades if is_clear else (), has_own_code(row.now.costs), is_work)
     return None if growth is None else (path, growth)
 
 

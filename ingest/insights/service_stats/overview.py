@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 import numpy as np
 
 from ingest.insights.releases.current import Rollback
-from ingest.insights.service_stats.usage import MIN_COVERAGE, Period, Steps, Usage, UsageReader, added
+from ingest.insights.service_stats.usage import MIN_COVERAGE, Period, Steps, Usage, UsageReader, sum_steps
 from ingest.querier.costs import averaging_start
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
@@ -157,7 +157,7 @@ def _cores(usage: Usage, step_fraction: float) -> Amount:
     now = usage.line[np.isfinite(usage.line)]
     if not len(now):
         return Amount()
-    earlier = added([np.full(_STEPS, np.nan), *usage.by_release_before.values()])
+    earlier = sum_steps([np.full(_STEPS, np.nan), *usage.by_release_before.values()])
     before = earlier[np.isfinite(earlier)][-len(now) :]
     # Allow one step fewer, because profiles may be less frequent than steps.
     is_enough = len(before) >= max(1, min(len(now) - 1, MIN_COVERAGE * len(now)))
@@ -170,7 +170,7 @@ def _first_ms(reader: UsageReader, period: Period, usages: Sequence[Usage], defa
     """Return the time of the first CPU profile in a period, rounded up, or ``default_ms`` if there is none."""
     firsts, fine_ms = [], max(MS_PER_SECOND, period.step_ms // _FINE_STEPS)
     for cpu_type in {usage.cpu_type for usage in usages}:
-        total = added([usage.line for usage in usages if usage.cpu_type == cpu_type])
+        total = sum_steps([usage.line for usage in usages if usage.cpu_type == cpu_type])
         for step in np.flatnonzero(np.isfinite(total))[:1].tolist():
             sel = Selection(reader.tenants, (), cpu_type, period.time_of(step) + fine_ms, period.time_of(step + 1))
             lines = reader.querier.select_series(sel, fine_ms, (), None, average=False).value
@@ -180,7 +180,7 @@ def _first_ms(reader: UsageReader, period: Period, usages: Sequence[Usage], defa
 
 def _previous_release(usage: Usage, period: Period, release: str) -> str:
     """Return the release that preceded ``release``, if that was deployed or redeployed during the period."""
-    seen = usage.seen(period)
+    seen = usage.step_starts_by_release(period)
     index = {time_ms: at for at, time_ms in enumerate(sorted({*chain(*seen.values())}))}
     own = seen.pop(release, None)
     if own is None or not seen:

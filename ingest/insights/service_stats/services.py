@@ -46,7 +46,7 @@ class ServiceTypes:
         times = sorted(kind for kind in self.every if kind.is_cpu_time and kind.name not in COUNT_NAMES)
         return times or [min(self.every, key=_substitute_order)]
 
-    def measured(self, measures: Iterable[Measure]) -> list[Measure]:
+    def available_measures(self, measures: Iterable[Measure]) -> list[Measure]:
         """Leave out the operations of which the service has none. It may use a library that is not counted."""
         operations = measures_of(MeasureKind.COUNT, MeasureKind.WAIT)
         return [
@@ -160,7 +160,7 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
     for kind, names in _by_type({name: own.main for name, own in types.items()}).items():
         typed = replace(sel, profile_type=kind)
         activities = read_activity(reader, typed, names)
-        seen = {name: activity.seen() for name, activity in activities.items()}
+        seen = {name: activity.step_ends_by_release() for name, activity in activities.items()}
         current = read_current(reader.querier, typed, reader.release_label, seen, step_of(sel), reader.log.value)
         exact = read_short_periods(reader, typed, activities)
         for name, activity in activities.items():
@@ -194,7 +194,7 @@ def with_calls(
     If ``release`` is given, only that release gets histograms. With many releases, reading those is most of the work.
     """
     measures = [measure for measure in Measure if measure is not Measure.CPU] if by_handler else [Measure.FAILURES]
-    measures = list({measure: None for service in services for measure in service.types.measured(measures)})
+    measures = list({measure: None for service in services for measure in service.types.available_measures(measures)})
     calls: dict[str, dict[CallGroup, CallSummary]] = defaultdict(dict)
     if any(CALLS in service.types.every for service in services):
         read = reader.calls.summaries(

@@ -92,7 +92,7 @@ class Usage:
     @cached_property
     def line(self) -> Steps:
         """The CPU usage in cores at each step, summed over all releases."""
-        return added(list(self.by_release.values()))
+        return sum_steps(list(self.by_release.values()))
 
     @cached_property
     def line_before(self) -> Steps | None:
@@ -110,7 +110,7 @@ class Usage:
         before = self.line_before
         return None if before is None else average(before)
 
-    def seen(self, period: Period) -> dict[str, list[int]]:
+    def step_starts_by_release(self, period: Period) -> dict[str, list[int]]:
         """Return the start of each step in which a release has profiles, in both periods, in ascending order."""
         seen: dict[str, list[int]] = defaultdict(list)
         for steps, lines in ((period.before, self.by_release_before), (period, self.by_release)):
@@ -123,7 +123,7 @@ class Usage:
 
         Each transition between two releases is listed only once.
         """
-        seen = {(self.name, release): times for release, times in self.seen(period).items()}
+        seen = {(self.name, release): times for release, times in self.step_starts_by_release(period).items()}
         begun = releases_in(seen, _NEW_STEPS * period.step_ms)
         new = [release for release in begun if release.first_seen_ms == seen[self.name, release.value][0]]
         first: dict[tuple[str, str], Release] = {}
@@ -133,7 +133,7 @@ class Usage:
         return list(first.values())
 
 
-def added(lines: list[Steps]) -> Steps:
+def sum_steps(lines: list[Steps]) -> Steps:
     """Sum several time series step by step. A step of the sum is NaN only if that step is NaN in every series."""
     total: Steps = np.where(np.isfinite(lines).any(axis=0), np.nansum(lines, axis=0), np.nan)
     return total
@@ -141,7 +141,7 @@ def added(lines: list[Steps]) -> Steps:
 
 def _to_compare(lines_before: list[Steps], now: Steps) -> Steps | None:
     """Return the sum of the previous period's series, or None if too few steps have data for a comparison."""
-    before = added(lines_before) if lines_before else None
+    before = sum_steps(lines_before) if lines_before else None
     return before if before is not None and np.isfinite(before).sum() >= MIN_COVERAGE * np.isfinite(now).sum() else None
 
 
@@ -192,7 +192,7 @@ class UsageReader:
             if (finer := Period.of(period.from_ms, period.until_ms)).step_ms < period.step_ms:
                 period, now = self._with_profiles(finer, self._cores(finer))
         earlier, services = _by_service(before, {}), _by_service(now, before)
-        total = added([usage.line for usage in services]) if services else np.zeros(0)
+        total = sum_steps([usage.line for usage in services]) if services else np.zeros(0)
         return CoreUsage(period, services, _to_compare([usage.line for usage in earlier], total))
 
     def cores(self, period: Period) -> list[Usage]:
@@ -227,7 +227,10 @@ class UsageReader:
         current: dict[str, CurrentRelease] = {}
         for cpu_type in {usage.cpu_type for usage in services}:
             ends = {
-                usage.name: {name: [at + period.step_ms for at in times] for name, times in usage.seen(period).items()}
+                usage.name: {
+                    name: [at + period.step_ms for at in times]
+                    for name, times in usage.step_starts_by_release(period).items()
+                }
                 for usage in services
                 if usage.cpu_type == cpu_type
             }
@@ -255,7 +258,7 @@ class UsageReader:
     def _with_profiles(self, period: Period, cores: _Cores) -> tuple[Period, _Cores]:
         if not cores:  # the profiles were deleted since the previous query
             return period, cores
-        seen = np.flatnonzero(np.isfinite(added([line for lines in cores.values() for line in lines.values()])))
+        seen = np.flatnonzero(np.isfinite(sum_steps([line for lines in cores.values() for line in lines.values()])))
         first, end = int(seen[0]), int(seen[-1]) + 1
         cut = {key: {value: line[first:end] for value, line in lines.items()} for key, lines in cores.items()}
         return Period(period.time_of(first), period.step_ms, end - first), cut

@@ -67,7 +67,7 @@ def commit(backup: Path, generation: Generation, draft: Path) -> None:
     rename_durably(draft, generation.path(backup))
 
 
-def retained(generations: Sequence[Generation]) -> list[Generation]:
+def retained_generations(generations: Sequence[Generation]) -> list[Generation]:
     """Return the generations to retain. Both the argument and the result are ordered oldest first.
 
     If the installation's database was replaced, the last generation with the old database never expires, because no

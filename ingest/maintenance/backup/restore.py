@@ -74,7 +74,7 @@ def restore(
     The target installation must be empty, or contain only an interrupted restore. Raises BackupError, BucketError and
     OSError.
     """
-    with _opened(folder) as contents:
+    with _open_backup(folder) as contents:
         generation, chosen = _choose(folder, contents, number, target.database)
         files, damaged = _locate_objects(folder, contents, generation, progress)
         if damaged and not skip_damaged:
@@ -116,7 +116,7 @@ def restore_database(
             "An earlier full restore has not finished, so the bucket may lack blocks. Repeat the restore "
             "without --database-only."
         )
-    with _opened(folder) as contents:
+    with _open_backup(folder) as contents:
         generation, chosen = _choose(folder, contents, number, target.database)
         if generation is not None and generation.bucket_id:
             is_its_bucket = bucket is not None and bucket.bucket_id == generation.bucket_id
@@ -136,7 +136,7 @@ def restore_database(
 
 
 @contextmanager
-def _opened(folder: Path) -> Iterator[BackupContents]:
+def _open_backup(folder: Path) -> Iterator[BackupContents]:
     if not folder.is_dir():
         raise BackupError(f"There is no backup in {folder}.")
     with locked(folder):

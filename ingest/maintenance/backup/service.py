@@ -125,7 +125,7 @@ def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], pro
             identity = source.identity
             generation = _commit(folder, draft, manifest, identity.bucket_id, identity.database_id, objects)
             _publish(folder, generation, scratch)
-            retained = generations.retained([*earlier, generation])
+            retained = generations.retained_generations([*earlier, generation])
             for expired in (
                 generation for generation in earlier if generation.number not in {kept.number for kept in retained}
             ):

@@ -120,9 +120,9 @@ class Compactor:
             ):
                 log.exception("compaction_broke", job=claim.job, tenant=claim.tenant)
             self._catalogue.discard(outputs)
-            return self._failed(claim, error)
+            return self._record_failure(claim, error)
 
-    def _failed(self, claim: Claim, error: Exception) -> JobResult:
+    def _record_failure(self, claim: Claim, error: Exception) -> JobResult:
         to_blame = error.block if isinstance(error, (BlockDamagedError, CompactionTooLargeError)) else ""
         damaged = to_blame if to_blame in claim.sources else None
         reason = " ".join(str(error).split()) or type(error).__name__

@@ -43,12 +43,12 @@ class SampleAdmission:
         self._examples: dict[Reason, str] = {}
         self.left_out: Counter[str] = Counter()
 
-    def admitted(self, series: Series, histograms: Histograms | None) -> Samples[Any]:
+    def admit(self, series: Series, histograms: Histograms | None) -> Samples[Any]:
         """Return the samples to store, sorted and deduplicated. ``histograms`` has the same format as in
         ``SampleBatch``.
         """
         counts = np.diff(series.offsets)
-        labels = list(map(self._completed, series.labels))
+        labels = list(map(self._with_extra_labels, series.labels))
         is_valid = np.array(list(map(self._is_valid, labels, counts.tolist())), np.bool_)
         mask = np.repeat(is_valid, counts)
         reach_ns = self._policy.limits.reject_newer_than_ns
@@ -68,7 +68,7 @@ class SampleAdmission:
             return histograms_in_order(list(numbers), of_samples, series.times_ms[mask], histograms[mask])
         return Samples(list(numbers), *in_order(len(numbers), of_samples, series.times_ms[mask], series.values[mask]))
 
-    def _completed(self, labels: Labels) -> Labels:
+    def _with_extra_labels(self, labels: Labels) -> Labels:
         own = [pair for pair in labels if pair[1]]
         names = {name for name, _ in own}
         return tuple(sorted([*own, *(pair for pair in self._added.items() if pair[1] and pair[0] not in names)]))

@@ -78,7 +78,7 @@ class Importer:
         with tempfile.TemporaryDirectory(dir=self.scratch) as folder:
             staging = Staging(Path(folder), identity, self.new_ulid, self.room)
             for batch in source.batches():
-                staging.add(admission.admitted(batch.series, batch.histograms))
+                staging.add(admission.admit(batch.series, batch.histograms))
                 admission.left_out.update(batch.left_out)
                 advance(_READING * batch.read_bytes)
             for blocks, share in staging.days(self.policy.periods.selector_for):

@@ -68,11 +68,11 @@ class Staging:
             share = sum(run.stats.samples for run in runs) / all_samples
             most = self._limits.runs
             while len(runs) > most:
-                runs[:] = [*runs[most:], *self._merged(runs[:most], NS_PER_DAY, lambda _: "")]
+                runs[:] = [*runs[most:], *self._merge_runs(runs[:most], NS_PER_DAY, lambda _: "")]
             # Compaction merges hourly blocks but never daily blocks, so write a partial day as hourly blocks.
             span_ns = max(run.max_time_ns for run in runs) - min(run.min_time_ns for run in runs)
             is_day = span_ns >= NS_PER_DAY // 2 and sum(run.size_bytes for run in runs) <= _DAY_BYTES
-            blocks = self._merged(runs, NS_PER_DAY if is_day else NS_PER_HOUR, rule_for)
+            blocks = self._merge_runs(runs, NS_PER_DAY if is_day else NS_PER_HOUR, rule_for)
             yield blocks, share
             self._remove(blocks)
 
@@ -83,7 +83,7 @@ class Staging:
             of_day = [samples.where(of_each == day) for samples, of_each in zip(kinds, days, strict=True)]
             self._runs[day].append(write_samples(of_day, replace(self._identity, ulid=self._new_ulid()), self._folder))
 
-    def _merged(
+    def _merge_runs(
         self, runs: Sequence[BlockMeta], window_ns: int, rule_for: Callable[[Labels], str]
     ) -> Sequence[BlockMeta]:
         blocks = [Block.open(self._folder / run.ulid) for run in runs]

@@ -11,7 +11,7 @@ import numpy as np
 
 from ingest.maintenance.importing.source import SampleBatch, UnreadableSourceError
 from ingest.maintenance.importing.tsdb_files import Chunks, Entries, Index, read_tombstones
-from ingest.metrics.sent_histograms import checked
+from ingest.metrics.sent_histograms import validate_histograms
 from ingest.promql.series import I64, Flags, Labels, Series
 from ingest.storage.metrics.samples import left_of
 
@@ -85,7 +85,9 @@ class TsdbBlock:
             chunks = Chunks(self._folder / "chunks", entries.chunks)
             for draft in chunks.histograms():
                 of_chunks = np.searchsorted(entries.offsets, draft.series, side="right") - 1
-                (offsets, times_ms, values), rejected = checked(draft._replace(series=of_chunks), len(entries.labels))
+                (offsets, times_ms, values), rejected = validate_histograms(
+                    draft._replace(series=of_chunks), len(entries.labels)
+                )
                 mask = _undeleted(entries, offsets, times_ms, tombstones)
                 series = _left(Series(entries.labels, offsets, times_ms, np.zeros(len(mask))), mask)
                 left_out = {why.message.rstrip("."): count for why, count in rejected}

@@ -71,7 +71,7 @@ class Index:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        data = _mapped(path, *_INDEX)
+        data = _map_file(path, *_INDEX)
         contents = len(data) - _CONTENTS.size
         if contents < _HEADER.size or not kernels.has_checksum(data, contents, len(data) - 4):
             raise UnreadableSourceError(f"{path}: the table of contents has a wrong checksum; the file may be cut off")
@@ -88,7 +88,7 @@ class Index:
     def entries(self) -> Iterator[Entries]:
         """Yield all series, in batches of about a million samples."""
         for first in range(0, len(self), _SERIES_AT_ONCE):
-            data = _mapped(self._path, *_INDEX)
+            data = _map_file(self._path, *_INDEX)
             references = self._references[first : first + _SERIES_AT_ONCE]
             places = references * _ALIGNMENT
             starts, ends = _zeros(len(places)), _zeros(len(places))
@@ -186,7 +186,7 @@ class Chunks:
         for number in np.unique(references >> 32).tolist():
             path, chosen = folder / f"{number + 1:06d}", np.flatnonzero(references >> 32 == number)
             places = references[chosen] & 0xFFFF_FFFF
-            file = _File(path, _mapped(path, *_CHUNKS), chosen, places, _zeros(len(chosen)), _zeros(len(chosen)))
+            file = _File(path, _map_file(path, *_CHUNKS), chosen, places, _zeros(len(chosen)), _zeros(len(chosen)))
             file.check(kernels.find_entries(file.data, places, 1, file.starts, file.ends))
             if len(unknown := np.setdiff1d(file.encodings, _ENCODINGS)):
                 raise UnreadableSourceError(
@@ -259,7 +259,7 @@ def read_tombstones(path: Path) -> Mapping[int, Sequence[tuple[int, int]]]:
     """Return the deleted time ranges (inclusive) by series reference. Raises UnreadableSourceError and OSError."""
     if not path.exists():  # Mimir does not upload tombstone files
         return {}
-    data = _mapped(path, *_TOMBSTONES)
+    data = _map_file(path, *_TOMBSTONES)
     end = len(data) - 4
     if end < _HEADER.size or not kernels.has_checksum(data, _HEADER.size, end):
         raise UnreadableSourceError(f"{path}: the checksum is wrong")
@@ -274,7 +274,7 @@ def read_tombstones(path: Path) -> Mapping[int, Sequence[tuple[int, int]]]:
     return dict(found)
 
 
-def _mapped(path: Path, magic: int, versions: Sequence[int]) -> Bytes:
+def _map_file(path: Path, magic: int, versions: Sequence[int]) -> Bytes:
     """Memory-map a file, after checking its magic number and version."""
     if not path.is_file():
         raise UnreadableSourceError(f"{path} is missing")

@@ -70,7 +70,7 @@ def sentences(previews: Iterable[Preview], zone: tzinfo = UTC) -> list[str]:
 
 
 def _sentences(found: Preview, zone: tzinfo) -> Iterator[str]:
-    shown = partial(_shown, content=found.content, zone=zone)
+    shown = partial(_format_total, content=found.content, zone=zone)
     if found.to_mark.blocks:
         yield (
             f"The next run hides {shown(found.to_mark)}. The hidden blocks are deleted after "
@@ -84,7 +84,7 @@ def _sentences(found: Preview, zone: tzinfo) -> Iterator[str]:
         yield f"Retained: {shown(found.kept)}."
 
 
-def _shown(total: Total, content: str, zone: tzinfo) -> str:
+def _format_total(total: Total, content: str, zone: tzinfo) -> str:
     together = "" if total.blocks == 1 else " together"
     return (
         f"{counted(total.blocks, 'block')} of {quantity(total.size_bytes, 'bytes')}{together}, with {content} from "

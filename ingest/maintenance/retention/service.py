@@ -212,9 +212,9 @@ class Retention:
 
     def _move(self, steps: Sequence[RetentionStep], action: RetentionAction, now_ns: int) -> int:
         blocks = [step.block for step in steps if step.action is action]
-        return self._moved(blocks, action, now_ns) if blocks else 0
+        return self._move_blocks(blocks, action, now_ns) if blocks else 0
 
-    def _moved(self, blocks: Sequence[CatalogueBlock], action: RetentionAction, now_ns: int) -> int:
+    def _move_blocks(self, blocks: Sequence[CatalogueBlock], action: RetentionAction, now_ns: int) -> int:
         to = step(blocks[0].state, action)
         assert to is not None, "only the forget action removes a catalogue row"
         return self._records.move(blocks, to, now_ns)
@@ -235,11 +235,11 @@ class Retention:
                     return False  # the settings changed since planning: leave it to the next run
                 self._check(block, now_ns - periods.of(block.level, block.retention_rule))
             began_ns = self._records.now_ns()
-            if not self._moved([block], RetentionAction.DELETE, began_ns):
+            if not self._move_blocks([block], RetentionAction.DELETE, began_ns):
                 return True  # a concurrent run changed the block
             doomed = replace(block, state=BlockState.DELETING, since_ns=began_ns)
             self._delete_objects(doomed)
-            if self._moved([doomed], RetentionAction.FINISH, self._records.now_ns()):
+            if self._move_blocks([doomed], RetentionAction.FINISH, self._records.now_ns()):
                 if block.is_superseded:
                     done.replaced += 1
                 else:
@@ -290,7 +290,7 @@ class Retention:
         If the block's objects have reappeared in the bucket, delete them again and restart the waiting period instead.
         """
         if self._delete_objects(block):
-            self._moved([block], RetentionAction.FINISH, self._records.now_ns())
+            self._move_blocks([block], RetentionAction.FINISH, self._records.now_ns())
         else:
             self._records.forget(block)
 

@@ -61,21 +61,21 @@ class DayBuilder:
     scratch: Path  #: an empty folder
     new_ulid: Callable[[], str]
 
-    def updated(self, previous: Manifest, update: DayUpdate) -> Manifest:
+    def update_sums(self, previous: Manifest, update: DayUpdate) -> Manifest:
         """Upload the new sum blocks and return their manifest. If the previous ones are damaged, that is empty."""
         hours = [hour for hour in previous.hours if hour.key not in update.stale]
         folder = sums_folder(self.tenant, self.day)
         try:
             blocks = [self._download(folder, ulid, SumBlock) for ulid in previous.blocks]
             for ulid in () if update else previous.step_blocks:  # an update without changes verifies the blocks
-                self._merged([self._download(folder, ulid, SumBlock)], ())
+                self._merge_blocks([self._download(folder, ulid, SumBlock)], ())
             if update.stale or not update.due:
-                blocks = self._merged(blocks if hours else [], update.stale)
+                blocks = self._merge_blocks(blocks if hours else [], update.stale)
             for keys in self._batches(update.due):
-                pieces, summed = self._summed(keys)
+                pieces, summed = self._sum_batch(keys)
                 blocks += pieces
                 hours += summed
-            metas = [block.meta for block in (self._merged(blocks, ()) if update.due else blocks)]
+            metas = [block.meta for block in (self._merge_blocks(blocks, ()) if update.due else blocks)]
         except (BlockDamagedError, ObjectNotFoundError) as error:
             log.warning("sums_damaged", tenant=self.tenant, day=self.day, problem=str(error))
             return Manifest()
@@ -93,7 +93,7 @@ class DayBuilder:
             batches.setdefault(None if key.is_integral else self.index.checksum(key), []).append(key)
         return batches.values()
 
-    def _summed(self, keys: Sequence[HourKey]) -> tuple[list[Block], list[SummedHour]]:
+    def _sum_batch(self, keys: Sequence[HourKey]) -> tuple[list[Block], list[SummedHour]]:
         """Return local blocks with the sums of a batch, and its entries in the manifest. Uploads its step blocks."""
         hours, sources = [key.hour for key in keys], self.index.sources(keys)
         pieces, steps, dropped = list[Block](), {hour: list[Block]() for hour in hours}, frozenset[str]()
@@ -101,9 +101,9 @@ class DayBuilder:
         try:
             for sums in self._contents(sources, hours, keys[0].is_integral):
                 dropped |= sums.dropped
-                pieces += self._written(sums.content)
+                pieces += self._write_block(sums.content)
                 for hour, content in sums.steps.items():
-                    steps[hour] += self._written(content)
+                    steps[hour] += self._write_block(content)
             spare_bytes = max(max_bytes, SMALL_BYTES * len(hours)) - sum(piece.size_bytes for piece in pieces)
             if spare_bytes < 0:
                 raise NotSummableError("the sums are not much smaller than the profiles")
@@ -118,35 +118,35 @@ class DayBuilder:
                 entry.step_blocks[block.part_id] = block.size_bytes
         return pieces, summed
 
-    def _written(self, content: PartContent) -> Iterator[Block]:
+    def _write_block(self, content: PartContent) -> Iterator[Block]:
         if content.series:
             identity = BlockIdentity(self.new_ulid(), self.tenant, COMPACTED, 0)
             yield Block(self.scratch / identity.ulid, write_block(content, identity, self.scratch))
 
     def _contents(self, sources: Sequence[BlockSpan], hours: list[int], is_integral: bool) -> Iterator[SummedContent]:
         if is_integral:
-            yield hourly_integrals(self._opened(sources), hours, self.labels)
+            yield hourly_integrals(self._open_blocks(sources), hours, self.labels)
             return
         hashes: list[U64] = [np.zeros(0, np.uint64)]
         with_steps = sum(source.rows / len(source.hours) for source in sources) >= MIN_STEP_ROWS
-        for block in self._opened(sources):
+        for block in self._open_blocks(sources):
             yield hourly_sums(block, hours, self.labels, with_steps)
             if len(sources) > 1:
                 rows = block.rows(np.arange(len(block.series)), hours[0] * NS_PER_HOUR, (hours[-1] + 1) * NS_PER_HOUR)
                 hashes.append(row_hashes(block, rows))
         check_distinct(*hashes)
 
-    def _merged(self, blocks: Sequence[Block], without: Sequence[HourKey]) -> list[Block]:
+    def _merge_blocks(self, blocks: Sequence[Block], without: Sequence[HourKey]) -> list[Block]:
         deletions = list(map(_deletion_of, without))
         try:
             metas = compact(blocks, NS_PER_DAY, self.scratch, self.new_ulid, deletions=deletions) if blocks else ()
         except CompactionTooLargeError:  # many services with many releases have more series than one job can take
             if not (half := len(blocks) // 2):
                 raise
-            return self._merged(blocks[:half], without) + self._merged(blocks[half:], without)
+            return self._merge_blocks(blocks[:half], without) + self._merge_blocks(blocks[half:], without)
         return [Block(self.scratch / meta.ulid, meta) for meta in metas]
 
-    def _opened(self, sources: Sequence[BlockSpan]) -> Iterator[Block]:
+    def _open_blocks(self, sources: Sequence[BlockSpan]) -> Iterator[Block]:
         """Yield the blocks, of which only one is on the local disk at a time."""
         for source in sources:
             try:

@@ -133,7 +133,7 @@ class SumMaintenance:
             self.records.save(tenant, day, until_ms, StoredDay(stored.manifest))
             return False
         builder = DayBuilder(tenant, day, index, self.labels_of(tenant), self.bucket, folder, self.new_ulid)
-        manifest = builder.updated(stored.manifest, update)
+        manifest = builder.update_sums(stored.manifest, update)
         may_have_orphans = bool(listed) or not manifest.blocks  # an update that gives up may have uploaded step blocks
         grace_ms = self.records.now_ns() // NS_PER_MS + GRACE_MS if may_have_orphans else 0
         self.records.save(tenant, day, until_ms, StoredDay(manifest, grace_ms))

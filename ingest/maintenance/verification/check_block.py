@@ -35,7 +35,7 @@ def check_block(block: Block) -> None:
                 table = file.read_row_group(group)
                 if entry.path == schema.SERIES:
                     _add_expected(expected, table)
-    counted, totals = _counted(block)
+    counted, totals = _count_rows(block)
     if not np.array_equal(expected, counted):
         raise BlockDamagedError(block.part_id, schema.PROFILES, "the rows do not match series.parquet")
     _check_totals(block, totals)
@@ -60,7 +60,7 @@ def _add_expected(expected: U64, table: Any) -> None:
         sums[numbers] = table[name].to_numpy().astype(np.uint64)
 
 
-def _counted(block: Block) -> tuple[U64, I64]:
+def _count_rows(block: Block) -> tuple[U64, I64]:
     """Read all rows, and return two arrays of per-series totals.
 
     The first array has three numbers per series: the row count, the sum of the profile ids' high halves, and the sum of

@@ -41,7 +41,7 @@ DerivedData = ListedSumBlock | ListedRollup
 class DerivedCatalogue(Protocol):
     """Methods raise an exception if the database is unavailable."""
 
-    def listed(self) -> Sequence[DerivedData]:
+    def list_derived(self) -> Sequence[DerivedData]:
         """Return the sum blocks and roll-ups that queries may read."""
 
     def request_rebuild(self, damaged: DerivedData) -> None: ...
@@ -55,8 +55,8 @@ class DerivedVerifier:
 
     def findings(self) -> Iterator[BlockProblem]:
         """Yield the problems found. Raises BucketError, and the catalogue's errors."""
-        damage = {entry.folder: self._damage(entry) for entry in self.catalogue.listed()}
-        for entry in self.catalogue.listed():  # again, because files that were replaced meanwhile may be missing
+        damage = {entry.folder: self._damage(entry) for entry in self.catalogue.list_derived()}
+        for entry in self.catalogue.list_derived():  # again, because files that were replaced meanwhile may be missing
             if not (detail := damage.get(entry.folder)):
                 continue
             if isinstance(entry, ListedRollup) and not entry.has_block:

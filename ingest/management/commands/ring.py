@@ -18,7 +18,7 @@ import redis
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from ingest.adapters.cluster.ingester_status import parsed, why_not_ready
+from ingest.adapters.cluster.ingester_status import parse_status, why_not_ready
 from ingest.adapters.redis.keys import ingester_status_key
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.management.operator_name import operator_name
@@ -163,7 +163,7 @@ class Command(BaseCommand):
             case "restart":
                 result = actions.restart(actor, instance)
             case _ if options["show"]:
-                result = actions.prepared(instance)
+                result = actions.shutdown_preparation(instance)
             case _ if options["off"]:
                 result = actions.cancel_shutdown(actor, instance)
             case _:
@@ -268,7 +268,7 @@ def _facts() -> HealthFacts:
 def _last_status(client: redis.Redis, instance: str) -> Mapping[str, Any]:
     """Return an ingester's last published status. The result is empty if that status is more than a minute old."""
     raw: Any = client.get(ingester_status_key(instance))
-    return parsed(raw)
+    return parse_status(raw)
 
 
 def _table(status: RingStatus, conditions_by_id: Mapping[str, Condition]) -> list[str]:

@@ -119,7 +119,7 @@ class Command(CommandWithExamples):
         self._print(f"{Tenant.objects.count()} tenants have overrides")
 
     def _show(self, name: str) -> None:
-        tenant = Tenant.objects.filter(name=name).first() or _checked(Tenant(name=name))
+        tenant = Tenant.objects.filter(name=name).first() or _validate(Tenant(name=name))
         own = tenant.own_limits()
         for info in LIMIT_TABLE:
             default = format_limit(info, info.value_in(settings.LIMITS))
@@ -160,7 +160,7 @@ class Command(CommandWithExamples):
             raise CommandError(value.message)
         setattr(tenant, info.column, column_value(info, value))
         confirm_if_new(name, options)
-        save_tenant(_checked(tenant), operator_name())
+        save_tenant(_validate(tenant), operator_name())
         when = f"; takes effect for writes in {PROPAGATION.total_seconds():.0f} s" if info.name == SHARD_SIZE else ""
         self._print(f"{setting} of {name} is {_DEFAULT if value is None else format_limit(info, value)}{when}")
 
@@ -169,11 +169,11 @@ class Command(CommandWithExamples):
         for change in changes[: max(1, limit)]:
             self._print(
                 f"{change.changed_at:%Y-%m-%dT%H:%M:%SZ}  {change.tenant or '(default)'}  "
-                f"{_shown(change)}  by {change.changed_by}"
+                f"{_format_change(change)}  by {change.changed_by}"
             )
 
 
-def _checked(tenant: Tenant) -> Tenant:
+def _validate(tenant: Tenant) -> Tenant:
     try:
         tenant.full_clean(validate_unique=tenant.pk is None)
     except ValidationError as error:
@@ -181,7 +181,7 @@ def _checked(tenant: Tenant) -> Tenant:
     return tenant
 
 
-def _shown(change: TenantChange) -> str:
+def _format_change(change: TenantChange) -> str:
     info = BY_COLUMN.get(change.setting)
     value = change.text if change.value is None else change.value
     if info is None:  # a setting that this version does not know

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from ingest.metrics.otlp.collisions import CounterReading
 from ingest.metrics.otlp.exponential import read_exponential
 from ingest.metrics.otlp.metric_names import label_name, metric_name
-from ingest.metrics.sent_histograms import checked
+from ingest.metrics.sent_histograms import validate_histograms
 from ingest.metrics.sent_samples import MAX_EXEMPLARS, STALE, Exemplar, Metadata, SentHistograms, SentSamples
 from ingest.profiles.budget import MAX_SERIES, too_many_items
 from ingest.profiles.formats.message_fields import (
@@ -272,7 +272,7 @@ class _Conversion:
         self._add_series(points, every)
         self._add_readings(points, points.fields.of(4, FIXED64).bits(len(points)).astype(np.float64))
         draft = read_exponential(points.fields, first + every, points.times_ms, points.is_stale)
-        histograms, rejected = checked(draft, len(self._keys))
+        histograms, rejected = validate_histograms(draft, len(self._keys))
         self._rejected += rejected
         return histograms
 

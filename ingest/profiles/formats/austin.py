@@ -44,9 +44,9 @@ def convert_austin(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
     duration_ns = _microseconds_ns(comments.get(b"duration", b""))
     wanted = (_WALL, _CPU, _MEMORY) if mode == _FULL else (mode,)
     meanings = {
-        _WALL: hints.timed("wall", interval_ns),
-        _CPU: hints.timed("cpu", interval_ns),
-        _MEMORY: ImportHints().counted("alloc_space"),
+        _WALL: hints.meaning_of_times("wall", interval_ns),
+        _CPU: hints.meaning_of_times("cpu", interval_ns),
+        _MEMORY: ImportHints().meaning_of_counts("alloc_space"),
     }
     trees = {measure: StackTree((meanings[measure].sample_type,), limits) for measure in wanted}
     stacks = {measure: ThreadStacks(tree, _THREAD, data, of_python) for measure, tree in trees.items()}

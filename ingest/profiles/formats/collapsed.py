@@ -28,7 +28,7 @@ def convert_collapsed(data: bytes, hints: ImportHints, limits: Limits) -> list[C
     """Convert lines that consist of a stack and a sample count to one profile."""
     if data.startswith(b"process "):
         data = _PROCESS.sub(_as_one_frame, data)
-    meaning = hints.counted()
+    meaning = hints.meaning_of_counts()
     tree = StackTree((meaning.sample_type,), limits)
     stacks = ThreadStacks(tree, _THREAD, data, as_written)
     for number, stack, count in counted_lines(data, _COMMENT):

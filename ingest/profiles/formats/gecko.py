@@ -183,10 +183,10 @@ def _profiles(profile: _Profile, hints: ImportHints, limits: Limits, tracks: Tra
 
 def _meaning(weighed: str, hints: ImportHints, interval_ns: int) -> Meaning:
     if weighed == _BYTES:
-        return ImportHints(hints.kind).counted("bytes")
+        return ImportHints(hints.kind).meaning_of_counts("bytes")
     if weighed not in (_SAMPLES, _TRACING):
         raise malformed(f"the samples have the weight type {weighed[:50]!r}, which is not known")
-    return hints.timed("wall", interval_ns if weighed == _SAMPLES else 0)
+    return hints.meaning_of_times("wall", interval_ns if weighed == _SAMPLES else 0)
 
 
 def _sample_values(

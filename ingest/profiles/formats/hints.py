@@ -16,14 +16,14 @@ class ImportHints:
     time_ns: int = 0  #: overrides the timestamp in the file
     now_ns: int = 0  #: fallback for profiles without a timestamp
 
-    def counted(self, kind: str = "cpu") -> Meaning:
+    def meaning_of_counts(self, kind: str = "cpu") -> Meaning:
         """Return the profile kind under which to store sample counts.
 
         ``kind`` is the default if the hints specify none.
         """
         return meaning_of(f".{self.kind or kind}", self.sample_rate)
 
-    def timed(self, kind: str, period_ns: int = 0) -> Meaning:
+    def meaning_of_times(self, kind: str, period_ns: int = 0) -> Meaning:
         """Return the profile kind under which to store nanosecond values.
 
         ``kind`` is the default if the hints specify none.

@@ -97,7 +97,7 @@ def convert_perf_script(
         labels = ((LABEL_EVENT, event),) if len(trees) > 1 else ()
         measures = _measures(counter, hints if follows_hints else None, len(periods[counter]) > 1)
         # The plain count of CPU samples is always stored, so that its type does not depend on the periods.
-        counted = hints.counted()
+        counted = hints.meaning_of_counts()
         lacks_count = follows_hints and all(meaning.sample_type != counted.sample_type for meaning, _ in measures)
         alternates = (_encode_pprof(tree, counted, 0, hints),) if lacks_count else ()
         for meaning, column in measures:
@@ -117,13 +117,13 @@ def _measures(counter: str, hints: ImportHints | None, periods_differ: bool) -> 
 
     Column 0 contains the sample counts, and column 1 contains the sum of the samples' periods.
     """
-    counted = hints.counted() if hints else replace(ImportHints().counted(), metric_name=counter)
+    counted = hints.meaning_of_counts() if hints else replace(ImportHints().meaning_of_counts(), metric_name=counter)
     if not periods_differ:
         return [(counted, 0)]
     if hints and counter in CLOCK_EVENTS:
-        return [(hints.timed("cpu"), 1)]
+        return [(hints.meaning_of_times("cpu"), 1)]
     weighted = replace(
-        ImportHints().counted(), metric_name=counted.metric_name, sample_type=SampleType(counter, "count")
+        ImportHints().meaning_of_counts(), metric_name=counted.metric_name, sample_type=SampleType(counter, "count")
     )
     if hints and not hints.sample_rate:
         return [(weighted, 1)]

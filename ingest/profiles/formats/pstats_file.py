@@ -49,7 +49,7 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
     if not isinstance(rows, dict):
         raise malformed("the file is not the output of a Python profiler: the top-level value is not a dict")
     is_sampled = bool(rows.pop(_SAMPLED, False))
-    meaning = hints.timed("wall")
+    meaning = hints.meaning_of_times("wall")
     if meaning.sample_type.name not in ("wall", "cpu"):
         raise malformed(f"pstats files measure time, so the type must be wall or cpu, not {hints.kind}")
     tree = StackTree((meaning.sample_type,) if is_sampled else (_CALLS, meaning.sample_type), limits)

@@ -33,7 +33,7 @@ class _Session(msgspec.Struct):
 def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
     """Convert a session to a wall-time profile."""
     session = decode_json(data, _Session)
-    meaning = hints.timed("wall", _ns(session.min_interval))
+    meaning = hints.meaning_of_times("wall", _ns(session.min_interval))
     tree = StackTree((meaning.sample_type,), limits)
     for stack, seconds in session.frame_records:
         node = ROOT

@@ -214,7 +214,7 @@ def convert_python_jsonl(data: bytes, hints: ImportHints, limits: Limits) -> lis
 def _meaning(mode: str, interval_us: int, hints: ImportHints) -> Meaning:
     if not 0 < interval_us <= _MAX_INTERVAL_US:
         raise malformed(f"the sample interval of {interval_us} microseconds is out of range")
-    meaning = hints.timed("cpu" if mode in ("cpu", "gil") else "wall", interval_us * 1000)
+    meaning = hints.meaning_of_times("cpu" if mode in ("cpu", "gil") else "wall", interval_us * 1000)
     return replace(meaning, factor=interval_us * 1000) if meaning.sample_type.unit == "nanoseconds" else meaning
 
 

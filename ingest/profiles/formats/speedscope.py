@@ -130,8 +130,8 @@ def convert_speedscope_file(
 
     def meaning(unit: str) -> Meaning:
         if unit == "bytes":
-            return ImportHints(hints.kind).counted("bytes")
-        return hints.timed("wall") if _known(unit) in _UNIT_NS else hints.counted()
+            return ImportHints(hints.kind).meaning_of_counts("bytes")
+        return hints.meaning_of_times("wall") if _check_unit(unit) in _UNIT_NS else hints.meaning_of_counts()
 
     file = _read(data)
     from_ns, has_kind = hints.timestamp_ns(), bool(hints.kind)
@@ -246,16 +246,16 @@ def _notes(parts: dict[tuple[str, str], _Part]) -> tuple[str, ...]:
     )
 
 
-def _known(unit: str) -> str:
+def _check_unit(unit: str) -> str:
     if unit not in _UNIT_NS and unit not in _OTHER_UNITS:
         raise malformed(f"the unit {unit[:100]!r} is not a speedscope unit")
     return unit
 
 
 def _meaning(unit: str, app: str, sample_rate: int, *, several: bool) -> Meaning:
-    if several and _known(unit) != "none":
+    if several and _check_unit(unit) != "none":
         app = f"{app}.{unit}"
-    if _known(unit) in _UNIT_NS:
+    if _check_unit(unit) in _UNIT_NS:
         period_ns = _UNIT_NS[unit] if sample_rate in (0, DEFAULT_SAMPLE_RATE) else NS_PER_SECOND // sample_rate
         return time_meaning_of(app, period_ns)
     return meaning_of(app, sample_rate)

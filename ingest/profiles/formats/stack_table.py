@@ -53,7 +53,7 @@ class StackTable:
         function = self._functions.setdefault(key, len(self._functions))
         return self._locations.setdefault((function, line), len(self._locations))
 
-    def named(self, name: str) -> int:
+    def frame_by_name(self, name: str) -> int:
         """Return the index of a frame that has only a name."""
         index = self._named.get(name)
         if index is None:

@@ -14,7 +14,7 @@ import pyarrow as pa
 
 from ingest.profiles.stacks.columns import I64, U32
 from ingest.storage.block import schema
-from ingest.storage.block.symbol_tables import owned
+from ingest.storage.block.symbol_tables import writable_copy
 from ingest.storage.parts.node_sums import NodeSums
 
 #: Totals are stored only if each total replaces at least this many samples on average. The totals then add only a few
@@ -117,4 +117,6 @@ def _flat(lists: Any, first_stack: int) -> Totals:
     values = lists.flatten()
     offsets: I64 = np.array(lists.offsets, np.int64)
     stack = np.repeat(np.arange(first_stack, first_stack + len(lists)), offsets[1:] - offsets[:-1])
-    return Totals(owned(values.field("series"), np.int64), stack, owned(values.field("value"), np.int64))
+    return Totals(
+        writable_copy(values.field("series"), np.int64), stack, writable_copy(values.field("value"), np.int64)
+    )

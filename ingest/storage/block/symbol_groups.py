@@ -17,7 +17,7 @@ from ingest.profiles.stacks.columns import I64, U32, Symbols
 from ingest.profiles.stacks.projection import subtree
 from ingest.storage.block import schema
 from ingest.storage.block.errors import reading
-from ingest.storage.block.symbol_tables import column, owned, symbols_of
+from ingest.storage.block.symbol_tables import column, symbols_of, writable_copy
 
 #: Minimum and maximum rows per row group of stacks. Small services share a row group, and a large service spans several
 #: row groups.
@@ -108,7 +108,7 @@ class SymbolFiles:
         needed = column(tables[schema.STACKS], "location_id", np.int64)
         tables[schema.LOCATIONS], first_rows[schema.LOCATIONS] = self._rows(schema.LOCATIONS, needed)
         lines = tables[schema.LOCATIONS]["lines"].combine_chunks()
-        needed = owned(lines.flatten().field("function_id"), np.int64)
+        needed = writable_copy(lines.flatten().field("function_id"), np.int64)
         tables[schema.FUNCTIONS], first_rows[schema.FUNCTIONS] = self._rows(schema.FUNCTIONS, needed)
         tables[schema.MAPPINGS] = self._read(schema.MAPPINGS, 0, len(self._starts[schema.MAPPINGS]) - 1)
         return PartialSymbols(symbols_of(tables, first_rows), first_rows[schema.STACKS])

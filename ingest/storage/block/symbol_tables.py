@@ -116,8 +116,8 @@ def symbols_of(tables: dict[str, Any], first_rows: Mapping[str, int]) -> Symbols
         location_address=column(locations, "address", np.uint64),
         location_folded=column(locations, "folded", np.uint8),
         location_line_offsets=_offsets(lines),
-        line_function=owned(lines.flatten().field("function_id"), np.uint32) - first_function,
-        line_number=owned(lines.flatten().field("line"), np.int64),
+        line_function=writable_copy(lines.flatten().field("function_id"), np.uint32) - first_function,
+        line_number=writable_copy(lines.flatten().field("line"), np.int64),
         node_parent=np.concatenate((np.zeros(1, np.uint32), np.where(parent > 0, parent - first_stack, parent))),
         node_location=np.concatenate(
             (np.zeros(1, np.uint32), column(stacks, "location_id", np.uint32) - first_location)
@@ -161,10 +161,10 @@ def decoded_bytes_of_files(footers: dict[str, Any]) -> int:
 
 def column(table: Any, name: str, dtype: Any) -> NDArray[Any]:
     """Return a column as a new, writable numpy array. Raises ValueError if it has nulls."""
-    return owned(table[name], dtype)
+    return writable_copy(table[name], dtype)
 
 
-def owned(values: Any, dtype: Any) -> NDArray[Any]:
+def writable_copy(values: Any, dtype: Any) -> NDArray[Any]:
     """Copy Arrow values to a new, writable numpy array. Raises ValueError if there are nulls."""
     if values.null_count:
         raise ValueError("a required column contains a null")

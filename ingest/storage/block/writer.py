@@ -267,7 +267,7 @@ class _ProfilesWriter:
                 spans = _parquet_writer(directory / schema.SPANS, schema.SPANS_SCHEMA, schema.FAST_COMPRESSION_LEVEL)
                 self.spans = SpanWriter(files.enter_context(spans))
             for rows in row_groups:
-                samples = self._arrange_samples(self._content.picked(rows))
+                samples = self._arrange_samples(self._content.samples_at(rows))
                 if self._totals is not None:
                     self._totals.add(self._row_series[rows], samples.offsets, samples.node, samples.value)
                 writer.write_table(

@@ -98,7 +98,7 @@ class HeadContent:
             used[self.chunks[number].node[: self.table[OFFSET, last] + self.table[COUNT, last]]] = True
         return used
 
-    def picked(self, rows: I64) -> PickedSamples:
+    def samples_at(self, rows: I64) -> PickedSamples:
         """Return a copy of the samples of these rows, concatenated in row order."""
         count = self.table[COUNT, rows]
         offsets = np.concatenate((np.zeros(1, np.int64), np.cumsum(count)))

@@ -64,7 +64,7 @@ class MergedContent:
         """
         return np.ones(self.symbols.node_count, np.bool_)
 
-    def picked(self, rows: I64) -> PickedSamples:
+    def samples_at(self, rows: I64) -> PickedSamples:
         """Return the samples of these rows, concatenated in row order."""
         count = self.sample_counts[rows]
         offsets = np.concatenate((np.zeros(1, np.int64), np.cumsum(count)))

@@ -92,7 +92,7 @@ class Content(Protocol):
     def used_nodes(self) -> NDArray[np.bool_]:
         """Return bool[nodes], which is true for each node that at least one sample refers to."""
 
-    def picked(self, rows: I64) -> PickedSamples:
+    def samples_at(self, rows: I64) -> PickedSamples:
         """Return the samples of these rows."""
 
 
@@ -137,7 +137,7 @@ class PartContent:
         used[self.sample_node] = True
         return used
 
-    def picked(self, rows: I64) -> PickedSamples:
+    def samples_at(self, rows: I64) -> PickedSamples:
         """Return the samples of these rows, without copying."""
         groups = self.groups and self.groups.take(rows)
         return PickedSamples(

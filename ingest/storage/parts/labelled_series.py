@@ -144,7 +144,7 @@ def _may_have_label_sets(part: Part, series: I64) -> NDArray[np.bool_]:
     """Return a mask of the series that are not gauges. The sample labels of a gauge are part of its series."""
     types = part.series.column(LABEL_PROFILE_TYPE, series)
     is_gauge = np.zeros(len(types.values) + 1, np.bool_)
-    for code in types.used():
+    for code in types.distinct_codes():
         is_gauge[code] = is_gauge_id(types.values[code])
     return ~is_gauge[types.codes]
 

@@ -42,12 +42,12 @@ class LabelColumn:
         numbers: dict[str, int] = {}
         codes = np.full(length, -1, np.int64)
         for at, piece in pieces:
-            used, renumbered = piece.used(), np.full(len(piece.values) + 1, -1, np.int64)
+            used, renumbered = piece.distinct_codes(), np.full(len(piece.values) + 1, -1, np.int64)
             renumbered[used] = [numbers.setdefault(piece.values[code], len(numbers)) for code in used]
             codes[at] = renumbered[piece.codes]
         return cls(list(numbers), codes)
 
-    def used(self) -> list[int]:
+    def distinct_codes(self) -> list[int]:
         """Return the distinct codes, without -1."""
         is_used = np.zeros(len(self.values) + 1, np.bool_)
         is_used[self.codes] = True
@@ -58,7 +58,7 @@ class LabelColumn:
         """Return a mask of the entries that the matcher accepts. A missing label counts as empty."""
         accepted = np.zeros(len(self.values) + 1, np.bool_)
         if _needs_trying(matcher):
-            used = self.used()
+            used = self.distinct_codes()
             accepted[[*used, -1]] = [*(matcher.matches(self.values[code]) for code in used), matcher.matches("")]
         elif matcher.value in self.values:
             accepted[self.values.index(matcher.value)] = True
@@ -122,7 +122,7 @@ class ColumnarSeries(ABC):
 
     def label_values(self, name: str, series: I64 | None = None) -> list[str]:
         column = self.column(name, np.arange(len(self)) if series is None else series)
-        return sorted(filter(None, map(column.values.__getitem__, column.used())))
+        return sorted(filter(None, map(column.values.__getitem__, column.distinct_codes())))
 
 
 def group_series(table: Series | ColumnarSeries, series: I64, names: Collection[str]) -> tuple[list[Labels], I64]:

@@ -59,7 +59,7 @@ def shown_limits(tenant: Tenant, now: datetime, effective: Limits, used: Mapping
                 override=_format_value(info, own[info.name]) if info.name in own else "",
                 effective=_format_value(info, value),
                 effect=_effect(latest.get(info.column), now, is_pending),
-                used=_used(info, value, used),
+                used=_usage_of(info, value, used),
             )
         )
     return rows
@@ -112,7 +112,7 @@ def _effect(change: TenantChange | None, now: datetime, is_pending: bool) -> str
     return f"{local_time(change.effective_at)} by {change.changed_by}"
 
 
-def _used(info: LimitInfo, limit: int | str, used: Mapping[str, int]) -> str:
+def _usage_of(info: LimitInfo, limit: int | str, used: Mapping[str, int]) -> str:
     taken = used.get(info.name)
     if taken is None or not isinstance(limit, int) or not limit:
         return ""

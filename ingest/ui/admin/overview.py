@@ -55,7 +55,7 @@ def overview(request: HttpRequest) -> dict[str, Any]:
         disks = current_disk_forecasts()
         found["disks"] = {"rows": disks, "advice": advice_for(disks)}
     if user.has_perm("ingest.view_tenant"):
-        received = _received()
+        received = _recent_pushes()
         found["tenants"] = _tenants(received)
         found["refused"] = _count_rejections(received)
     if user.has_perm("ingest.view_auditentry"):
@@ -114,7 +114,7 @@ def _storage() -> dict[str, Any]:
     }
 
 
-def _received() -> _Received | None:
+def _recent_pushes() -> _Received | None:
     """Return the pushes of all tenants, or None if the inbox is disabled or Redis is unavailable."""
     if not settings.INGEST.inbox_rows:
         return None

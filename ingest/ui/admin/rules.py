@@ -10,7 +10,7 @@ from django.db.models import QuerySet
 from django.http import HttpRequest
 from unfold.widgets import UnfoldAdminTextareaWidget
 
-from ingest.adapters.alerting.rule_records import decoded, delete_groups, save_groups
+from ingest.adapters.alerting.rule_records import decode_group, delete_groups, save_groups
 from ingest.alerting.rules.groups import InvalidRulesError, group_document, parse_group, parse_groups, yaml_text
 from ingest.models import RuleGroup
 from ingest.ui.admin.base import EditableAdmin, actor_of
@@ -41,7 +41,7 @@ class RuleGroupForm(forms.ModelForm):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         is_new = not self.instance.definition
-        self.initial.setdefault("text", _EXAMPLE if is_new else yaml_text(group_document(decoded(self.instance))))
+        self.initial.setdefault("text", _EXAMPLE if is_new else yaml_text(group_document(decode_group(self.instance))))
 
     def clean_text(self) -> Any:
         """Parse the YAML into rule groups. When an existing group is edited, the YAML must define only that group."""
@@ -71,7 +71,7 @@ class RuleGroupAdmin(EditableAdmin):
 
     def rules(self, row: RuleGroup) -> str:
         """Return the names of the rules."""
-        return ", ".join(rule.name for rule in decoded(row).rules)
+        return ", ".join(rule.name for rule in decode_group(row).rules)
 
     def get_queryset(self, request: HttpRequest) -> QuerySet[RuleGroup]:
         """Exclude deleted groups whose alerts are still being resolved."""

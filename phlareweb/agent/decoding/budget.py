@@ -93,8 +93,8 @@ class StackBudget:
 
     def plan(self) -> SamplingPlan:
         """Divide the budget among the handlers."""
-        cpu_ns = {handler: _expected([usage.cpu_ns for usage in past]) for handler, past in self._history.items()}
-        wall_ns = {handler: _expected([usage.wall_ns for usage in past]) for handler, past in self._history.items()}
+        cpu_ns = {handler: _predict([usage.cpu_ns for usage in past]) for handler, past in self._history.items()}
+        wall_ns = {handler: _predict([usage.wall_ns for usage in past]) for handler, past in self._history.items()}
         stacks = max(STACKS_PER_CPU_SECOND * sum(cpu_ns.values()) / 1e9, MIN_STACKS_PER_SECOND * self._upload_seconds)
         computing = min(sum(cpu_ns.values()) / max(sum(wall_ns.values()), 1), 1)
         cpu_share = _MIN_CPU_SHARE + computing * (_MAX_CPU_SHARE - _MIN_CPU_SHARE)
@@ -130,7 +130,7 @@ def _has_slowed_down(latest: _Usage, history: deque[_Usage]) -> bool:
     )
 
 
-def _expected(amounts: list[int]) -> float:
+def _predict(amounts: list[int]) -> float:
     """Predict the next amount. It follows a drop at once, because too high a prediction would leave too few samples."""
     recent = amounts[-_RECENT_UPLOADS:]
     return min(sum(recent) / len(recent), 2 * amounts[-1])

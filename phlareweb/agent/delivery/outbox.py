@@ -286,7 +286,9 @@ class Outbox:
             sender, encoded = window.senders[labels].message, []
             packages = self._packages.due_profiles(sender, profiles[0][0], time.monotonic())
             for profile, system_names in [*profiles, *((profile, {}) for profile in packages)]:
-                all_labels = _unused(sender.detected_labels, profile) | dict(labels, __name__=profile.schema.name)
+                all_labels = _unused_labels(sender.detected_labels, profile) | dict(
+                    labels, __name__=profile.schema.name
+                )
                 encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))
             yield encode_push_request(encoded)
 
@@ -324,7 +326,7 @@ def _batched(requests: Iterable[bytes], max_bytes: int) -> Iterator[bytes]:
         yield bytes(batch)
 
 
-def _unused(labels: Iterable[tuple[str, str]], profile: ProcessProfile) -> dict[str, str]:
+def _unused_labels(labels: Iterable[tuple[str, str]], profile: ProcessProfile) -> dict[str, str]:
     """Return the labels whose names no sample has. On the server, a series label would hide the program's own."""
     used = {name for _, pairs in profile.samples for name, _ in pairs}
     return {name: value for name, value in labels if name not in used}

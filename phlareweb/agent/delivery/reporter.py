@@ -90,7 +90,7 @@ class Reporter:
     def finish(self, is_complete: bool) -> None:
         """Called when the program has exited. ``is_complete`` is true if the server stored all its profiles."""
 
-    def delivered(self) -> None:
+    def on_delivered(self) -> None:
         """Called after :meth:`finish`, once the server has stored all profiles."""
 
     def _on_success(self, url: str) -> None:

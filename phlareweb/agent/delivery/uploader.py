@@ -87,7 +87,7 @@ class Uploader:
                 self._add_owner(pid)
             self._serve_owners()
         if self._wait_for_server():
-            reporter.delivered()
+            reporter.on_delivered()
 
     def _daemons(self) -> list[int]:
         return [process.message.pid for process in self._processes.running() if process.log is not None]

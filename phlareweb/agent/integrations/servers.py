@@ -29,7 +29,7 @@ def _serving(profiler: ProcessProfiler, boundary: Boundary) -> Callable[..., Any
     return boundary(profiler, _call_asgi if boundary is asgi_boundary else _call_wsgi)
 
 
-def _measured(serve: Any, application: Any) -> Any:
+def _wrap_application(serve: Any, application: Any) -> Any:
     """Return the application inside the boundary ``serve``, unless its framework already provides that boundary."""
     if not callable(application) or type(application) is CallableStandIn:
         return application
@@ -45,9 +45,9 @@ def _hook_argument(boundary: Boundary, path: str, profiler: ProcessProfiler, mod
     class_name, _, name = path.rpartition(".")
     serve = _serving(profiler, boundary)
     if class_name:
-        wrap(getattr(module, class_name), name, before=lambda _self, app: _measured(serve, app), replaces=(1,))
+        wrap(getattr(module, class_name), name, before=lambda _self, app: _wrap_application(serve, app), replaces=(1,))
     else:
-        wrap(module, name, before=lambda app: _measured(serve, app), replaces=(0,))
+        wrap(module, name, before=lambda app: _wrap_application(serve, app), replaces=(0,))
 
 
 def _hook_attribute(boundary: Boundary, path: str, attribute: str, profiler: ProcessProfiler, module: Any) -> None:
@@ -57,7 +57,7 @@ def _hook_attribute(boundary: Boundary, path: str, attribute: str, profiler: Pro
 
     def measure(server: Any) -> None:
         if hasattr(server, attribute):
-            setattr(server, attribute, _measured(serve, getattr(server, attribute)))
+            setattr(server, attribute, _wrap_application(serve, getattr(server, attribute)))
         else:
             report_unsupported(module.__name__, f"{class_name} has no attribute {attribute!r}")
 
@@ -75,9 +75,9 @@ def _hook_uvicorn(profiler: ProcessProfiler, module: Any) -> None:
     def measure(_result: None, config: Any) -> None:
         # Inside uvicorn's own middleware, most applications need no second boundary.
         if type(config.loaded_app).__name__ == "ProxyHeadersMiddleware":
-            config.loaded_app.app = _measured(serve, config.loaded_app.app)
+            config.loaded_app.app = _wrap_application(serve, config.loaded_app.app)
         else:
-            config.loaded_app = _measured(serve, config.loaded_app)
+            config.loaded_app = _wrap_application(serve, config.loaded_app)
 
     wrap(module.Config, "load", after=measure)
 

@@ -42,7 +42,7 @@ def test_a_receiver_is_visible_only_in_its_tenant_and_without_its_secrets(site: 
 
 
 def test_an_added_receiver_is_listed_before_a_worker_has_reported(site: Site, monkeypatch, capsys) -> None:
-    monkeypatch.setattr(site.receivers, "listed", lambda: None)
+    monkeypatch.setattr(site.receivers, "list_receivers", lambda: None)
 
     assert post(site, "receivers", name="chat", url=URL).status_code == 204
 

@@ -96,7 +96,7 @@ def test_binaries_without_symbols_are_listed_until_symbols_arrive() -> None:
         ("abcdef02", "shop", "ready"),
         ("abcdef01", "libshop.so", "wanted"),
     ]
-    assert files.named(["anonymous"], ["abcdef01", "abcdef02"]) == {"abcdef02": ("anonymous", 2_000)}
+    assert files.symbol_owners(["anonymous"], ["abcdef01", "abcdef02"]) == {"abcdef02": ("anonymous", 2_000)}
     assert (files.has_names(["anonymous"]), files.has_names(["team-b"])) == (True, False)
 
     files.want("anonymous", {f"{number:04x}": "many" for number in range(2 * MAX_WANTED)}, 4_000)

@@ -115,7 +115,7 @@ def test_an_upgrade_during_open_incidents_neither_repeats_nor_loses_a_message(cl
             IncidentRecord.objects.create(
                 tenant=TENANT, key=key, since_ms=1, ended_ms=0, closed_ms=0, document=document
             )
-        known = incident_records.tracked(TENANT, now_ms)
+        known = incident_records.tracked_incidents(TENANT, now_ms)
         incident_records.save(TENANT, known, known, incidents._subscribers(TENANT), now_ms)
         sent, unsent = (incident.id for incident in known if incident.fired_ms)
         IncidentDelivery.objects.filter(incident__key=sent).update(sent_ms=now_ms)

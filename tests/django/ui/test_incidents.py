@@ -123,7 +123,7 @@ def test_a_message_is_sent_although_the_worker_that_took_it_was_killed(outage: O
 
 def test_a_worker_with_an_outdated_view_stores_nothing(outage: Outage) -> None:
     outage.run(4, 4)
-    outdated = incident_records.tracked(TENANT, outage.start_ms)
+    outdated = incident_records.tracked_incidents(TENANT, outage.start_ms)
     outage.run(5, 5)
     incident_records.save(TENANT, outdated, [], (), outage.start_ms)
     assert IncidentRecord.objects.count() == 1

@@ -14,7 +14,7 @@ import pytest
 import yaml
 from django.test import Client
 
-from ingest.ui.snippets import AGENT_COMMAND, SNIPPETS, filled
+from ingest.ui.snippets import AGENT_COMMAND, SNIPPETS, fill_snippet
 
 URL = "https://profiles.example/below"
 CODES = {**{one.name: one.code for one in SNIPPETS}, "coding agent": AGENT_COMMAND}
@@ -23,7 +23,7 @@ CASES = {"nothing": (False, False), "a token": (True, False), "a tenant": (False
 
 def code(name: str, access: str) -> str:
     needs_token, needs_tenant = CASES[access]
-    return filled(CODES[name], URL, needs_token=needs_token, needs_tenant=needs_tenant)
+    return fill_snippet(CODES[name], URL, needs_token=needs_token, needs_tenant=needs_tenant)
 
 
 @pytest.mark.parametrize("name", CODES)

@@ -12,7 +12,7 @@ from django.core.management import call_command
 from django.core.management.base import CommandError
 
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
-from ingest.adapters.catalogue.orm_verification import OrmVerification, described
+from ingest.adapters.catalogue.orm_verification import OrmVerification, expected_columns
 from ingest.adapters.catalogue.unreadable_blocks import put_back, quarantine
 from ingest.maintenance.retention.plan import BlockState, StateDelays
 from ingest.maintenance.verification.service import Verifier
@@ -58,7 +58,9 @@ def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 def use(monkeypatch: pytest.MonkeyPatch, bucket: Bucket) -> None:
     waits = StateDelays(delay_ns=HOUR_NS, grace_ns=HOUR_NS, held_ns=HOUR_NS)
     monkeypatch.setattr(
-        verify, "get_verifier", lambda is_thorough: Verifier(OrmVerification(), bucket, waits, described, is_thorough)
+        verify,
+        "get_verifier",
+        lambda is_thorough: Verifier(OrmVerification(), bucket, waits, expected_columns, is_thorough),
     )
 
 

@@ -59,13 +59,13 @@ def carry_out_one(client: redis.Redis) -> None:
 
 @pytest.mark.quick
 def test_a_failure_is_logged_once_and_shown_until_a_delivery_succeeds(chat: Script, client: redis.Redis) -> None:
-    assert receivers.listed() is None
+    assert receivers.list_receivers() is None
     receivers.announce()
     (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
     with capture_logs() as lines:
         for _ in range(3):
             receivers.get_sender().deliver(endpoint, TAXES, {})
-        known = {named.name: record for named, record in receivers.listed() or ()}
+        known = {named.name: record for named, record in receivers.list_receivers() or ()}
         receivers.get_sender().deliver(endpoint, TAXES, {})
     assert list(known) == ["alertmanager", "alertmanager-2", "webhook", "release-webhook"]
     failing = known["webhook"]
@@ -82,7 +82,7 @@ def test_a_failure_is_logged_once_and_shown_until_a_delivery_succeeds(chat: Scri
     for secret in (PASSWORD, "x1234567"):
         assert secret not in str(lines)
         assert secret not in stored
-    recovered = {named.name: record for named, record in receivers.listed() or ()}["webhook"]
+    recovered = {named.name: record for named, record in receivers.list_receivers() or ()}["webhook"]
     assert (recovered.problem, recovered.failures, recovered.failing_ms) == ("", 0, 0)
     assert recovered.told_ms > 0
 
@@ -97,10 +97,10 @@ def test_a_rejected_message_among_accepted_messages_is_logged_once(chat: Script,
         for subject in (TAXES, other, TAXES, other):
             receivers.get_sender().deliver(endpoint, subject, {})
     assert [(line["event"], line["about"]) for line in lines] == [("message_refused", "SlowTaxes")]
-    records = {named.name: record for named, record in receivers.listed() or ()}
+    records = {named.name: record for named, record in receivers.list_receivers() or ()}
     assert records["webhook"].refused == {TAXES: 'The receiver rejects the message (HTTP 400). "so"'}
     receivers.get_sender().deliver(endpoint, TAXES, {})
-    assert not any(record.refused for _, record in receivers.listed() or ())
+    assert not any(record.refused for _, record in receivers.list_receivers() or ())
 
 
 @pytest.mark.parametrize("name", ["alertmanager-2", "webhook", "release-webhook"])
@@ -110,7 +110,7 @@ def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
 ) -> None:
     chat.answers = [ScriptedResponse(200, "thanks")]
     receivers.announce()
-    named = next(named for named, _ in receivers.listed() or () if named.name == name)
+    named = next(named for named, _ in receivers.list_receivers() or () if named.name == name)
     with ThreadPoolExecutor(1) as pool:
         pending = pool.submit(receivers.send_test, named, "team-a", "<!here>")
         carry_out_one(client)
@@ -131,7 +131,7 @@ def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
 def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Redis, monkeypatch) -> None:  # type: ignore[no-untyped-def]
     monkeypatch.setattr("ingest.adapters.alerting.receiver_records._TEST_SECONDS", 0.1)
     receivers.announce()
-    ((named, _), *_rest) = receivers.listed() or ()
+    ((named, _), *_rest) = receivers.list_receivers() or ()
     assert receivers.send_test(named, "", "root").problem == "No worker sent the test notification in time."
     carry_out_one(client)
     assert chat.requests == []

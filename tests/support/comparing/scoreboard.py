@@ -220,7 +220,7 @@ def fails(querier: Querier) -> bool:
     """Return whether ``phlare compare --fail-if +2pp`` exits with 1."""
     comparer = PerCallComparer(querier, CallReader(querier, lambda _: None, lambda _: Limits()))
     sides = (Traffic().selection(f'{{version="{version}"}}', (-600, 3000)) for version in ("base", "head"))
-    return bool(_GATE.exceeded(comparison_document(comparer.compare(*sides, 0.02).value, CPU, 0.02)))
+    return bool(_GATE.violations(comparison_document(comparer.compare(*sides, 0.02).value, CPU, 0.02)))
 
 
 def hosts(factor: float, per_second: float, seed: str) -> Querier:

@@ -42,7 +42,9 @@ class Outage:
         incidents.update(TENANT, findings, now_ms)
         of_two_workers = [due for _ in range(2) for due in incidents.due_notifications(TENANT, lambda: now_ms)]
         for name, _, pending in of_two_workers:
-            if pending.is_for(receiver := Receiver(name, self.again_ms, self._send, lambda _: silences.stored(TENANT))):
+            if pending.is_for(
+                receiver := Receiver(name, self.again_ms, self._send, lambda _: silences.load_silences(TENANT))
+            ):
                 pending.deliver(receiver)
 
     def run(self, first: int, last: int) -> list[str]:

@@ -39,5 +39,5 @@ def close_cascade(tenant: str) -> None:
     """Make the closing message due. A running worker may change the incident meanwhile, which needs another try."""
     now_ms = time.time_ns() // 10**6
     while IncidentRecord.objects.filter(tenant=tenant, closed_ms=0).exists():
-        [incident] = incident_records.tracked(tenant, now_ms)
+        [incident] = incident_records.tracked_incidents(tenant, now_ms)
         incident_records.save(tenant, [incident], [replace(incident, quiet_ms=now_ms, closed_ms=now_ms)], (), now_ms)

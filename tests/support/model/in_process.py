@@ -57,7 +57,7 @@ from ingest.query_executor.messages import (
     encode_reply,
     encode_request,
 )
-from ingest.query_executor.slices import joined, sliced
+from ingest.query_executor.slices import join_replies, split_request
 from ingest.storage.block.shipper import ship_block
 from ingest.wiring import compaction, processes, retention
 from tests.support.model.deployment import INGESTERS
@@ -125,18 +125,20 @@ class _Network:
     ) -> Mapping[str, ReadReply | str]:
         self.fanouts += 1
         replies: dict[str, ReadReply | str] = {}
-        waiting = list(tracker.started(0).ask)
+        waiting = list(tracker.on_start(0).ask)
         while waiting:
             source = waiting.pop(0)
             replies[source] = self._reply(source, requests[source])
-            waiting += tracker.replied(source, isinstance(replies[source], ReadReply), 0).ask
+            waiting += tracker.on_reply(source, isinstance(replies[source], ReadReply), 0).ask
         return replies
 
     def _reply(self, source: str, request: ReadRequest) -> ReadReply | str:
         if source in self.backlog:
             return "unreachable"
         if source == BUCKET:
-            return joined([self._read_blocks(decode_request(encode_request(one))) for one in sliced(request)])
+            return join_replies(
+                [self._read_blocks(decode_request(encode_request(one))) for one in split_request(request)]
+            )
         request = decode_request(encode_request(request))
         parts = self.stores[source].parts(request.tenant)
         return decode_reply(encode_reply(execute_on_ingester(request, parts, self.process_ids[source])))

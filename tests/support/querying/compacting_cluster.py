@@ -16,7 +16,7 @@ from ingest.querier.ports import BUCKET, BlockTotals, CanDoWithout, ReadSet
 from ingest.query_executor.executor import execute_read
 from ingest.query_executor.local_parts import execute_on_ingester
 from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest
-from ingest.query_executor.slices import joined, sliced
+from ingest.query_executor.slices import join_replies, split_request
 from ingest.storage.block.meta import COMPACTED
 from ingest.storage.head.head import Head
 from ingest.storage.parts.deletions import Deletion
@@ -137,7 +137,7 @@ class CompactingCluster:
             if source in self.unavailable:
                 replies[source] = "no answer"
             elif source == BUCKET:
-                replies[source] = joined([self.read_slice(one) for one in sliced(request)])
+                replies[source] = join_replies([self.read_slice(one) for one in split_request(request)])
             else:
                 replies[source] = self._read_ingester(source, request)
         self.between()

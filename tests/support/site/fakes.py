@@ -205,7 +205,7 @@ class MemoryReceivers:
     def announce(self, receivers: Sequence[ReceiverInfo]) -> None:
         """Ignore the workers' announcements: the webhook is always listed."""
 
-    def listed(self) -> list[tuple[ReceiverInfo, ReceiverState]]:
+    def list_receivers(self) -> list[tuple[ReceiverInfo, ReceiverState]]:
         record = ReceiverState(
             failing_ms=1_800_000_000_000,
             failures=3,

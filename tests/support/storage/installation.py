@@ -36,7 +36,7 @@ from ingest.querier.service import Querier
 from ingest.query_executor.blocks import execute_on_blocks
 from ingest.query_executor.executor import execute_read
 from ingest.query_executor.messages import ReadReply, ReadRequest
-from ingest.query_executor.slices import joined, sliced
+from ingest.query_executor.slices import join_replies, split_request
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.fs import DISK, Files, escape_component
 from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
@@ -165,7 +165,7 @@ class Installation:
     def _answer(self, source: str, request: ReadRequest) -> ReadReply:
         if source != BUCKET:
             return execute_read(request, self.stores[source].parts(request.tenant))
-        return joined([self._answer_slice(one) for one in sliced(request)])
+        return join_replies([self._answer_slice(one) for one in split_request(request)])
 
     def _answer_slice(self, request: ReadRequest) -> ReadReply:
         damaged: list[str] = []

@@ -34,7 +34,7 @@ class MemoryDebugFiles:
     def claim(self, now_ms: int, most: int) -> Sequence[tuple[str, str]]:
         raise NotImplementedError
 
-    def named(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:
+    def symbol_owners(self, tenants: Collection[str], build_ids: Collection[str]) -> Mapping[str, tuple[str, int]]:
         return {
             build_id: (tenant, file.changed_at_ms)
             for (tenant, build_id), file in self.files.items()

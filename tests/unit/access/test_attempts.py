@@ -29,10 +29,10 @@ def test_correct_password_refunds_only_its_own_attempt() -> None:
     attempts = AttemptLimiter(allowed=2, period_seconds=60)
     for now in range(20):
         assert attempts.begin("a", now) == 0
-        attempts.succeeded("a")
+        attempts.record_success("a")
     attempts.begin("a", 20)  # wrong
     assert attempts.begin("a", 21) == 0
-    attempts.succeeded("a")
+    attempts.record_success("a")
     assert attempts.begin("a", 22) == 0  # wrong
     assert attempts.begin("a", 23) > 0
 

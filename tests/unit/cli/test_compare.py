@@ -137,12 +137,12 @@ def test_inconclusive_comparison_is_skipped_and_does_not_pass() -> None:
 
 def test_load_never_fails_and_never_hides_a_regression() -> None:
     limit = Limit("+", 2)
-    assert not limit.exceeded(comparison(finding("search", 11, load_points=11), verdict="load"))
-    assert not limit.exceeded(
+    assert not limit.violations(comparison(finding("search", 11, load_points=11), verdict="load"))
+    assert not limit.violations(
         comparison(finding("render", -16), finding("search", 7, is_cause=False), verdict="faster")
     )
     mixed = comparison(finding("search", 9, load_points=9), finding("tax", -1, load_points=-6))
-    assert [one["function"] for one in limit.exceeded(mixed)] == ["tax"]
+    assert [one["function"] for one in limit.violations(mixed)] == ["tax"]
 
 
 def test_a_slower_route_fails_and_its_name_stays_text() -> None:
@@ -150,7 +150,7 @@ def test_a_slower_route_fails_and_its_name_stays_text() -> None:
     result = comparison(
         sentence=f"{EVIL} takes more.", handlers=[{"name": EVIL, "left": left, "right": right, "points": 5}]
     )
-    assert [bool(Limit("+", points).exceeded(result)) for points in (2, 6)] == [True, False]
+    assert [bool(Limit("+", points).violations(result)) for points in (2, 6)] == [True, False]
     assert r"| ``a`b\|c<script>\x1b[31m`` | 21 ms | 38 ms | 3.0 | 41.0 | +5.0 |" in as_markdown(result, Limit("+", 2))
     assert "\x1b" not in as_text(result, Limit("+", 2)) + as_junit(result, Limit("+", 2))
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ingest.cli.inbox import row_line, used
+from ingest.cli.inbox import format_usage, row_line
 from ingest.cli.push import FileResult, verdict
 from ingest.cli.server import ServerResponse, pause_seconds
 
@@ -82,5 +82,5 @@ def test_inbox_row_is_formatted_as_a_line(given: dict[str, Any], said: str):
 
 
 def test_uncounted_usage_is_not_shown():
-    assert used({"used": None, "unit": "bytes"}) == "-"
-    assert used({"used": 3 << 20, "unit": "bytes"}) == "3.00 MiB"
+    assert format_usage({"used": None, "unit": "bytes"}) == "-"
+    assert format_usage({"used": 3 << 20, "unit": "bytes"}) == "3.00 MiB"

@@ -106,7 +106,7 @@ def test_uploads_get_a_longer_timeout_than_queries() -> None:
     scene.actions.flush(WHO, "a", wait=True)
     scene.actions.flush(WHO, "a", wait=False)
     scene.actions.shutdown(WHO, "a")
-    scene.actions.prepared("a")
+    scene.actions.shutdown_preparation("a")
     assert scene.ingesters.commands == [
         ("a", IngesterCommand.FLUSH_AND_WAIT, 60.0),
         ("a", IngesterCommand.FLUSH, 1.0),
@@ -145,6 +145,6 @@ def test_an_ingester_that_does_not_respond_is_in_the_audit_log() -> None:
 def test_status_request_is_not_an_action() -> None:
     scene = office()
     scene.actions.read_only("a")
-    scene.actions.prepared("a")
+    scene.actions.shutdown_preparation("a")
     scene.actions.unregister_on_shutdown("a")
     assert scene.audit.lines == []

@@ -12,7 +12,7 @@ import pytest
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
 from ingest.querier.types import Selection, UnavailableError
 from ingest.query_executor.messages import ReadReply, ReadRequest
-from ingest.query_executor.slices import joined
+from ingest.query_executor.slices import join_replies
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
@@ -98,5 +98,5 @@ def test_source_without_band_support_fails_the_query_instead_of_returning_everyt
 
     with pytest.raises(UnavailableError, match="older version"):
         filled(Older()).querier().merge_stacktraces(within(HOUR, 1, 2), 0)
-    assert not joined([ReadReply(rows=1, in_band=True), ReadReply(rows=1)]).in_band
-    assert joined([ReadReply(rows=1, in_band=True)] * 2).in_band
+    assert not join_replies([ReadReply(rows=1, in_band=True), ReadReply(rows=1)]).in_band
+    assert join_replies([ReadReply(rows=1, in_band=True)] * 2).in_band

@@ -74,9 +74,9 @@ class Sources:
         of_head = msgspec.structs.replace(request, page=Page()) if self.is_head_old else request
         of_bucket = [
             reading.execute_sample_read(one, [self.blocks[ref.part_id] for ref in one.blocks], [])
-            for one in slices.sliced(request)
+            for one in slices.split_request(request)
         ]
-        replies = reading.execute_sample_read(of_head, [self.head], []), slices.joined(of_bucket)
+        replies = reading.execute_sample_read(of_head, [self.head], []), slices.join_replies(of_bucket)
         self.sent.append(sum(reply.rows for reply in replies))
         return QueryResult(replies, SourceReport((), (), True), 0)
 

@@ -48,7 +48,7 @@ class Run:
 
     def go(self) -> Run:
         now, pending = 0.0, dict[str, float]()
-        step = self.tracker.started(now)
+        step = self.tracker.on_start(now)
         while True:
             for source in step.ask:
                 assert source not in self.queried_at, "no source is queried twice"
@@ -60,13 +60,13 @@ class Run:
             source = min(pending, key=pending.__getitem__, default="")
             if source and pending[source] <= wake:
                 now = pending.pop(source)
-                step = self.tracker.replied(source, source not in self.failing and source[0] not in self.failing, now)
+                step = self.tracker.on_reply(source, source not in self.failing and source[0] not in self.failing, now)
             elif wake >= self.deadline:
                 now = self.deadline
                 break
             else:
                 now = wake
-                step = self.tracker.waited(now)
+                step = self.tracker.on_timer(now)
         self.ended_at = now
         return self
 
@@ -113,7 +113,7 @@ def test_incomplete_read_ends_when_all_sources_have_responded() -> None:
 
 
 def test_negative_delay_and_zero_quorum_are_rejected() -> None:
-    assert QuorumReadTracker([QuorumGroup("a", ("a",))], 1, hedge_seconds=0).started(0).ask == ("a",)
+    assert QuorumReadTracker([QuorumGroup("a", ("a",))], 1, hedge_seconds=0).on_start(0).ask == ("a",)
     with pytest.raises(ValueError, match="must not be negative"):
         QuorumReadTracker(groups("a1"), 1, -0.1)
     with pytest.raises(ValueError, match="at least one source"):

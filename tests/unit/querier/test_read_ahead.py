@@ -50,13 +50,13 @@ class Copies(MemorySources):
     ) -> Mapping[str, ReadReply | str]:
         self.calls += 1
         found: dict[str, ReadReply | str] = {}
-        step = tracker.started(0.0)
+        step = tracker.on_start(0.0)
         for source in step.ask:
             request = requests[source]
             if not self.knows_ahead:
                 request = msgspec.structs.replace(request, ahead=None)
             found[source] = execute_read_ahead(request, [self.heads[source].snapshot()])
-            tracker.replied(source, True, 0.0)
+            tracker.on_reply(source, True, 0.0)
         return found
 
     def read(self, request: ReadRequest = REQUEST) -> FanoutResult:

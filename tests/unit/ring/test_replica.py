@@ -36,7 +36,7 @@ class ThreeZones(RingSimulation):
 
     def repairing(self) -> set[str]:
         self.settle()
-        return set(self.redis.content.roster.required(self.config.rules.replication))
+        return set(self.redis.content.roster.required_members(self.config.rules.replication))
 
 
 @pytest.fixture

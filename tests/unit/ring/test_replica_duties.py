@@ -60,7 +60,7 @@ class Process:
 
     def serve(self, is_damaged: bool = False) -> Process:
         assert self.has_name
-        self.replica.opened(is_damaged)
+        self.replica.on_replay_finished(is_damaged)
         assert self.replica.why_not_serving() == ""
         return self
 
@@ -86,13 +86,13 @@ def test_an_intact_disk_starts_no_repair(site: Site) -> None:
         site.a = Process(site, "a", site.a.disk).serve()
         assert (site.repairs(), site.member("a").replications, site.a.replica.may_be_copy) == ({}, {CONFIGURED}, False)
         assert site.a.replica.commits == site.a.disk.commits == site.operator.commits("a") == commits
-        site.a.replica.committed()
+        site.a.replica.on_commit()
         site.a.replica.sync()
         assert site.operator.commits("a") == commits + 1
 
 
 def test_a_commit_whose_acks_were_never_sent_is_no_loss(site: Site) -> None:
-    site.a.replica.committed()
+    site.a.replica.on_commit()
     assert Process(site, "a", site.a.disk).serve().replica.commits == 1
     assert site.repairs() == {}
 
@@ -123,7 +123,7 @@ def test_an_older_disk_is_reported_before_the_replay_and_its_data_counts_as_unre
     backup = replace(site.a.disk, pending=HEAD if has_data else frozenset())
     match evidence:
         case "commits":
-            site.a.replica.committed()
+            site.a.replica.on_commit()
             site.a.replica.sync()
         case "no commits":
             site.content.commits.clear()
@@ -337,7 +337,7 @@ def test_a_start_resets_an_outdated_redis_and_a_departed_member_stays_away(site:
 
 def test_a_disk_that_was_checked_against_an_outdated_redis_counts_as_lost(site: Site) -> None:
     outdated, backup = site.content.copy(), site.a.disk.copy()
-    site.a.replica.committed()
+    site.a.replica.on_commit()
     site.wait(1, site.a, site.b)
     site.content = outdated
     Process(site, "a", backup).serve()

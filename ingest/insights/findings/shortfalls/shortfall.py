@@ -116,7 +116,7 @@ def is_about(requests: float, expected: float) -> bool:
     return 0.7 * expected <= requests <= 1.5 * expected
 
 
-def measured(shortfall: Shortfall, counts: WorkCounts, links: Mapping[str, str]) -> Shortfall:
+def with_latest_figures(shortfall: Shortfall, counts: WorkCounts, links: Mapping[str, str]) -> Shortfall:
     """Return a shortfall with the latest figures, or unchanged if the counts say nothing about it."""
     work = shortfall.work
     series, step = series_of(counts, work), counts.step_at(shortfall.since_ms)

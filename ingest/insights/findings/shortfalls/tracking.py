@@ -26,7 +26,7 @@ from ingest.insights.findings.shortfalls.screening import (
     ScreeningContext,
     UploadRules,
 )
-from ingest.insights.findings.shortfalls.shortfall import Shortfall, measured, succeeds_again
+from ingest.insights.findings.shortfalls.shortfall import Shortfall, succeeds_again, with_latest_figures
 from ingest.insights.findings.shortfalls.thresholds import (
     MAX_LOWER_RATE_MS,
     MAX_SHORTFALL_MS,
@@ -68,7 +68,7 @@ def track_shortfalls(
     ended_ms = {key: time_ms for key, time_ms in last.ended_ms.items() if time_ms >= counts.start_ms}
     shortfalls, suppressed = [], []
     for known in last.shortfalls:
-        shortfall = measured(known, counts, links)
+        shortfall = with_latest_figures(known, counts, links)
         if succeeds_again(counts, known) or _has_expired(shortfall, counts.end_ms):
             ended_ms[known.work.key] = ended_ms[known.work.service] = counts.end_ms
         else:
@@ -125,7 +125,7 @@ def _find_candidate(context: ScreeningContext, work: Work, reported: Sequence[Sh
         usual_share=onset.usual_share,
         release=counts.release_at(work.service, step),
     )
-    shortfall = measured(shortfall, counts, context.links)
+    shortfall = with_latest_figures(shortfall, counts, context.links)
     is_new = shortfall.last_ms >= context.ended_ms.get(work.key, 0) + _RELAPSE_MS
     if (
         not is_new

@@ -31,7 +31,7 @@ def with_growth(change: HandlerChange, read: StackSource, upgrades: Callable[[],
         if not path.functions or (change.handler == WHOLE_SERVICE and cause.site == NO_SITE and _is_even(path)):
             growth = None
         else:
-            growth = path.explained(upgrades(), is_own_call, is_work=measure is Measure.CPU)
+            growth = path.explain_growth(upgrades(), is_own_call, is_work=measure is Measure.CPU)
         if cause.site != NO_SITE or growth:
             causes[measure] = cause._replace(growth=growth)
     return replace(change, causes=causes)

@@ -72,7 +72,7 @@ class CallSide(NamedTuple):
         """Return the whole side's total of a measure."""
         return self.cpu_ns if measure is Measure.CPU else float(self.steps[measure].sum())
 
-    def observed(self, measure: Measure) -> Observed:
+    def observations_of(self, measure: Measure) -> Observed:
         """Return a measure per call as the input of a significance test."""
         steps = per_call(self.steps, measure)
         has_steps = (steps.denominators > 0).sum(axis=0) >= MIN_STEPS

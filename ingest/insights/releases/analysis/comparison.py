@@ -171,7 +171,7 @@ def compare(
     }
     grown, shrunk = ({name for name, points in in_code.items() if sign * points > 0} for sign in (1, -1))
     grew, shrank = causes(tree, load, grown, shrunk, smallest_change)
-    moved = _moved([finding for finding in findings if finding.function in grew | shrank])
+    moved = _find_renames([finding for finding in findings if finding.function in grew | shrank])
     itself = (grew | shrank) - {name for pair in moved for name in pair}
     findings = [_as_cause(tree, finding) if finding.function in itself else finding for finding in findings]
     findings.sort(key=lambda finding: (-abs(finding.code_points) if finding.is_cause else 0.0, not finding.is_certain))
@@ -265,7 +265,7 @@ def _as_cause(tree: SharedTree, change: FunctionChange) -> FunctionChange:
     return replace(change, is_cause=True, within=CallerShares(tree.names[caller], left, right) if is_clear else None)
 
 
-def _moved(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
+def _find_renames(changed: Sequence[FunctionChange]) -> tuple[tuple[str, str], ...]:
     """Return (old, new) pairs of functions that were probably renamed.
 
     A pair consists of a removed function and a new function that have the same main caller and a similar cost.

@@ -79,7 +79,7 @@ class GrowthPath(NamedTuple):
         is_deeper = bool(inner) and inner[-1].site != functions[-1].site
         return cls(functions, old_total, new_total, inner[-1] if is_deeper else None)
 
-    def explained(self, upgrades: Sequence[Upgrade], is_own_call: bool, is_work: bool) -> Growth | None:
+    def explain_growth(self, upgrades: Sequence[Upgrade], is_own_call: bool, is_work: bool) -> Growth | None:
         """Return the functions to name, and the upgrade to blame. Return None if the path is empty.
 
         ``is_own_call`` says that application code calls the outermost function. Otherwise the path begins in a
@@ -88,7 +88,7 @@ class GrowthPath(NamedTuple):
         if not self.functions:
             return None
         if not is_work and (path := self._above_primitives) != self:
-            return path.explained(upgrades, is_own_call, is_work)
+            return path.explain_growth(upgrades, is_own_call, is_work)
         new_at = next((at for at, function in enumerate(self.functions) if function.is_new), None)
         for suspect in self._suspects(new_at, is_own_call, is_work):
             if upgrade := upgrade_of(suspect.site.file, upgrades):

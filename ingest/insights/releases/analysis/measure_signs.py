@@ -47,7 +47,7 @@ def smallest_change(measure: Measure, before: F64, after: F64) -> F64:
     return least
 
 
-def replayed(left: CallSide, right: CallSide) -> Mask:
+def replayed_handlers(left: CallSide, right: CallSide) -> Mask:
     """Return the handlers that received the same calls on both sides, as in two runs of a test suite.
 
     Their counts can be compared directly, however few calls there are.
@@ -58,7 +58,7 @@ def replayed(left: CallSide, right: CallSide) -> Mask:
 
 def mean_signs(left: CallSide, right: CallSide, measure: Measure, is_replayed: Mask) -> I64:
     """Return 1 for each handler whose mean grew, -1 if it shrank, and otherwise 0."""
-    was, now = left.observed(measure), right.observed(measure)
+    was, now = left.observations_of(measure), right.observations_of(measure)
     smaller, larger = np.sort([was.steps.overall, now.steps.overall], axis=0)
     is_clear = (larger >= CLEAR_FACTOR * smaller) & ~np.logical_and(was.has_steps, now.has_steps)
     match MEASURE_TABLE[measure].kind:
@@ -109,7 +109,7 @@ def quantile_signs(
     def observed(side: CallSide) -> Observed:
         slow_calls = list(map(DurationHistogram.calls_above, side.histograms, np.sqrt(before * after)))
         counts = Observed.of_hits(slow_calls, [histogram.calls for histogram in side.histograms])
-        return side.observed(Measure.DURATION)._replace(hits=counts.hits)
+        return side.observations_of(Measure.DURATION)._replace(hits=counts.hits)
 
     signs = significant_signs(observed(left), observed(right), np.where(is_large, (1 - q) * MIN_DURATION_NS, np.inf))
     return np.where(signs == np.sign(after - before), signs, 0)

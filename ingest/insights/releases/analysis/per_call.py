@@ -17,7 +17,7 @@ from ingest.insights.releases.analysis.call_changes import CallComparison, Handl
 from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.cpu_time import cpu_signs, shared_change
 from ingest.insights.releases.analysis.host_speed import DurationControls
-from ingest.insights.releases.analysis.measure_signs import duration_signs, mean_signs, replayed, wait_signs
+from ingest.insights.releases.analysis.measure_signs import duration_signs, mean_signs, replayed_handlers, wait_signs
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_FACTOR,
@@ -95,7 +95,7 @@ def propose_changes(
 
     ``kinds`` has the handlers that are not ordinary.
     """
-    is_replayed = replayed(left, right)
+    is_replayed = replayed_handlers(left, right)
     is_foreign = _is_foreign(handlers, left, right)
     is_stream = np.array([kinds.get(handler) is CallKind.STREAM for handler in handlers], np.bool_)
     is_comparable = (is_replayed | (_has_enough_calls(left) & _has_enough_calls(right))) & ~is_foreign
@@ -333,7 +333,7 @@ def _new_handlers(
     signs = significant_signs(was, now, 0.0)
     # The mix of a test suite says nothing about real traffic, so there a new handler must clearly cost more than usual.
     # Otherwise it must only not clearly cost less.
-    factor = CLEAR_FACTOR if replayed(left, right).any() else 1 / CLEAR_FACTOR
+    factor = CLEAR_FACTOR if replayed_handlers(left, right).any() else 1 / CLEAR_FACTOR
     # The mean of a rare handler is mostly its first call.
     usual = left.calls * is_eligible if left.calls[is_eligible].any() else left.calls
     for at in np.flatnonzero(is_eligible & (signs > 0)).tolist():

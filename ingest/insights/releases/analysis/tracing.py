@@ -71,7 +71,7 @@ def with_new_work(
     return proposal
 
 
-def confirmed(
+def confirm_changes(
     proposal: Proposal,
     read: StackReader,
     read_states: StateReader,
@@ -111,7 +111,7 @@ def confirmed(
             elif change is None and _is_only_much_longer(proposed, host_factor):
                 skipped = (*skipped, UncomparedHandler(proposed.handler, _UNEXPLAINED))
         if sign > 0 and change is None and proposed.handler != WHOLE_SERVICE:
-            discounted += _discounted(proposed, host_factor)
+            discounted += _discounted_changes(proposed, host_factor)
         found.append(
             change
             or replace(proposed, sizes={name: size for name, size in proposed.sizes.items() if name not in _TIMES})
@@ -148,7 +148,7 @@ def _tracing_order(change: HandlerChange) -> tuple[bool, bool]:
     return change.handler == WHOLE_SERVICE, min(change.left.calls, change.right.calls) < MIN_CALLS
 
 
-def _discounted(change: HandlerChange, host_factor: float) -> Iterator[DiscountedChange]:
+def _discounted_changes(change: HandlerChange, host_factor: float) -> Iterator[DiscountedChange]:
     """Yield a significant increase in duration that was put down to the host, if it is large."""
     before, after = (side.mean(Measure.DURATION) for side in (change.left, change.right))
     if after >= CLEAR_FACTOR * before:

@@ -98,7 +98,7 @@ def convert_chrome_trace(
     """Convert a trace to a wall-time profile. If there are several threads, each thread becomes a root frame."""
     is_list = data.lstrip()[:1] == b"["
     trace = _Trace(decode_json(closed_array(data), list[_Event])) if is_list else decode_json(data, _Trace)
-    meaning = hints.timed("wall")
+    meaning = hints.meaning_of_times("wall")
     tree = StackTree((meaning.sample_type,), limits)
     dropped = _add_profiles(trace, tree, tracks)
     if dropped is None:

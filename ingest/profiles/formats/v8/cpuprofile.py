@@ -58,7 +58,7 @@ def convert_cpuprofile(
         nodes, duration_us = _nodes_below(profile.head), duration_us * _SECOND_US
     if not 0 <= duration_us < _MAX_DURATION_US:
         duration_us = 0
-    meaning = hints.timed("wall")
+    meaning = hints.meaning_of_times("wall")
     tree = StackTree((meaning.sample_type,), limits)
     dropped = {}
     if profile.samples:

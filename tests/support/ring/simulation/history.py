@@ -315,7 +315,7 @@ class RingSimulation:
             entries, roster = self.redis.content.entries, self.redis.content.roster
             active = {name for name, entry in entries.items() if entry.state == "ACTIVE"}
             is_running = all(one.process and one.process.is_reachable and one.name in active for one in self.machines)
-            if is_running and not roster.required(self.config.rules.replication):
+            if is_running and not roster.required_members(self.config.rules.replication):
                 break
         self.webs = [self._new_web()]
         health = judge(self.webs[0].health_facts())

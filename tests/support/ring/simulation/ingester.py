@@ -187,7 +187,7 @@ class SimulatedIngester:
                 self._bucket.forks[part_id] = self._bucket.forks.get(part_id, profiles) & profiles
         if self.replica.may_be_copy or disk.head not in disk.pending:
             disk.head = ""
-        self.replica.opened(is_damaged=disk.is_blank)
+        self.replica.on_replay_finished(is_damaged=disk.is_blank)
         self.is_open, disk.is_blank = True, False
         self._advance_lifecycle(steps=3)
 

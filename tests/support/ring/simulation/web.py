@@ -111,11 +111,11 @@ class SimulatedWeb:
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, tracker: QuorumReadTracker
     ) -> Mapping[str, ReadReply | str]:
         replies = {}
-        waiting = list(tracker.started(0).ask)
+        waiting = list(tracker.on_start(0).ask)
         while waiting:
             source = waiting.pop(0)
             replies[source] = self._read(source, requests[source])
-            waiting += tracker.replied(source, isinstance(replies[source], ReadReply), 0).ask
+            waiting += tracker.on_reply(source, isinstance(replies[source], ReadReply), 0).ask
         return replies
 
     def blocks(self, tenant: str, start_ns: int, end_ns: int) -> Sequence[BlockRef]:

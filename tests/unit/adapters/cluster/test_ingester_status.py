@@ -7,7 +7,7 @@ import pytest
 from ingest.adapters.cluster.ingester_status import (
     PeriodicWork,
     StatusSnapshot,
-    parsed,
+    parse_status,
     report_from_status,
     uploads_duty,
 )
@@ -63,7 +63,7 @@ def test_grace_period_restarts_with_the_process_and_after_a_redis_outage() -> No
     ],
 )
 def test_status_of_any_ingester_version_is_parsed(said: bytes | None, report: IngesterReport) -> None:
-    assert report_from_status(parsed(said)) == report
+    assert report_from_status(parse_status(said)) == report
 
 
 def test_a_heartbeat_from_before_the_clock_was_set_back_is_no_sign_of_life() -> None:

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from ingest.alerting.rules.template_syntax import TemplateSyntaxError
-from ingest.alerting.rules.templates import Subject, compiled, expand
+from ingest.alerting.rules.templates import Subject, compile_template, expand
 from tests.support.promql.tsdb import PROMTOOL
 
 LABELS = {"instance": "db:9100", "job": "node"}
@@ -81,7 +81,7 @@ def test_values_are_put_into_texts(template: str, value: float, text: str) -> No
 )
 def test_unsupported_template_is_rejected(template: str, words: str) -> None:
     with pytest.raises(TemplateSyntaxError, match=words):
-        compiled(template)
+        compile_template(template)
 
 
 #: Each is given to Prometheus as well.

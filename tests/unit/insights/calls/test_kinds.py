@@ -73,7 +73,7 @@ def test_clients_that_stay_longer_are_no_regression(others):
 def test_a_stream_is_judged_by_its_first_bytes_if_both_sides_measure_them(before_ms, after_ms, is_slower):
     before, after = replace(stream(1), first_byte_ms=before_ms), replace(stream(4), first_byte_ms=after_ms)
     document = verdict(released([after], [before], seconds=150))
-    assert bool(LIMIT.exceeded(document)) is is_slower
+    assert bool(LIMIT.violations(document)) is is_slower
     assert document["sentence"].startswith("GET /events sends its first bytes after") is is_slower
     assert ("first bytes" in document["caveat"]) is bool(before_ms)
 

@@ -68,7 +68,7 @@ class Regression:
 
 
 def fails_for_a_frequent_route(document: dict[str, Any]) -> bool:
-    return any("name" in change and "rare" not in change["name"] for change in LIMIT.exceeded(document))
+    return any("name" in change and "rare" not in change["name"] for change in LIMIT.violations(document))
 
 
 @pytest.mark.slow
@@ -88,7 +88,7 @@ def test_another_route_that_waits_longer_is_no_excuse(other: str, per_second: fl
         [View("GET /orders", 5, (Work("orders", 9, 1, ms),)), View(other, per_second, (Work("ready", 5, 1, other_ms),))]
         for ms, other_ms in ((200, 1), (600, 800))
     )
-    assert LIMIT.exceeded(verdict(released(after, before, seconds=20, replay=True)))
+    assert LIMIT.violations(verdict(released(after, before, seconds=20, replay=True)))
 
 
 @pytest.mark.parametrize(

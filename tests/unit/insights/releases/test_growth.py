@@ -108,7 +108,7 @@ def test_a_harmless_upgrade_is_listed_even_if_it_was_reported_before_the_range()
     result = verdict([PARSE], [PARSE], "api", start_s=60)
 
     assert (result["verdict"], result["upgrade_sentence"]) == ("equal", "Changed versions: api 1.0 → 2.0.")
-    assert not LIMIT.exceeded(result)
+    assert not LIMIT.violations(result)
 
 
 @pytest.mark.parametrize(("waits_ms", "caller"), [((150, 250), 6), ((60, 750), None)])

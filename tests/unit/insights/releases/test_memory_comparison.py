@@ -78,7 +78,7 @@ def test_the_gate_fails_on_the_growth_of_a_short_run_in_a_long_range(limit: Limi
     result = comparison_document(comparer.compare(left, right, 0.01).value, HEAP, 0.01)
 
     assert (result["verdict"], result["memory"]["points"]) == ("slower", pytest.approx(35, abs=12))
-    assert bool(limit.exceeded(result)) is fails
+    assert bool(limit.violations(result)) is fails
 
 
 @pytest.mark.parametrize("seed", range(6))

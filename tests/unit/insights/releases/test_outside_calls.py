@@ -51,7 +51,7 @@ def test_a_probe_changes_no_verdict(seed: int) -> None:
 
     assert probed["per_call"]
     assert (probed["verdict"], probed["named"]) == (alone["verdict"], alone["named"])
-    assert bool(GATE.exceeded(probed)) == bool(GATE.exceeded(alone))
+    assert bool(GATE.violations(probed)) == bool(GATE.violations(alone))
     significant = [finding for finding in alone["findings"] if finding["is_certain"] and abs(finding["points"]) > 3]
     assert all(finding["function"] in as_text(probed, GATE) for finding in significant)
 

@@ -41,18 +41,18 @@ def test_new_hooks_and_what_they_count_pass_without_a_tick(earlier: dict[str, st
 
 def test_a_regression_beside_new_hooks_fails_with_its_own_line() -> None:
     result = compared((PLAIN, [FETCH]), (COUNTING, [COUNTED, *[HOOK] * 3, Work("tax", 20, 0.3)]))
-    assert LIMIT.exceeded(result)[0]["cause"]["line"] == 20
+    assert LIMIT.violations(result)[0]["cause"]["line"] == 20
 
 
 def test_the_first_outgoing_calls_fail_if_the_baseline_would_have_counted_them() -> None:
     result = compared((COUNTING, [FETCH]), (COUNTING, [COUNTED]))
     assert result["lines"] == ["GET / makes 5 outgoing calls per request, was 0, from views.py:9."]
-    assert LIMIT.exceeded(result)
+    assert LIMIT.violations(result)
 
 
 @pytest.mark.parametrize(("earlier", "fails"), [(VERSION_9, False), (VERSION_10, True)])
 def test_the_first_queries_fail_if_the_baseline_would_have_counted_them(earlier: dict[str, str], fails: bool) -> None:
-    assert bool(LIMIT.exceeded(compared((earlier, [FETCH]), (PLAIN, [replace(FETCH, queries=1)])))) is fails
+    assert bool(LIMIT.violations(compared((earlier, [FETCH]), (PLAIN, [replace(FETCH, queries=1)])))) is fails
 
 
 WITH_PATH = {"[profiler]": "0.15.0 (critical_path)"}
@@ -75,7 +75,7 @@ def test_a_wait_that_the_new_profiler_moves_to_another_line_is_no_regression(bus
 
 
 def test_a_longer_wait_beside_a_moved_one_still_fails() -> None:
-    assert LIMIT.exceeded(verdict(with_corrected_waits(400, 1)))
+    assert LIMIT.violations(verdict(with_corrected_waits(400, 1)))
 
 
 def test_wall_profiles_are_not_judged_across_the_upgrade() -> None:

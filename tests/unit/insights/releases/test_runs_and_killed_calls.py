@@ -22,23 +22,23 @@ def test_a_script_that_takes_more_than_twice_the_cpu_time_fails(base: Sequence[f
     result = compared(runs("1", base, wait_seconds), runs("2", (2.2, 2, 2.4), wait_seconds))
     assert result["lines"][0].startswith("job.py takes 2.2 s of CPU per run, was 1.")
     assert "job.py:3" in result["lines"][0]
-    assert GATE.exceeded(result)
+    assert GATE.violations(result)
 
 
 @pytest.mark.parametrize("head", [(1.05, 0.95, 1), (1.4, 1.3, 1.5), (1, 9, 1.1), (0.8, 2.2, 2.2)])
 def test_noise_and_single_slow_runs_pass(head: Sequence[float]) -> None:
     result = compared(runs("1", (1, 1.1, 0.9)), runs("2", head))
-    assert (result["verdict"], GATE.exceeded(result)) == ("equal", [])
+    assert (result["verdict"], GATE.violations(result)) == ("equal", [])
 
 
 @pytest.mark.parametrize(("before_s", "after_s"), [(2, 20), (0.4, 4)])
 def test_a_script_that_waits_much_longer_fails(before_s: float, after_s: float) -> None:
-    assert GATE.exceeded(compared(runs("1", (1, 1, 1), before_s), runs("2", (1, 1, 1), after_s)))
+    assert GATE.violations(compared(runs("1", (1, 1, 1), before_s), runs("2", (1, 1, 1), after_s)))
 
 
 def test_two_runs_give_seconds_per_run_but_no_verdict() -> None:
     result = compared(runs("1", (1, 1)), runs("2", (3, 3)))
-    assert (result["verdict"], GATE.exceeded(result)) == ("unsure", [])
+    assert (result["verdict"], GATE.violations(result)) == ("unsure", [])
     assert "Not compared (fewer than 3 runs on a side): job.py." in as_text(result, GATE)
     assert "2 2 1.00 s 3.00 s 1.50 s 3.50 s job.py" in " ".join(as_text(result, GATE).split())
     assert "| `job.py` | 2 | 2 | 1.00 s | 3.00 s | 1.50 s | 3.50 s |" in as_markdown(result, GATE)
@@ -73,7 +73,7 @@ def test_work_that_is_constant_per_run_is_no_cause(
     result = compared(computing("1", base, counts[0]), computing("2", base | changed, counts[1]))
     assert cause_changes(result) == dict.fromkeys(changed.keys() - {"log"}, change)
     assert "parse" not in result["sentence"]
-    assert bool(GATE.exceeded(result)) is (change == "grew")
+    assert bool(GATE.violations(result)) is (change == "grew")
 
 
 @pytest.mark.parametrize("scale", [0.5, 1, 1.3, 4])
@@ -108,12 +108,12 @@ def test_two_killed_calls_fail_the_gate(finished: int) -> None:
     assert result["lines"][0] == (
         f"POST /pay fails in {share} % of requests, was 0 %: process ended: signal SIGKILL, from views.py:20."
     )
-    assert GATE.exceeded(result)
+    assert GATE.violations(result)
 
 
 @pytest.mark.parametrize(("base_hung", "ending"), [(0, "signal SIGTERM"), (1, "signal SIGKILL")])
 def test_a_shutdown_and_deaths_that_are_not_new_pass(base_hung: int, ending: str) -> None:
-    assert not GATE.exceeded(compared(serving("1", 35, ending, base_hung), serving("2", 29, ending)))
+    assert not GATE.violations(compared(serving("1", 35, ending, base_hung), serving("2", 29, ending)))
 
 
 def crashing(version: str) -> SimulatedProcess:
@@ -152,12 +152,12 @@ def test_the_repair_of_a_release_that_only_crashed_is_not_slower() -> None:
         base.send(CPU_TIME, at, (SERVER, ("load_app", "/app/shop.py", 1)), 1e9)
     result = compared(base, head)
     assert result["why_unsure"].startswith("The baseline crashed")
-    assert not GATE.exceeded(result)
+    assert not GATE.violations(result)
 
 
 def test_a_script_whose_only_run_crashed_fails() -> None:
     result = compared(runs("1", [1, 1]), release("2").run(-900, 1, 0.5, "KeyError"))
-    assert GATE.exceeded(result) == [{"count": 1, "cause": "KeyError", "position": "job.py:7"}]
+    assert GATE.violations(result) == [{"count": 1, "cause": "KeyError", "position": "job.py:7"}]
 
 
 @pytest.mark.parametrize("count", [1, 3])
@@ -167,7 +167,7 @@ def test_a_new_function_counts_only_if_it_adds_work(count: int, moved: float, ad
     base = {"parse": 4, "check": 5, "write": 3, "log": 2}
     head = base | {"check": 5 - moved, "resolve": moved + added}
     result = compared(computing("1", base, count), computing("2", head, count))
-    assert bool(GATE.exceeded(result)) is bool(added)
+    assert bool(GATE.violations(result)) is bool(added)
     assert not any(finding["is_outside_calls"] for finding in result["findings"])
 
 
@@ -175,4 +175,4 @@ def test_a_new_function_counts_only_if_it_adds_work(count: int, moved: float, ad
 def test_work_that_moved_in_a_script_passes_on_another_machine(machine: float) -> None:
     base = {"parse": 4.0, "check": 4.0, "write": 2.0}
     head = {name: machine * seconds for name, seconds in (base | {"parse": 2, "check": 2, "resolve": 4}).items()}
-    assert not GATE.exceeded(compared(computing("1", base, 3), computing("2", head, 3)))
+    assert not GATE.violations(compared(computing("1", base, 3), computing("2", head, 3)))

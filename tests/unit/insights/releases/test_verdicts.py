@@ -75,7 +75,7 @@ def test_a_regression_is_described_and_fails(kind: str) -> None:
     views, expected = REGRESSIONS[kind]
     found = verdict(released(views))
     assert re.fullmatch(expected, found["sentence"]), found["sentence"]
-    assert LIMIT.exceeded(found)
+    assert LIMIT.violations(found)
 
 
 HARMLESS = {
@@ -114,7 +114,7 @@ def test_a_test_suite_gets_a_verdict_on_a_route_that_it_calls_once_per_upload(se
     rare = replace(CART, per_second=0.1)
     found = verdict(released([plus(rare, N_PLUS_1), ORDER], [rare, ORDER], seconds, replay=True))
     assert found["sentence"] == "GET /cart runs 41 queries per request, was 1, from views.py:13."
-    assert LIMIT.exceeded(found)
+    assert LIMIT.violations(found)
 
 
 def test_one_failing_pod_or_one_incident_is_not_a_regression() -> None:
@@ -199,8 +199,8 @@ def test_a_common_rise_that_a_machine_can_cause_passes_but_is_mentioned(busy: fl
 def test_a_large_common_rise_fails_and_names_the_machine_unless_a_line_accounts_for_it() -> None:
     even = verdict(released(on_machine(WIDE, 1.5), WIDE))
     added = verdict(released([plus(one, Work("is_robot", 7, 10)) for one in WIDE], WIDE))
-    assert LIMIT.exceeded(even)
-    assert LIMIT.exceeded(added)
+    assert LIMIT.violations(even)
+    assert LIMIT.violations(added)
     assert ["a slower machine" in one["caveat"] for one in (even, added)] == [True, False]
 
 
@@ -209,7 +209,7 @@ def test_a_small_growth_of_a_function_counts_only_if_its_routes_grew(price_ms: f
     def site(price: float, render: float) -> list[View]:
         return [View(f"GET /{one}", 3, (Work(one, 5, price, library="sum"), Work(one, 9, render))) for one in "abc"]
 
-    assert bool(LIMIT.exceeded(verdict(released(site(price_ms, 36), site(60, 30))))) is fails
+    assert bool(LIMIT.violations(verdict(released(site(price_ms, 36), site(60, 30))))) is fails
 
 
 @pytest.mark.parametrize(("machine", "other_route"), [(0.8, 1), (1.26, 1), (1, 1.5)])
@@ -218,7 +218,7 @@ def test_work_that_moved_is_no_cause_whatever_else_changed(machine: float, other
     after = on_machine([moved, *on_machine(WIDE[1:2], other_route), *WIDE[2:]], machine)
     result = verdict(released(after, WIDE))
     assert "encode" not in result["sentence"]
-    assert bool(LIMIT.exceeded(result)) is (other_route > 1)
+    assert bool(LIMIT.violations(result)) is (other_route > 1)
 
 
 def test_an_evenly_slower_machine_does_not_hide_a_slower_route() -> None:
@@ -300,7 +300,7 @@ def test_another_mix_of_requests_without_routes_neither_fails_nor_gets_a_tick(fr
 def test_a_regression_that_traffic_cannot_explain_fails_without_routes(
     before: Sequence[View], after: Sequence[View]
 ) -> None:
-    assert LIMIT.exceeded(verdict(released(unrouted(*after), unrouted(*before))))
+    assert LIMIT.violations(verdict(released(unrouted(*after), unrouted(*before))))
 
 
 def test_a_much_longer_route_without_a_cause_gets_no_tick() -> None:

@@ -35,7 +35,7 @@ def compared(
 def test_a_longer_wait_is_found_beside_waits_for_a_core(pause: Work, busy: tuple[float, float]) -> None:
     result = compared((COMPUTE, pause), (COMPUTE, replace(pause, wait_ms=120)), busy, (RUNNABLE, RUNNABLE))
     assert [handler["cause"]["line"] for handler in result["handlers"]] == [pause.line]
-    assert LIMIT.exceeded(result)
+    assert LIMIT.violations(result)
 
 
 @pytest.mark.parametrize("busy", [(1, 3), (1, 20), (20, 1)])

@@ -25,4 +25,4 @@ def test_calls_that_fail_early_are_no_saving(render_ms: int, share: object) -> N
     querier, counts = traffic.stored()
     sides = (traffic.selection(f'{{version="{release}"}}', (0, 2 * SECONDS)) for release in "12")
 
-    assert Explainer(querier, PerCallComparer(querier, counts), ()).compared(*sides).added_by_change == share
+    assert Explainer(querier, PerCallComparer(querier, counts), ()).compare_selections(*sides).added_by_change == share

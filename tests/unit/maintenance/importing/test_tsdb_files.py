@@ -12,7 +12,7 @@ import pytest
 
 from ingest.maintenance.importing.source import UnreadableSourceError
 from ingest.maintenance.importing.tsdb_files import Chunks
-from ingest.metrics.sent_histograms import checked
+from ingest.metrics.sent_histograms import validate_histograms
 from tests.support.promql.histograms import Histogram, listed
 from tests.support.promql.tsdb import crc32c
 from tests.support.writing.remote_write import varint
@@ -66,7 +66,7 @@ def chunks_of(folder: Path, chunk: bytes) -> Chunks:
 
 def read(folder: Path, chunk: bytes) -> list[tuple[int, Histogram]]:
     """Return the valid histograms of a chunk."""
-    found = [checked(draft, 1)[0] for draft in chunks_of(folder, chunk).histograms()]
+    found = [validate_histograms(draft, 1)[0] for draft in chunks_of(folder, chunk).histograms()]
     return [point for one in found for point in zip(one.times_ms.tolist(), listed(one.values), strict=True)]
 
 

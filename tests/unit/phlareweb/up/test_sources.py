@@ -16,13 +16,13 @@ def folder(tmp_path):
 
 def test_each_module_or_template_change_is_reported_once(folder):
     watch = SourceWatch([folder])
-    assert watch.changed() == []
+    assert watch.poll_changes() == []
     (folder / "tasks.py").write_text("a = 20\n")
     (folder / "page.html").unlink()
     (folder / "new.py").write_text("")
     (folder / "notes.txt").write_text("")
-    assert watch.changed() == [folder / "new.py", folder / "page.html", folder / "tasks.py"]
-    assert watch.changed() == []
+    assert watch.poll_changes() == [folder / "new.py", folder / "page.html", folder / "tasks.py"]
+    assert watch.poll_changes() == []
 
 
 def test_syntax_error_is_reported_with_its_location(folder):

@@ -47,9 +47,8 @@ def test_added_stacks_are_in_the_profile(added: list):
 
 def test_equal_frames_are_one_location():
     table = StackTable(TYPES[:1])
-    assert [table.named("a"), table.named("b"), table.named("a"), table.frame("a"), table.frame("a", line=3)] == [
-        0, 1, 0, 0, 2,
-    ]  # fmt: skip
+    assert [table.frame_by_name(name) for name in "aba"] == [0, 1, 0]
+    assert [table.frame("a"), table.frame("a", line=3)] == [0, 2]
     table.add([0, 1], (1,))
     profile = profile_pb2.Profile.FromString(encode_message(table.message()))
     assert len(profile.location) == 3
@@ -70,6 +69,6 @@ def test_profile_level_metadata_is_written():
 def test_invalid_values_leave_the_table_unchanged(values: tuple[int, ...], error: type[Exception]):
     table = StackTable(TYPES)
     with pytest.raises(error):
-        table.add([table.named("a")], values)
-    table.add([table.named("b")], (1, 2))
+        table.add([table.frame_by_name("a")], values)
+    table.add([table.frame_by_name("b")], (1, 2))
     assert read(table) == Counter({((("b", "", 0, 0),), (1, 2), ()): 1})

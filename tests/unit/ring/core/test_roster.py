@@ -54,8 +54,8 @@ BASE = roster_of(a=member("a", ZONED), b=member("b", ZONED))
 def test_which_members_a_reader_needs(
     record: RosterMember, expected: Replication, cause: str | None, is_displaced: bool
 ) -> None:
-    assert roster_of(a=record).required(expected) == ({"a": cause} if cause else {})
-    assert roster_of(a=record).displaced(expected) == ({"a"} if is_displaced else set())
+    assert roster_of(a=record).required_members(expected) == ({"a": cause} if cause else {})
+    assert roster_of(a=record).displaced_members(expected) == ({"a"} if is_displaced else set())
 
 
 def test_a_write_is_weaker_exactly_if_a_reader_may_skip_all_that_acknowledged_it() -> None:

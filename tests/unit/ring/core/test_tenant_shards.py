@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ring.core.desc import RingDesc
 from ring.core.shard_sizes import SizeChange, covering_size, in_order, size_at
-from ring.core.tenant_shards import lifted, read_shard, write_shard
+from ring.core.tenant_shards import effective_shard_size, read_shard, write_shard
 from ring.core.tokens import random_tokens
 from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot, with_instance, without
 
@@ -69,7 +69,7 @@ def test_a_clock_that_was_set_back_does_not_let_an_older_change_win() -> None:
 
 @pytest.mark.parametrize(("size", "expected"), [(0, 0), (-1, 0), (1, 3), (3, 3), (4, 4)])
 def test_shard_size_is_at_least_the_replication_factor(size: int, expected: int) -> None:
-    assert lifted(size, 3) == expected
+    assert effective_shard_size(size, 3) == expected
     ring = snapshot(random_ring(10))
     assert len(write_shard(ring, "tenant-1", size)) == (expected or 10)
 

@@ -91,7 +91,7 @@ def test_durations_periods_and_spans_are_in_the_content_of_the_block(tmp_path: P
 
     def plainly(part: Block | Head) -> list[tuple[object, ...]]:
         content = part.content() if isinstance(part, Block) else part.snapshot().content()
-        samples = content.picked(np.arange(len(content.time_ns), dtype=np.int64))
+        samples = content.samples_at(np.arange(len(content.time_ns), dtype=np.int64))
         bounds = samples.offsets.tolist()
         return sorted(
             (content.series[content.row_series[row]], int(content.time_ns[row]), int(content.duration_ns[row]),

@@ -40,7 +40,7 @@ def test_a_group_becomes_a_row_per_sample_type(head: Head) -> None:
 def test_zero_values_are_not_stored_and_a_type_without_values_has_no_row(head: Head) -> None:
     head.append(push(Group(samples(main__work=(0, 5), main=(0, 0)))))
     assert [(dict(row.labels)["__type__"], row.total) for row in read_rows(head)] == [("cpu", 5)]
-    assert head.snapshot().content().picked(np.zeros(1, np.int64)).value.tolist() == [5]
+    assert head.snapshot().content().samples_at(np.zeros(1, np.int64)).value.tolist() == [5]
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ def test_samples_outgrow_chunks_without_moving(head: Head, monkeypatch: pytest.M
     assert view.chunks[0].node is first
     assert read_stacks(head) == expected
     content = view.content()
-    assert content.picked(np.arange(40, dtype=np.int64)).value.sum() == sum(expected.values())
+    assert content.samples_at(np.arange(40, dtype=np.int64)).value.sum() == sum(expected.values())
     assert max(len(chunk.node) for chunk in view.chunks) == 30
 
 

@@ -14,7 +14,7 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.query_executor import samples as reading
 from ingest.query_executor.messages import ReadOp, ReadRequest, decode_reply, encode_reply
-from ingest.query_executor.samples import CallerTooOldError, decoded, execute_sample_read
+from ingest.query_executor.samples import CallerTooOldError, decode_sample_reply, execute_sample_read
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
@@ -99,14 +99,14 @@ def test_client_without_histogram_support_gets_floats_or_an_error_and_buckets_co
     new = msgspec.structs.replace(old, takes_histograms=True, takes_packed=True)
     assert (
         decoded_samples_by_kind(
-            map(decoded, decode_reply(encode_reply(execute_sample_read(new, [head, head], []))).samples)
+            map(decode_sample_reply, decode_reply(encode_reply(execute_sample_read(new, [head, head], []))).samples)
         )
         == ALL
     )
     with pytest.raises(CallerTooOldError):
         execute_sample_read(old, [head], [])
     of_floats = msgspec.structs.replace(old, matchers=matchers_to_json([Matcher("__name__", "=", "up")]))
-    assert decoded_samples_by_kind(map(decoded, execute_sample_read(of_floats, [head], []).samples)) == {
+    assert decoded_samples_by_kind(map(decode_sample_reply, execute_sample_read(of_floats, [head], []).samples)) == {
         "up": FLOATS["up"]
     }
     monkeypatch.setattr(reading, "MAX_SAMPLES", 10)

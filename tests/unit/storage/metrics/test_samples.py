@@ -14,7 +14,7 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.record.record_columns import RecordError
 from ingest.query_executor.messages import ReadOp, ReadRequest
-from ingest.query_executor.samples import decoded, execute_sample_read
+from ingest.query_executor.samples import decode_sample_reply, execute_sample_read
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics import block as blocks
@@ -138,7 +138,7 @@ def test_times_are_packed_only_for_readers_that_support_packing() -> None:
     [packed] = execute_sample_read(msgspec.structs.replace(request, takes_packed=True), [filled(samples)], []).samples
     assert np.frombuffer(plain.time_ms, "<i8").tolist() == [1, 5, 1]
     assert packed.time_ms != plain.time_ms
-    assert decoded_samples(decoded(plain)) == decoded_samples(decoded(packed)) == samples
+    assert decoded_samples(decode_sample_reply(plain)) == decoded_samples(decode_sample_reply(packed)) == samples
 
 
 def test_sorting_handles_many_series_with_extreme_timestamps() -> None:
