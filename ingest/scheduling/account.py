@@ -7,7 +7,8 @@ in a command or in compaction, the functions of this module do nothing.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar, Token
 from typing import TypeVar
 
@@ -19,12 +20,12 @@ T = TypeVar("T")
 MEMORY_PER_REPLY_BYTE = 8
 
 _current: ContextVar[QueryAccount | None] = ContextVar("query_account", default=None)
+#: The sizes that were requested within :func:`deferring_reservations`.
+_deferred_bytes: ContextVar[list[int] | None] = ContextVar("deferred_bytes", default=None)
 
 
 class QueryAccount:
     """What one query uses. As a context manager, it becomes the current account and counts its thread's CPU time."""
-
-    __slots__ = ("_cpu_charges", "_entered_cpu_seconds", "_has_reserved", "_pool", "_token", "client", "describe")
 
     _token: Token[QueryAccount | None]
 
@@ -32,18 +33,21 @@ class QueryAccount:
         self.client = client  #: an opaque name, by which the ingesters tell a tenant's clients apart
         self.describe: Callable[[], str] | None = None  #: returns the text of the query, once that is known
         self._pool = pool
+        self._is_open = False
         self._has_reserved = False
         self._entered_cpu_seconds = 0.0
         self._cpu_charges: list[float] = []  #: a list, because several threads may append at once
 
     def __enter__(self) -> QueryAccount:
         self._token = _current.set(self)
+        self._is_open = True
         self._entered_cpu_seconds = time.thread_time()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.charge_cpu(time.thread_time() - self._entered_cpu_seconds)
         _current.reset(self._token)
+        self._is_open = False
         if self._has_reserved:
             self._pool.release(self)
 
@@ -57,7 +61,11 @@ class QueryAccount:
 
     def reserve_memory(self, size_bytes: int) -> None:
         self._has_reserved = True
-        self._pool.reserve(self, size_bytes)
+        try:
+            self._pool.reserve(self, size_bytes)
+        finally:
+            if not self._is_open:  # a thread that reads ahead can outlive a query that has failed
+                self._pool.release(self)
 
 
 def current_client() -> str:
@@ -89,5 +97,25 @@ def call_and_charge(work: Callable[[], T]) -> T:
 
 def reserve_memory(size_bytes: int) -> None:
     """Wait until the current query may use ``size_bytes`` in all. Raises QueryCancelledError."""
-    if size_bytes > UNRESERVED_BYTES and (account := _current.get()) is not None:
+    if size_bytes <= UNRESERVED_BYTES or (account := _current.get()) is None:
+        return
+    if (deferred_bytes := _deferred_bytes.get()) is not None:
+        deferred_bytes.append(size_bytes)
+    else:
         account.reserve_memory(size_bytes)
+
+
+@contextmanager
+def deferring_reservations() -> Iterator[None]:
+    """Wait for the memory that the ``with`` block reserves only after the block. Raises QueryCancelledError.
+
+    A read under a lock that other queries take needs this. Otherwise it could wait for the memory of a query that is
+    waiting for the lock.
+    """
+    deferred_bytes: list[int] = []
+    token = _deferred_bytes.set(deferred_bytes)
+    try:
+        yield
+    finally:
+        _deferred_bytes.reset(token)
+    reserve_memory(max(deferred_bytes, default=0))

@@ -2,7 +2,8 @@
 
 A query reserves its estimated memory before a step that allocates much, and keeps its largest reservation until it
 ends. If the pool is exhausted, the query waits. The query that has held or awaited a reservation for the longest time
-never waits. So queries cannot deadlock, and a query that is larger than the pool still succeeds, by itself.
+never waits. So a query that is larger than the pool still succeeds, and queries cannot deadlock, provided that none
+waits for memory while it holds a lock that others need.
 """
 
 from __future__ import annotations

@@ -22,6 +22,7 @@ from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, select_labels
 from ingest.promql.pages import Alternatives, PagedSource, pages_of, summed
 from ingest.promql.series import QueryError, Series, SeriesSource, TooManySamplesError
+from ingest.scheduling.account import deferring_reservations
 from ingest.storage.metrics.samples import in_order
 
 #: Cache size per cycle, at 16 bytes per sample. Each series adds the equivalent of ``_SERIES_SAMPLES`` samples.
@@ -174,7 +175,7 @@ class SharedReads:
         return self._families.setdefault((key.tenant, key.length_ms), {})
 
     def _series(self, key: _Key, read: _Read) -> Series:
-        with read.lock:  # other threads that need this read wait for it
+        with deferring_reservations(), read.lock:  # other threads that need this read wait for it
             if read.series is None and len(read.matchers) == 1:
                 with suppress(QueryError):  # another metric in the combined read has grown too large
                     self._read_with_others(key, read)

@@ -20,6 +20,9 @@ from ingest.querier.types import MissingSource, QueryResult, SourceReport, Unava
 from ingest.query_executor import samples as reading
 from ingest.query_executor import slices
 from ingest.query_executor.messages import BlockRef, Page, ReadRequest, decode_request, encode_request
+from ingest.scheduling.account import QueryAccount, reserve_memory
+from ingest.scheduling.cancellation import reading_while
+from ingest.scheduling.memory_pool import MemoryPool
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics import block as blocks
@@ -144,6 +147,29 @@ def test_two_pages_are_read_ahead_and_no_more(parts):
     assert all(replied.acquire(timeout=10) for _ in ("weights", "the page", "the next", "the one after"))
     pages.close()
     assert len(sources.sent) == 4
+
+
+@pytest.mark.usefixtures("small_pages")
+def test_pages_that_arrive_after_their_query_has_failed_leave_no_memory_reserved(parts):
+    pool, has_failed, replied = MemoryPool(1 << 30), threading.Event(), threading.Semaphore(0)
+
+    class Late(Sources):
+        def samples(self, selection, op, names, page):
+            if page.series_range.after:  # not the first page
+                assert has_failed.wait(60)
+                reserve_memory(1 << 29)
+                replied.release()
+            return super().samples(selection, op, names, page)
+
+    sources = Late(*parts)
+    with pytest.raises(QueryError) as raised, QueryAccount("", pool):
+        result(StoredSamples(lambda: sources, ("a",)), "x_total", EVERY_MINUTE, Settings(max_values=1))
+    has_failed.set()
+    assert replied.acquire(timeout=60)
+    del raised  # its traceback has kept the reading threads alive
+
+    with QueryAccount("", pool), reading_while(lambda: False):  # raises instead of waiting
+        reserve_memory(1 << 31)
 
 
 @pytest.mark.usefixtures("small_pages")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -12,6 +14,9 @@ from ingest.alerting.rules.shared_reads import SharedReads
 from ingest.metrics.histograms import HEAD_NUMBERS, Histograms
 from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels, selector_text
 from ingest.promql.series import IndexedHistograms, Series, TooManySamplesError
+from ingest.scheduling.account import QueryAccount, reserve_memory
+from ingest.scheduling.cancellation import reading_while
+from ingest.scheduling.memory_pool import MemoryPool
 
 LABELS = [
     (("__name__", name), ("job", f"j{number % 4}"), *((("pod", f"p{number}"),) if number else ()))
@@ -140,3 +145,35 @@ def test_series_that_are_taken_from_a_shared_read_keep_their_histograms() -> Non
     taken = read.selected(np.array([1, 2])).histograms
     assert (taken.flags.tolist(), taken.table.heads[:, 0].tolist()) == ([False, True, True], [1, 2])
     assert read.selected(np.array([1])).histograms is None
+
+
+def test_a_rule_that_waits_for_memory_does_not_block_the_rule_that_has_it() -> None:
+    pool_bytes, is_waiting, gives_up = 1 << 30, threading.Event(), threading.Event()
+
+    class LargeSource(Source):
+        def select(self, *selection) -> Series:
+            reserve_memory(pool_bytes)
+            return super().select(*selection)
+
+    pool, source = MemoryPool(pool_bytes), LargeSource()
+    reads = SharedReads(lambda _: source, (), {})
+
+    def is_wanted() -> bool:
+        is_waiting.set()
+        return not gives_up.is_set()
+
+    def second_rule() -> None:
+        with QueryAccount("", pool), reading_while(is_wanted):
+            check(reads, "a")
+
+    with ThreadPoolExecutor(2) as threads:
+        try:
+            with QueryAccount("", pool):
+                reserve_memory(pool_bytes)
+                second = threads.submit(second_rule)
+                assert is_waiting.wait(60)
+                threads.submit(check, reads, "a").result(60)  # on a thread, so that a deadlock fails the test
+            second.result(60)
+        finally:
+            gives_up.set()
+    assert len(source.queried) == 1
