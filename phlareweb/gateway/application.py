@@ -34,7 +34,7 @@ from ingest.api.request_classes import RequestClass, Route, route_of
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
 from ingest.querier.admission import CANCELLED_MESSAGE, Query, QueryAdmission, QueryOutcome
 from phlareweb.config.web_server import WebServer
-from phlareweb.gateway.disconnects import DisconnectWatch
+from phlareweb.gateway.disconnects import DisconnectWatch, OpenRequest
 from phlareweb.gateway.environ import build_environ
 from phlareweb.gateway.event_loop import InlineEventLoop
 from phlareweb.gateway.request_body import BodyError, BodyReceiver, RequestBody
@@ -110,17 +110,16 @@ class Gateway:
             case RequestClass.PROBE:
                 await self._serve(environ, protocol, self._read_bodies, partial(_run_on, self._probe_threads))
             case RequestClass.READ:
-                await self._serve_read(scope, environ, protocol, route)
+                await self._serve_read(environ, protocol, route)
 
-    async def _serve_read(self, scope: Scope, environ: dict[str, Any], protocol: HTTPProtocol, route: Route) -> None:
+    async def _serve_read(self, environ: dict[str, Any], protocol: HTTPProtocol, route: Route) -> None:
         query = self._admission.open(origin_of(environ, route.pattern, route.is_of_tenant))
-        connection = scope.client if scope.http_version == "2" else query
-        abandon = partial(self._admission.stop, query, QueryOutcome.ABANDONED)
-        self._disconnects.add(connection, protocol, abandon)
+        request = OpenRequest(protocol, partial(self._admission.stop, query, QueryOutcome.ABANDONED))
+        self._disconnects.add(request)
         try:
             await self._serve(environ, protocol, self._read_bodies, partial(self._run_read, query))
         finally:
-            self._disconnects.remove(connection, abandon)
+            self._disconnects.remove(request)
             self._admission.close(query)
 
     async def _serve(

@@ -1,8 +1,8 @@
 """Cancels a query by its id, from any web process.
 
 The process that receives the cancel request records it in Redis, and the process that runs the query polls Redis.
-Administrators cancel queries this way. So do pages, because the web server reports only a closed connection, and a
-proxy that uses HTTP/2 resets a stream instead.
+Administrators cancel queries this way. So do pages, because a proxy may keep its own request open after the browser has
+left.
 """
 
 from __future__ import annotations

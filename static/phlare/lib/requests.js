@@ -135,7 +135,7 @@ async function send(path, { method = 'GET', parameters, headers = {}, body, sign
 
 /**
  * Add a query ID to the headers. If the page aborts before the returned function is called, cancel the query on the
- * server. Behind a proxy that uses HTTP/2, the server would not notice the abort by itself.
+ * server. Behind a proxy that keeps its own request open, the server would not notice the abort by itself.
  */
 export function nameQuery(headers, signal) {
   const digits = [...crypto.getRandomValues(new Uint8Array(16))]

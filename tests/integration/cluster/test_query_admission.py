@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.client
 import json
 import re
+import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
@@ -97,6 +98,10 @@ def ended(cluster: Cluster, outcome: str) -> float:
     return metric(cluster, f'phlare_queries_total{{outcome="{outcome}",tenant="analytics"}}')
 
 
+def wait_for_ended(cluster: Cluster, outcome: str, count: float) -> None:
+    wait_for(lambda: ended(cluster, outcome) == count, 60, f"{count} queries were {outcome}")
+
+
 def test_pushes_other_tenants_and_other_clients_pass_a_full_queue(cluster: Cluster, send: Send) -> None:
     rejected_before = ended(cluster, "rejected")
     for _ in range(THREADS + QUEUE_LENGTH):
@@ -117,14 +122,46 @@ def test_pushes_other_tenants_and_other_clients_pass_a_full_queue(cluster: Clust
 
 def test_queries_end_when_their_clients_leave(cluster: Cluster, send: Send) -> None:
     abandoned_before = ended(cluster, "abandoned")
-    connections = [send() for _ in range(THREADS + 2)]
+    stopped = 'pyroscope_request_duration_seconds_count{method="GET",route="/api/v1/flamegraph",status_code="499"}'
+    stopped_before = metric(cluster, stopped)
+    running = [send() for _ in range(THREADS)]
+    wait_for_load(cluster, THREADS, 0)
+    queued = [send() for _ in range(2)]
     wait_for_load(cluster, THREADS, 2)
-    for connection in connections:
-        connection.close()
-    wait_for_load(cluster, 0, 0)
-    assert ended(cluster, "abandoned") == abandoned_before + THREADS + 2
-    requests = 'pyroscope_request_duration_seconds_count{{method="GET",route="/api/v1/flamegraph",status_code="{}"}}'
-    assert metric(cluster, requests.format(499)) == THREADS
+
+    for connections, abandoned in ((queued, 2), (running, 2 + THREADS)):
+        for connection in connections:
+            connection.close()
+        wait_for_ended(cluster, "abandoned", abandoned_before + abandoned)
+    assert metric(cluster, stopped) == stopped_before + THREADS
+
+
+def http2_frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3) + bytes((kind, flags)) + stream.to_bytes(4) + payload
+
+
+def http2_query(stream: int) -> bytes:
+    """Return a HEADERS frame that ends its stream. Each name and value must be shorter than 127 bytes."""
+    headers = {":method": "GET", ":scheme": "http", ":authority": "127.0.0.1", ":path": FLAME_GRAPH}
+    fields = "".join(
+        f"\0{chr(len(name))}{name}{chr(len(value))}{value}"
+        for name, value in {**headers, "x-scope-orgid": "analytics"}.items()
+    )
+    return http2_frame(1, 5, stream, fields.encode("ascii"))
+
+
+@pytest.mark.usefixtures("send")
+def test_the_reset_of_an_http2_stream_ends_only_its_own_query(cluster: Cluster) -> None:
+    abandoned_before = ended(cluster, "abandoned")
+    preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + http2_frame(4, 0, 0, b"")
+    reset_of_first = http2_frame(3, 0, 1, (8).to_bytes(4))
+    with socket.create_connection(("127.0.0.1", cluster.port)) as connection:
+        connection.sendall(preface + http2_query(1) + http2_query(3) + http2_query(5))
+        wait_for_load(cluster, THREADS, 1)
+        connection.sendall(reset_of_first)
+        wait_for_load(cluster, THREADS, 0)
+        wait_for_ended(cluster, "abandoned", abandoned_before + 1)
+    wait_for_ended(cluster, "abandoned", abandoned_before + 3)
 
 
 def test_a_disconnect_is_noticed_after_an_earlier_slow_request_on_the_connection(cluster: Cluster) -> None:
@@ -175,8 +212,10 @@ def test_an_administrator_sees_and_cancels_queries_and_the_log_has_no_secrets(cl
     cancel_all(cluster)
 
     assert [connection.getresponse().status for connection in connections] == [499] * len(connections)
-    wait_for(lambda: "a dashboard" in cluster.log(), 60, "the slow query is logged")
-    logged = json.loads(re.search(r"\{.*a dashboard.*", cluster.log())[0])
+    # The query that was queued has no text. It is logged too if the machine is slow.
+    line = re.compile(r"\{(?=.*sum_over_time).*a dashboard.*\n")
+    wait_for(lambda: line.search(cluster.log()) is not None, 60, "the slow query is logged")
+    logged = json.loads(line.search(cluster.log())[0])
     assert (logged["event"], logged["tenant"], logged["outcome"]) == ("slow_query", "analytics", "cancelled")
     assert logged["query"] == "sum(sum_over_time(profile_value[2h]))"
     assert "secret-" not in cluster.log() + json.dumps(listing(cluster))
