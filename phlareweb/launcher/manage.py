@@ -57,6 +57,8 @@ def run(argv: Sequence[str]) -> None:
         _load_recorded_settings()
         _warn_of_unused_installation(argv)
         disk_reserve.release_if_full(_data_dir())
+        if os.environ.get("PHLARE_ROLE"):
+            _remove_statement_timeouts()
         if argv[1] not in _ON_ANY_VERSION:
             from ingest.adapters.db.database_version import reject_newer_database
 
@@ -134,6 +136,13 @@ def _warn_of_unused_installation(argv: Sequence[str]) -> None:
             "set its PHLARE_DATA_DIR, or its PHLARE_DATABASE_URL and other variables.",
             file=sys.stderr,
         )
+
+
+def _remove_statement_timeouts() -> None:
+    """A command in a server's container inherits its role, but a migration or a backup may take any time."""
+    from django.conf import settings
+
+    settings.DATABASES["default"]["STATEMENT_TIMEOUTS"] = {}
 
 
 def _load_recorded_settings() -> None:

@@ -169,19 +169,32 @@ def test_a_statement_gives_up_on_a_locked_table_and_on_a_long_run(
     databases: Databases, connect: Connect, route: str, is_in_transaction: bool
 ) -> None:
     table = f"t{uuid.uuid4().hex}"
-    wrapper = connect(getattr(databases, route), {"lock_timeout": 0.2, "statement_timeout": 2})
-    execute(wrapper, f"CREATE TABLE {table} AS SELECT 7 AS value")
+    execute(connect(databases.direct), f"CREATE TABLE {table} AS SELECT 7 AS value")
     with psycopg.connect(databases.direct) as migration:
         migration.execute(f"LOCK TABLE {table}")
-        for sql, error in ((f"SELECT * FROM {table}", "lock timeout"), ("SELECT pg_sleep(30)", "statement timeout")):
+        for sql, timeout in ((f"SELECT * FROM {table}", "lock_timeout"), ("SELECT pg_sleep(60)", "statement_timeout")):
+            wrapper = connect(getattr(databases, route), {"lock_timeout": 50, "statement_timeout": 50, timeout: 1})
             wrapper.set_autocommit(not is_in_transaction)
-            with pytest.raises(DatabaseError, match=error):
+            with pytest.raises(DatabaseError, match=timeout.replace("_", " ")):
                 execute(wrapper, sql)
             wrapper.close()
-    with wrapper.cursor() as cursor:
+    with connect(getattr(databases, route), {"lock_timeout": 50, "statement_timeout": 50}).cursor() as cursor:
         cursor.execute(f"UPDATE {table} SET value = value + %s RETURNING value", [1])
         assert (cursor.rowcount, cursor.fetchall()) == (1, [(8,)])
     assert execute(connect(getattr(databases, route)), "SHOW lock_timeout") == "0"
+
+
+def test_a_command_has_no_timeouts_although_it_runs_in_the_container_of_a_server(
+    databases: Databases, tmp_path: Path
+) -> None:
+    code = (
+        "from ingest.adapters.db.database import rows_of;"
+        "print(rows_of('SHOW statement_timeout'), rows_of('SHOW lock_timeout'))"
+    )
+    variables = {"PHLARE_ROLE": "web", "PHLARE_DATABASE_URL": databases.direct, "PHLARE_DATA_DIR": str(tmp_path)}
+    command = [sys.executable, "manage.py", "shell", "--no-imports", "--command", code]
+    printed = subprocess.check_output(command, cwd=ROOT, env={**clean_environment(), **variables}, text=True)
+    assert printed == "[('0',)] [('0',)]\n"
 
 
 def test_the_health_check_names_the_session_that_locks_a_table(
