@@ -19,7 +19,7 @@ from django.shortcuts import render
 from ingest.access.types import Principal
 from ingest.api.access.administrators import staff_rejection
 from ingest.api.access.credentials import audit_denial, is_secret, principal_of, token_of
-from ingest.api.access.queues import remember_user
+from ingest.api.access.queues import forget_user, remember_user
 from ingest.api.http.rejections import rejection_response
 from ingest.profiles.reasons import Reason, Rejection, http_status
 
@@ -79,6 +79,8 @@ class AccessMiddleware:
         rejection: Rejection | None
         if isinstance(principal, Rejection):
             rejection, name = principal, ""
+            if rejection.reason is Reason.UNAUTHENTICATED:
+                forget_user(request.META)
         else:
             request.principal = principal
             remember_user(request.META, principal)

@@ -2,7 +2,7 @@
 
 The choice grants no access: the view still authenticates the request. It follows the credentials, so that a client
 cannot fill another tenant's queue. Tokens are checked in memory. A session or a password needs the database, so it
-counts as unauthenticated until this process has seen it succeed.
+counts as unauthenticated until this process has seen it succeed, and again once it has seen it fail.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ _MAX_USER_AGENT_CHARS: Final = 100
 _MAX_REMEMBERED_USERS: Final = 10_000
 
 #: The principals of recent sessions and passwords, by a digest of their headers. Each entry has the size 1.
-_users = SizeBoundedCache[bytes, Principal](_MAX_REMEMBERED_USERS)
+#: None marks credentials that are no longer valid.
+_users = SizeBoundedCache[bytes, Principal | None](_MAX_REMEMBERED_USERS)
 
 
 @dataclass(slots=True)
@@ -45,6 +46,12 @@ def origin_of(environ: dict[str, Any], route: str, is_of_tenant: bool) -> QueryO
 def remember_user(environ: Mapping[str, Any], principal: Principal) -> None:
     """Note who has authenticated a request, so that later ones with the same credentials get that user's queue."""
     _users.put(_digest(environ), principal, 1)
+
+
+def forget_user(environ: Mapping[str, Any]) -> None:
+    """Note that a request's credentials were rejected, so that they lose the queue that they have had."""
+    if _users.get(digest := _digest(environ)) is not None:  # other entries would let strangers evict the users
+        _users.put(digest, None, 1)
 
 
 def _queue_of(environ: dict[str, Any], is_of_tenant: bool) -> str:

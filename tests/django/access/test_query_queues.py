@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from django.contrib.sessions.models import Session
 
 from ingest.api.access.queues import origin_of
 from ingest.profiles.reasons import Rejection
@@ -60,3 +61,14 @@ def test_without_access_control_the_named_tenant_counts(settings) -> None:
 @pytest.mark.parametrize("queue", [SERVER_QUEUE, UNAUTHENTICATED_QUEUE])
 def test_no_tenant_can_have_the_name_of_a_shared_queue(queue: str) -> None:
     assert isinstance(validate_tenant(queue), Rejection)
+
+
+def test_a_session_that_has_ended_loses_its_queue(site) -> None:
+    client, _ = site.as_(Persona.MEMBER)
+    cookie = f"sessionid={client.cookies['sessionid'].value}"
+    assert client.get("/api/v1/labels").status_code == 200
+    Session.objects.all().delete()
+
+    assert client.get("/api/v1/labels").status_code == 401
+
+    assert queue_of(HTTP_COOKIE=cookie) == UNAUTHENTICATED_QUEUE
