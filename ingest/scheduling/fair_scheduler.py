@@ -1,8 +1,11 @@
 """Decides which queued work starts next, so that no tenant or client can make the others wait for long.
 
-A lone client may use all regular slots. Work is never preempted, so there are also reserved slots: a tenant or a client
-that has nothing running starts at once, however long the others' work takes. When a slot becomes free, it goes to the
-tenant with the least running work, and within that tenant to the client with the least. Ties take turns.
+A lone client may use all regular slots. When a slot becomes free, it goes to the tenant with the least running work,
+and within that tenant to the client with the least. Ties take turns.
+
+Work is never preempted, so there are also reserved slots: a tenant that has nothing running starts at once, however
+long the others' work takes. So does a client that has nothing running, but only when it is its tenant's turn.
+Otherwise a tenant with many clients could keep the reserve busy, and no regular slot would become free for the others.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ from prometheus_client import Counter
 
 #: A query may name any tenant, also one that does not exist. Further names share one label value, which bounds memory.
 MAX_TENANTS: Final = 1_000
-OTHER_TENANTS: Final = "(other)"
+OTHER_TENANTS: Final = "[other]"  #: no tenant id has brackets
 
 _QUERIES = Counter("phlare_queries", "Read requests, by how they ended.", ["tenant", "outcome"])
 _QUEUE_SECONDS = Counter("phlare_query_queue_seconds", "Time that read requests waited for a thread.", ["tenant"])
