@@ -275,7 +275,9 @@ def _of_function(
 
 def _metric_names(matchers: Sequence[Matcher]) -> list[str]:
     """Return the profile metrics that the matchers name, in the order of ``METRICS``."""
-    return [name for name in METRICS if _matches(matchers, METRIC_NAME_LABEL, name) and are_of_profiles(matchers)]
+    if not are_of_profiles(matchers):
+        return []
+    return [name for name in METRICS if _matches(matchers, METRIC_NAME_LABEL, name)]
 
 
 def _functions(matchers: Iterable[Matcher]) -> list[str]:

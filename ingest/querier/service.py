@@ -133,6 +133,7 @@ class Querier:
         self._now_ms = now_ms
         self._rotation = itertools.count()
         self._applies_length_limit = True
+        self._unlimited: Querier | None = None  #: cached, because every PromQL query needs it
 
     def profile_types(
         self, tenants: tuple[str, ...], start_ms: int, end_ms: int
@@ -183,9 +184,11 @@ class Querier:
         That limit is about the range that a user requests. This querier is for callers that have checked that range and
         add margins to it, and for the server's own reads of fixed ranges.
         """
-        unlimited = copy(self)
-        unlimited._applies_length_limit = False
-        return unlimited
+        if self._unlimited is None:
+            unlimited = copy(self)
+            unlimited._applies_length_limit = False
+            self._unlimited = unlimited
+        return self._unlimited
 
     def bounds(self, sel: Selection) -> tuple[int, int]:
         """Return the part of the selection's time range that the tenant limits allow, with both ends inclusive.
