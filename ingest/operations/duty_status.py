@@ -74,7 +74,7 @@ def worker_duties(records: WorkerRecords, config: IngestConfig, are_ticks_down: 
             return 0.0
         if watched_seconds is None or not ages:  # an older worker may not have this duty
             return None
-        return max(min(watched_seconds, *ages), records.stalls.get(duty, 0.0))
+        return min(watched_seconds, max(min(ages), records.stalls.get(duty, 0.0)))
 
     return tuple(
         DutyStatus(duty, deadline_seconds(duty, config), records.successes.get(duty), waiting_seconds(duty))

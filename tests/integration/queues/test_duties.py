@@ -300,6 +300,17 @@ def test_no_duty_is_overdue_after_a_night_without_a_server_or_a_step_of_the_cloc
     assert judge(installation.facts()).state is HealthState.OK
 
 
+@pytest.mark.parametrize(("ticking_seconds", "state"), [(0, DutyState.OK), (3600, DutyState.OVERDUE)])
+def test_the_delay_of_a_rule_group_counts_only_since_the_workers_have_returned(
+    installation, client, ticking_seconds: int, state: DutyState
+) -> None:
+    installation.run_everything()
+    client.hset(DUTIES_KEY, "ticking-since", time.time() - ticking_seconds)
+    with override(rule_stalls=None):
+        rules._report_delay(86_400)
+    assert state_of(installation.facts(), Duty.RULES) is state
+
+
 def test_a_new_duty_is_not_overdue_during_or_after_an_upgrade(installation, client) -> None:
     installation.run_everything()
     client.hset(DUTIES_KEY, "ticking-since", time.time() - 86_400)
@@ -324,6 +335,7 @@ def test_a_receiver_that_fails_on_other_workers_is_overdue_until_it_accepts(inst
     for age_ms in (deadline_ms + 1000, 0):
         records.note(receiver, DeliveryResult(problem="Connection refused."), unix_ms() - age_ms)
     installation.run_everything()
+    client.hset(DUTIES_KEY, "ticking-since", time.time() - 86_400)
     assert state_of(installation.facts(), Duty.NOTIFICATIONS) is DutyState.OVERDUE
 
     records.note(receiver, DeliveryResult(), unix_ms())
