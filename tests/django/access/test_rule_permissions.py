@@ -103,6 +103,18 @@ def test_the_time_until_the_earliest_due_group_is_returned(site: Site) -> None:
     assert rule_records.until_due_ms() == pytest.approx(600_000, abs=60_000)
 
 
+def test_a_waiting_group_reports_its_delay_and_gets_no_reserved_lane_if_its_tenant_is_busy(site: Site) -> None:
+    site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)
+    RuleGroup.objects.update(due_ms=time.time_ns() // 10**6 - 600_000)
+    assert rule_records.until_due_ms() == pytest.approx(-600_000, abs=60_000)
+
+    assert rule_records.claim_due_group({"ours"}, is_reserved_lane=True) is None
+    claimed = rule_records.claim_due_group({"theirs"}, is_reserved_lane=True)
+
+    assert claimed is not None
+    assert claimed.waited_ms == pytest.approx(600_000, abs=60_000)
+
+
 @pytest.mark.parametrize("ahead_ms", [200_000, 86_400_000])
 def test_rules_run_again_after_the_clock_was_ahead(site: Site, monkeypatch: pytest.MonkeyPatch, ahead_ms: int) -> None:
     site.call(Persona.ADMIN, "POST", f"/{RULES}/shop", GROUP)

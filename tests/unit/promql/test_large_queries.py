@@ -1,0 +1,112 @@
+"""A large query works in batches, stops when it is cancelled, and reserves the memory that it uses."""
+
+from __future__ import annotations
+
+import tracemalloc
+from collections.abc import Hashable
+from dataclasses import dataclass
+from itertools import count
+
+import msgspec
+import numpy as np
+import pytest
+
+from ingest.api.prometheus import responses
+from ingest.promql import range_functions
+from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.series import Series
+from ingest.promql.syntax import parse
+from ingest.scheduling.account import QueryAccount
+from ingest.scheduling.cancellation import reading_while
+from ingest.scheduling.errors import QueryCancelledError
+from ingest.scheduling.memory_pool import MemoryPool
+
+MINUTE_MS = 60_000
+#: One for each kernel that works in batches.
+BATCHED = (
+    "avg_over_time(x[9m])",
+    "rate(x[9m])",
+    "deriv(x[9m])",
+    "predict_linear(x[9m], 60)",
+    "quantile_over_time(0.3, x[9m])",
+    "double_exponential_smoothing(x[9m], 0.5, 0.2)",
+)
+
+
+@dataclass
+class Source:
+    """Series with a random value in ``share`` of their minutes."""
+
+    series: int
+    minutes: int
+    share: float
+
+    def select(self, *_selection: object) -> Series:
+        drawn = np.random.default_rng(1)
+        has_sample = drawn.random((self.series, self.minutes)) < self.share
+        times_ms = MINUTE_MS * np.nonzero(has_sample)[1].astype(np.int64)
+        labels = [(("__name__", "x"), ("pod", str(number))) for number in range(self.series)]
+        return Series(labels, np.cumsum([0, *has_sample.sum(axis=1)]), times_ms, drawn.random(len(times_ms)))
+
+    @property
+    def every_minute(self) -> Range:
+        return Range(0, self.minutes * MINUTE_MS, MINUTE_MS)
+
+    def response(self, text: str) -> bytes:
+        value = Evaluator(self, self.every_minute).evaluate(parse(text))
+        return msgspec.json.encode(responses.over_time(value, self.every_minute))
+
+
+UNEVEN = Source(series=40, minutes=30, share=0.3)
+
+
+def use_small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(range_functions, "_SAMPLES_PER_BATCH", 250)
+    monkeypatch.setattr(responses, "_POINTS_PER_BATCH", 100)
+
+
+@pytest.mark.parametrize("text", BATCHED)
+def test_batches_do_not_change_the_response(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    at_once = UNEVEN.response(text)
+    use_small_batches(monkeypatch)
+    assert UNEVEN.response(text) == at_once
+
+
+@pytest.mark.parametrize("text", BATCHED)
+def test_a_cancelled_query_ends_within_its_kernel(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    evaluator, checks = Evaluator(UNEVEN, UNEVEN.every_minute), count()
+    with reading_while(lambda: next(checks) >= 0):
+        evaluator.evaluate(parse(text))
+    checks_outside_kernel, checks = next(checks), count()
+
+    use_small_batches(monkeypatch)
+    with pytest.raises(QueryCancelledError), reading_while(lambda: next(checks) < checks_outside_kernel):
+        evaluator.evaluate(parse(text))
+
+
+def test_a_cancelled_query_does_not_format_its_result() -> None:
+    value = Evaluator(UNEVEN, UNEVEN.every_minute).evaluate(parse("x"))
+    with pytest.raises(QueryCancelledError), reading_while(lambda: False):
+        responses.over_time(value, UNEVEN.every_minute)
+
+
+class RecordingPool(MemoryPool):
+    largest_bytes = 0
+
+    def reserve(self, query: Hashable, size_bytes: int) -> None:
+        self.largest_bytes = max(self.largest_bytes, size_bytes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("text", ["x / 3", "sum(rate(x[9m]))"])
+def test_a_large_query_reserves_about_the_memory_that_it_allocates(text: str) -> None:
+    source, pool = Source(series=400, minutes=1_000, share=0.3), RecordingPool(0)
+    UNEVEN.response(text)  # loads the kernels
+    tracemalloc.start()
+    try:
+        with QueryAccount("", pool):
+            source.response(text)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes / 2 < pool.largest_bytes < 2 * peak_bytes
