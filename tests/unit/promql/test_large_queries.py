@@ -109,4 +109,4 @@ def test_a_large_query_reserves_about_the_memory_that_it_allocates(text: str) ->
         _, peak_bytes = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert peak_bytes / 2 < pool.largest_bytes < 2 * peak_bytes
+    assert peak_bytes < pool.largest_bytes < 2 * peak_bytes
