@@ -26,9 +26,9 @@ from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.redis.tenant_keys import delete_keys_of_tenant, keys_of_tenant
 from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.application import installation
-from ingest.application.ring import FLUSH_SECONDS, flush_all
+from ingest.application.ring import COMMAND_TIMEOUT_SECONDS, FLUSH_SECONDS, flush_all
 from ingest.models import ProfileDeletion
-from ingest.operations.types import Actor, IngesterCommand, ServiceUnreachableError
+from ingest.operations.types import EVICTS_REMOVED_TENANTS, Actor, IngesterCommand, ServiceUnreachableError
 from ingest.time_units import NS_PER_MS
 from ingest.wiring.processes import get_redis, get_ring
 from ring.errors import NotReadyError
@@ -55,6 +55,7 @@ def remove_tenant(tenant: str, actor: Actor, report: Callable[[str], None]) -> N
     """Remove a tenant, and return when a search has found nothing of it. ``report`` gets the progress."""
     if tenant == settings.INGEST.own_metrics_tenant:
         raise RemovalError("The server stores its own metrics in this tenant. Unset PHLARE_OWN_METRICS_TENANT first.")
+    _require_ingesters()
     installation.require_consistency()
     tombstone = create_tombstone(tenant, actor)
     record_access(actor, AccessAction.REMOVE_TENANT, tenant, "begun")
@@ -77,6 +78,21 @@ def remove_tenant(tenant: str, actor: Actor, report: Callable[[str], None]) -> N
             return
         report(f"Written meanwhile: {', '.join(f'{name} ({count})' for name, count in left.items())}.")
     raise RemovalError("The tenant keeps getting new data. Stop its senders, or turn on access control.")
+
+
+def _require_ingesters() -> None:
+    """Raise RemovalError unless every ingester can respond. A command to one that cannot would wait for a day."""
+    ring = get_ring()
+    try:
+        ring.wait_until_ready(COMMAND_TIMEOUT_SECONDS)
+    except NotReadyError as error:
+        raise RemovalError(f"The server must be running: {error}") from error
+    snapshot, now_ms = ring.snapshot, ring.now_ms()
+    for instance in snapshot.instances:
+        if not instance.is_fresh(now_ms, snapshot.rules.heartbeat_timeout_ms):
+            raise RemovalError(f"The ingester {instance.id} is not running. Start it; see `phlareweb ring status`.")
+        if EVICTS_REMOVED_TENANTS not in instance.versions:
+            raise RemovalError(f"The ingester {instance.id} runs an earlier version. Upgrade all processes first.")
 
 
 def _delete_everywhere(tombstone: ProfileDeletion, actor: Actor, report: Callable[[str], None]) -> None:
@@ -110,6 +126,6 @@ def _evict_from_ingesters(tenant: str) -> int:
     for instance in get_ring().snapshot.instances:
         result = ingesters.send_command(instance.id, IngesterCommand.EVICT_REMOVED_TENANTS, FLUSH_SECONDS)
         if not result.is_good or tenant not in result.details:
-            raise RemovalError(f"Every ingester must take part, and run this version: {result.message}")
+            raise RemovalError(f"Every ingester must take part: {result.message}")
         held += cast(int, result.details[tenant])
     return held

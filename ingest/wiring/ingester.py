@@ -35,6 +35,7 @@ from ingest.ingester.replica_files import ReplicaFiles
 from ingest.ingester.service import Ingester
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
 from ingest.ingester.store import IngesterStore, StoreConfig
+from ingest.operations.types import EVICTS_REMOVED_TENANTS
 from ingest.storage.files.fs import escape_component
 from ingest.wiring.processes import (
     REDIS_TIMEOUT_SECONDS,
@@ -67,7 +68,7 @@ def build_ingester_process(worker: Any) -> IngesterProcess:
         config.instance_id,
         write_queue(config.instance_id),
         config.zone,
-        versions=(NOTES_WRITES,),
+        versions=(EVICTS_REMOVED_TENANTS, NOTES_WRITES),
         queue_redis=settings.QUEUE_REDIS,
         before_change=replica.sync,
     )

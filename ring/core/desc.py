@@ -25,7 +25,7 @@ class Instance:
     registered_ms: int = 0  #: when the entry was created, or the instance joined; 0 = unknown
     read_only: bool = False  #: excluded from write shards but still queried; independent of the state
     read_only_updated_ms: int = 0  #: last change of ``read_only``, or start or end of LEAVING; 0 = never
-    versions: tuple[tuple[str, int], ...] = ()  #: (component, version) pairs, for pages only
+    versions: tuple[tuple[str, int], ...] = ()  #: (feature, version) pairs that its process supports, sorted
     queue_redis: str = (
         MAIN_REDIS  #: name of the Redis that holds the queue ``addr``; never a URL, which may contain a password
     )
