@@ -37,7 +37,7 @@ from ingest.models import (
 from ingest.operations.identity import DELETIONS_FOLDER
 from ingest.operations.types import Actor
 from ingest.storage.block.meta import META_FILE
-from ingest.storage.files.bucket import Bucket
+from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.fs import escape_component
 from ingest.time_units import NS_PER_MS
 
@@ -89,6 +89,8 @@ def delete_data(bucket: Bucket, tombstone: ProfileDeletion) -> None:
     # Without its meta.json, the audit cannot add a block to the catalogue again.
     _delete_objects(bucket, (key for key in bucket.list(f"{folder}/") if key.endswith(f"/{META_FILE}")))
     _delete_objects(bucket, bucket.list(f"{folder}/"))
+    if isinstance(bucket, LocalBucket):
+        bucket.clear_folder(folder)
     # Earlier deletions quote selectors. The bucket's copy of the tombstone must never be missing.
     write_deletions(bucket)
     _delete_objects(bucket, _earlier_deletions(bucket, tombstone))

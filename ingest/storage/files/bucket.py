@@ -155,6 +155,22 @@ class LocalBucket:
                 fsync_dir(path.parent)
             self._remove_empty(path.parent)
 
+    def clear_folder(self, folder: str) -> None:
+        """Delete all files below a folder, also the temporary ones that a listing omits.
+
+        Unlike a listing, this raises AccessDeniedError for a folder that the process may not read.
+        """
+
+        def raise_unless_missing(error: OSError) -> None:
+            if not isinstance(error, _MISSING):
+                raise error
+
+        with _reporting(folder):
+            for parent, _, names in os.walk(self._path(folder), topdown=False, onerror=raise_unless_missing):
+                for name in names:
+                    Path(parent, name).unlink(missing_ok=True)
+                self._remove_empty(Path(parent))
+
     def remove_stale_uploads(self, now_ns: int, min_age_ns: int, after: str = "", until: str | None = None) -> int:
         """Delete the temporary files of interrupted uploads between two keys, and return how many were deleted.
 
