@@ -21,7 +21,7 @@ from ingest.adapters.catalogue.orm_rollups import OrmRollups
 from ingest.adapters.catalogue.orm_sums import OrmSums
 from ingest.adapters.catalogue.rollback_guard import RollbackGuard
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
-from ingest.adapters.catalogue.tenant_tombstones import watch_tombstones
+from ingest.adapters.catalogue.tenant_tombstones import TombstoneWatch
 from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders, catch_up
 from ingest.adapters.cluster.ring_view import RingView
@@ -355,7 +355,7 @@ def get_block_worker() -> BlockWorker:
     _, folder = _get_block_cache_folder()
     cache = BlockCache(blocks_bucket(), root, folder, BLOCK_CACHE_BYTES)
     if root is None:  # only then does the cache have copies on disk
-        watch_tombstones(cache.evict_tenants)
+        TombstoneWatch(cache.evict_tenants).start()
     return BlockWorker(cache, get_redis(), count_read)
 
 

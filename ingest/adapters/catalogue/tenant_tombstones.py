@@ -22,8 +22,8 @@ from ingest.time_units import MS_PER_DAY, NS_PER_MS
 
 #: How often a worker with cached blocks looks for tombstones. Tokens and settings are polled at least as often.
 CACHE_POLL_SECONDS: Final = 5.0
-#: Selects all profiles and all metrics.
-_EVERYTHING: Final = '{__name__=~".+"}'
+#: Selects all profiles and all metrics. A user's deletion is stored in canonical form, which never has these spaces.
+_EVERYTHING: Final = '{ __name__=~".+" }'
 
 
 def create_tombstone(tenant: str, actor: Actor) -> ProfileDeletion:
@@ -34,16 +34,28 @@ def create_tombstone(tenant: str, actor: Actor) -> ProfileDeletion:
 
 def recently_removed() -> set[str]:
     """Return the tenants with a tombstone of the last day. Raises django.db.DatabaseError."""
-    with database(DatabaseError):
-        recent = ProfileDeletion.objects.filter(created_ms__gt=database_now_ns() // NS_PER_MS - MS_PER_DAY)
-        return set(recent.filter(selector=_EVERYTHING, start_ns=0).values_list("tenant", flat=True))
+    return {tombstone.tenant for tombstone in _recent_tombstones()}
 
 
-def watch_tombstones(evict: Callable[[set[str]], None]) -> None:
-    """Pass the recently removed tenants to ``evict`` every few seconds, for as long as the process lives."""
+class TombstoneWatch:
+    """Evicts a worker's cached blocks during a removal, and once after it. Later blocks belong to a new tenant."""
 
-    def poll() -> None:
+    def __init__(self, evict: Callable[[set[str]], None]) -> None:
+        self._evict = evict
+        self._finished_ids: set[int] = set()
+
+    def start(self) -> None:
+        """Poll every few seconds, for as long as the process lives."""
+        PollingThread("tombstones", self.poll, CACHE_POLL_SECONDS).start()
+
+    def poll(self) -> None:
         with suppress(DatabaseError):  # health reports the database, and a removal cannot go on without it
-            evict(recently_removed())
+            tombstones = [row for row in _recent_tombstones() if row.pk not in self._finished_ids]
+            self._evict({row.tenant for row in tombstones})
+            self._finished_ids |= {row.pk for row in tombstones if row.removed_ms}
 
-    PollingThread("tombstones", poll, CACHE_POLL_SECONDS).start()
+
+def _recent_tombstones() -> list[ProfileDeletion]:
+    with database(DatabaseError):
+        since_ms = database_now_ns() // NS_PER_MS - MS_PER_DAY
+        return list(ProfileDeletion.objects.filter(created_ms__gt=since_ms, selector=_EVERYTHING))
