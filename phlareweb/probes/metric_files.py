@@ -36,6 +36,8 @@ class MetricFile:
     def __init__(self, path: str) -> None:
         self._path = path
         self._file: Any = None  # an MmapedDict, which has no types
+        #: For allocations. It stays open, so that a new series cannot fail at the limit of open files.
+        self._descriptor = -1
         self._keys: set[str] = set()  #: those whose entries have their blocks
         self._used_bytes = _OVERHEAD_BYTES
 
@@ -52,14 +54,16 @@ class MetricFile:
     def close(self) -> None:
         if self._file is not None:
             self._file.close()
+            os.close(self._descriptor)
+            self._file = None
 
     def _file_with_room(self, key: str) -> Any:
         """Return the file once it has the blocks for another entry, or None if the disk is full."""
         try:
             if self._file is None:
-                self._file = self._open()
+                self._open()
             used_bytes = self._used_bytes + _entry_bytes(key)
-            _allocate(self._path, used_bytes)
+            _allocate(self._descriptor, used_bytes)
         except OSError as error:
             if is_full(error):
                 return None
@@ -68,33 +72,32 @@ class MetricFile:
         self._keys.add(key)
         return self._file
 
-    def _open(self) -> Any:
+    def _open(self) -> None:
         if not os.path.exists(self._path):
             draft = f"{self._path}.new"  # an empty file under the final name would fail every scrape
             try:
-                _allocate(draft, _CHUNK_BYTES)
+                with open(draft, "wb") as new_file:
+                    _allocate(new_file.fileno(), _CHUNK_BYTES)
                 os.rename(draft, self._path)
             finally:
                 with suppress(FileNotFoundError):
                     os.unlink(draft)
         file: Any = mmap_dict.MmapedDict(self._path)  # type: ignore[no-untyped-call]
+        self._descriptor = os.open(self._path, os.O_RDWR | os.O_CLOEXEC)
         # An earlier process with the same id may have left entries.
         self._used_bytes += sum(_entry_bytes(key) for key, _, _ in file.read_all_values())
-        return file
+        self._file = file
 
 
 def _entry_bytes(key: str) -> int:
     return len(key.encode()) + _OVERHEAD_BYTES
 
 
-def _allocate(path: str, size_bytes: int) -> None:
+def _allocate(descriptor: int, size_bytes: int) -> None:
     """Give a file the blocks for its first bytes. Raises OSError if the disk is full."""
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
     try:
         if hasattr(os, "posix_fallocate"):  # not on macOS
             os.posix_fallocate(descriptor, 0, -(-size_bytes // _CHUNK_BYTES) * _CHUNK_BYTES)
     except OSError as error:
         if is_full(error):  # any other error means that the file system cannot allocate in advance
             raise
-    finally:
-        os.close(descriptor)
