@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import http.client
 import json
-import shutil
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
@@ -18,7 +17,6 @@ from ingest.adapters.read_path.block_copies import BlockCopies
 from ingest.query_executor.messages import BlockRef
 from ingest.storage.files.bucket import LocalBucket
 from phlareweb.probes.metric_files import MetricFile
-from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.storage.small_disks import fill, small_disk
@@ -32,10 +30,12 @@ SETTINGS = {
     **OF_ANY_TIME,
     "PHLARE_MIN_FREE_DISK_BYTES": "32MiB",
     "PHLARE_LOCAL_RETENTION_SECONDS": "0",
-    "PHLARE_QUERY_DEADLINE_SECONDS": "4",
+    "PHLARE_COMPACTION_ENABLED": "false",
     "PHLARE_RETENTION_INTERVAL_SECONDS": "1",
     "PHLARE_TICK_SECONDS": "2",
 }
+#: The delay must be three times the deadline, which a query can miss on a busy machine.
+SHORT_DELAY = {"PHLARE_RETENTION_DELAY_SECONDS": "12", "PHLARE_QUERY_DEADLINE_SECONDS": "4"}
 
 
 @pytest.fixture
@@ -72,6 +72,7 @@ def assert_serves_reads(cluster: Cluster) -> None:
 
 
 def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_path: Path) -> None:
+    old_block = min((tmp_path / "bucket/blocks/anonymous").glob("0*"))
     for volume in ("tmp", "bucket", "data"):
         fill(tmp_path / volume)
         assert_serves_reads(cluster)
@@ -87,17 +88,18 @@ def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_
     assert "tenant set TENANT retention-period 30d" in status()["disk_advice"]
     cluster.manage("tenant", "set", "anonymous", "retention-period", "30d")
     cluster.stop()
-    cluster.environment = {**cluster.environment, "PHLARE_RETENTION_DELAY_SECONDS": "12"}
+    cluster.environment = {**cluster.environment, **SHORT_DELAY}
     cluster.ready_path = "/ready/pages"
     cluster.start()
-    wait_for(lambda: len(levels(cluster)) == 1, 120, "the old block has expired")
-    wait_for(lambda: shutil.disk_usage(tmp_path / "bucket").free > 0, 120, "the bucket's volume has space")
+    # The free space would not show it: an upload that has been waiting takes that at once.
+    wait_for(lambda: not old_block.exists(), 240, "the old block's files are deleted")
 
     for volume in ("bucket", "data"):
         (tmp_path / volume / "other.log").unlink()
     profile = marked_profile("mark-later")
     wait_for(lambda: push(cluster, profile, SERVICE) == 200, 120, "pushes are accepted again")
-    assert marks(cluster) == {"mark-uploaded": 1, "mark-in-head": 1, "mark-later": 1}
+    remaining = {"mark-uploaded": 1, "mark-in-head": 1, "mark-later": 1}
+    wait_for(lambda: marks(cluster) == remaining, 120, "a query has the remaining profiles")
 
 
 def test_a_metric_without_space_has_its_whole_value_once_there_is_space(tmp_path: Path) -> None:

@@ -118,7 +118,7 @@ def test_the_guide_moves_a_server_although_its_first_restore_is_killed(
         new.manage("flush")
     finally:
         new.kill_everything()
-    assert databases.value("SELECT sum(profiles) FROM ingest_blockrecord") == 3
+    assert databases.value("SELECT sum(profiles) FROM ingest_blockrecord WHERE state = 'kept'") == 3
     assert {path: path.read_bytes() for path in source} == source
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import sqlite3
 import time
@@ -80,21 +81,33 @@ def cluster(s3: S3Server, tmp_path: Path) -> Iterator[Cluster]:
     made.kill_everything()
 
 
+def files_with(marker: str, folder: Path) -> Iterator[Path]:
+    """Search a folder that the server is changing. ``Path.rglob`` would raise if a subfolder disappears."""
+    for parent, _, names in os.walk(folder):
+        for path in (Path(parent, name) for name in names):
+            with suppress(FileNotFoundError):
+                if path.is_file() and marker.encode() in path.read_bytes():
+                    yield path
+
+
 def stores_with(marker: str, cluster: Cluster, s3: S3Server) -> set[str]:
-    """Search the bytes of every file, object and Redis value. Only the log is left out."""
+    """Search the bytes of every file, object and Redis value.
+
+    Left out are the log, and replies that came too late for their query, which expire after a minute.
+    """
     needle, found = marker.encode(), set()
-    for path in cluster.data_dir.rglob("*"):
+    for path in files_with(marker, cluster.data_dir):
         place = path.relative_to(cluster.data_dir).parts
-        with suppress(FileNotFoundError):
-            if path.is_file() and place[0] not in ("up.log", "static") and needle in path.read_bytes():
-                found.add(place[2] if place[0] == "ingesters" else place[0].partition("-wal")[0])
+        if place[0] not in ("up.log", "static"):
+            found.add(place[2] if place[0] == "ingesters" else place[0].partition("-wal")[0])
     for key in s3.stored():
         with suppress(ClientError):
             if needle in s3.client.get_object(Bucket=BUCKET, Key=key)["Body"].read():
                 found.add("bucket")
     with redis.Redis(unix_socket_path=str(redis_socket(cluster.data_dir))) as client:
         client.config_set("rdbcompression", "no")
-        if any(needle in key + (client.dump(key) or b"") for key in client.scan_iter()):
+        keys = (key for key in client.scan_iter() if not key.startswith(b"phlare:reply:"))
+        if any(needle in key + (client.dump(key) or b"") for key in keys):
             found.add("redis")
     return found
 
@@ -113,7 +126,9 @@ def test_a_killed_removal_is_resumed_and_leaves_no_trace(cluster: Cluster, s3: S
         team.configure()
     cluster.manage("flush")
     cache = cluster.data_dir / "block-cache"
-    wait_for(lambda: leaving.has_its_data() and any(cache.rglob("meta.json")), 120, "a worker caches its blocks")
+    wait_for(
+        lambda: leaving.has_its_data() and any(files_with(leaving.marker, cache)), 120, "a worker caches its blocks"
+    )
     for team in teams:
         team.push()
     stores = {"wal", "metrics", "block-cache", "phlareweb.sqlite3", "bucket", "redis"}
