@@ -25,7 +25,7 @@ from ingest.adapters.redis.task_pools import GeneralWorkerPool
 from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.jobs import periodic, rules
 from ingest.storage.files.errors import NewerFormatError
-from ingest.wiring import ingester, queues
+from ingest.wiring import ingester, processes, queues
 from ring.errors import NameInUseError
 
 log = structlog.get_logger(__name__)
@@ -198,7 +198,8 @@ class StorageStep(bootsteps.StartStopStep):
     requires = ("celery.worker.components:Pool",)
 
     def start(self, parent: Any) -> None:
-        """Start the first check, if this worker does periodic work."""
+        """Delete earlier workers' cached blocks. Start the first check, if this worker does periodic work."""
+        processes.clear_abandoned_block_caches()
         if _does_periodic_work(parent):
             periodic.check_storage()
 

@@ -25,7 +25,7 @@ from ingest.adapters.catalogue.tenant_tombstones import TombstoneWatch
 from ingest.adapters.cluster.pending_uploads import PendingUploads
 from ingest.adapters.cluster.ring_membership import RingPlacement, RingReaders, catch_up
 from ingest.adapters.cluster.ring_view import RingView
-from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
+from ingest.adapters.read_path.block_cache import BlockCache, claim_folder, clear_abandoned_folders
 from ingest.adapters.read_path.query_pairs import at_once
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.read_path.workers import BlockWorker
@@ -359,7 +359,16 @@ def get_block_worker() -> BlockWorker:
     return BlockWorker(cache, get_redis(), count_read)
 
 
+def clear_abandoned_block_caches() -> None:
+    """Delete what earlier workers have downloaded. No process would evict a removed tenant's blocks from there."""
+    clear_abandoned_folders(_block_caches())
+
+
 @singleton
 def _get_block_cache_folder() -> tuple[DirectoryLock, Path]:
     """The folder is ours only while its lock is held, so the lock lives as long as the process."""
-    return claim_folder(settings.INGEST.data_dir / "block-cache")
+    return claim_folder(_block_caches())
+
+
+def _block_caches() -> Path:
+    return Path(settings.INGEST.data_dir, "block-cache")

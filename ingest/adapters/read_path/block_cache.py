@@ -7,9 +7,10 @@ traced fleet's bytes are span ids, which few queries read, and most of its block
 from __future__ import annotations
 
 import itertools
+import shutil
 import threading
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -44,6 +45,16 @@ def claim_folder(parent: Path) -> tuple[DirectoryLock, Path]:
             continue
         return lock, parent / str(number) / "blocks"
     raise AssertionError("unreachable: the counter is infinite")
+
+
+def clear_abandoned_folders(parent: Path) -> None:
+    """Delete the blocks in the subfolders of :func:`claim_folder` that no live process holds. Errors are ignored."""
+    for blocks in parent.glob("*/blocks"):
+        lock = DirectoryLock(blocks.parent)
+        with suppress(DirectoryInUseError, OSError):
+            lock.acquire()
+            shutil.rmtree(blocks, ignore_errors=True)
+            lock.release()
 
 
 class BlockCache:

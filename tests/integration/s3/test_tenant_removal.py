@@ -76,6 +76,9 @@ class Team:
 @pytest.fixture
 def cluster(s3: S3Server, tmp_path: Path) -> Iterator[Cluster]:
     made = Cluster(tmp_path / "data", arguments=("--ingesters=2", "--zones=2"), environment=SETTINGS | s3.environment())
+    cached_before_restart = made.data_dir / "block-cache/3/blocks/block"
+    cached_before_restart.mkdir(parents=True)
+    (cached_before_restart / "series.parquet").write_text(MARKERS[LEAVING])
     made.start()
     yield made
     made.kill_everything()

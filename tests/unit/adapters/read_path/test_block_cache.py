@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.adapters.read_path.block_cache import BlockCache, claim_folder
+from ingest.adapters.read_path.block_cache import BlockCache, claim_folder, clear_abandoned_folders
 from ingest.profiles.record.record import decode_stack_profile
 from ingest.query_executor.executor import execute_read
 from ingest.query_executor.messages import BlockRef, PartSelection, ReadOp, ReadRequest
@@ -54,6 +54,16 @@ def test_each_live_process_has_its_own_folder_and_a_killed_processes_folder_is_r
     assert list(folder.iterdir()) == []
     assert (tmp_path / "0" / "lock").exists(), "what is emptied is not what holds the folder"
     again.release()
+
+
+def test_only_the_folders_that_no_process_holds_are_cleared(tmp_path: Path) -> None:
+    (live_lock, live), (abandoned_lock, abandoned) = claim_folder(tmp_path), claim_folder(tmp_path)
+    live.mkdir()
+    abandoned.mkdir()
+    abandoned_lock.release()
+    clear_abandoned_folders(tmp_path)
+    live_lock.release()
+    assert (live.exists(), abandoned.exists()) == (True, False)
 
 
 def uploaded(folder: Path, bucket: MemoryBucket, number: int) -> BlockRef:
