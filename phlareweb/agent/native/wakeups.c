@@ -19,7 +19,7 @@ enum { MAX_ARGUMENTS = 16 };
 struct observer {
     PyObject_HEAD
     vector_call call;
-    PyObject *original;
+    PyObject *original, *weak_references;
 };
 
 static struct {
@@ -66,8 +66,15 @@ static PyObject *bind(PyObject *self, PyObject *instance, PyObject *Py_UNUSED(ty
     return instance && instance != Py_None ? cpython.new_method(self, instance) : Py_NewRef(self);
 }
 
+/* Like a function, it is copied as itself and pickled by its name. */
+static PyObject *reduce(PyObject *self, PyObject *Py_UNUSED(protocol)) {
+    return PyObject_GetAttrString(self, "__qualname__");
+}
+
 static PyObject *get_attribute(PyObject *self, PyObject *name) {
-    return PyObject_GetAttr(((struct observer *)self)->original, name);
+    bool is_own = PyUnicode_Check(name) && (PyUnicode_CompareWithASCIIString(name, "__get__") == 0 ||
+                                            PyUnicode_CompareWithASCIIString(name, "__reduce_ex__") == 0);
+    return is_own ? PyObject_GenericGetAttr(self, name) : PyObject_GetAttr(((struct observer *)self)->original, name);
 }
 
 static int set_attribute(PyObject *self, PyObject *name, PyObject *value) {
@@ -78,24 +85,30 @@ static PyObject *represent(PyObject *self) {
     return PyObject_Repr(((struct observer *)self)->original);
 }
 
+/* The program may replace the loop's method, and drop this one. */
+static void dealloc(PyObject *self) {
+    PyObject_ClearWeakRefs(self);
+    Py_DECREF(((struct observer *)self)->original);
+    PyObject_Free(self);
+    Py_DECREF(observer_type);
+}
+
 static bool create_type(void) {
     static PyMemberDef members[] = {
         {"__vectorcalloffset__", T_PYSSIZET, offsetof(struct observer, call), READONLY, NULL},
+        {"__weaklistoffset__", T_PYSSIZET, offsetof(struct observer, weak_references), READONLY, NULL},
         {0},
     };
+    static PyMethodDef methods[] = {{"__reduce_ex__", reduce, METH_O, NULL}, {0}};
     void *call_with_tuple = dlsym(RTLD_DEFAULT, "PyVectorcall_Call");
     bool is_found = call_with_tuple && (cpython.call = dlsym(RTLD_DEFAULT, "PyObject_Vectorcall")) &&
                     (cpython.new_method = dlsym(RTLD_DEFAULT, "PyMethod_New")) &&
                     (cpython.copy_context = dlsym(RTLD_DEFAULT, "PyContext_CopyCurrent"));
     if (!is_found) return PyErr_Format(PyExc_OSError, "this build of Python lacks the vectorcall API");
     PyType_Slot slots[] = {
-        {Py_tp_members, members},
-        {Py_tp_call, call_with_tuple},
-        {Py_tp_descr_get, bind},
-        {Py_tp_getattro, get_attribute},
-        {Py_tp_setattro, set_attribute},
-        {Py_tp_repr, represent},
-        {0},
+        {Py_tp_members, members},        {Py_tp_methods, methods}, {Py_tp_dealloc, dealloc},
+        {Py_tp_call, call_with_tuple},   {Py_tp_descr_get, bind},  {Py_tp_getattro, get_attribute},
+        {Py_tp_setattro, set_attribute}, {Py_tp_repr, represent},  {0},
     };
     unsigned flags =
         HAVE_VECTORCALL | Py_TPFLAGS_METHOD_DESCRIPTOR | Py_TPFLAGS_IMMUTABLETYPE | Py_TPFLAGS_DISALLOW_INSTANTIATION;
@@ -109,6 +122,6 @@ PyObject *observe_wakeups(PyObject *method) {
     struct observer *observer = (struct observer *)PyType_GenericAlloc(observer_type, 0);
     if (!observer) return NULL;
     observer->call = call_observed;
-    observer->original = Py_NewRef(method); /* never released, like the class that has it */
+    observer->original = Py_NewRef(method);
     return (PyObject *)observer;
 }

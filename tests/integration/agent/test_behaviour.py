@@ -24,6 +24,7 @@ PROGRAMS = {
     "inspect_process": (0, "['MainThread']"),
     "inspect_sigterm_in_c": (0, "True"),
     "wait_with_garbage_and_mocks": (0, "True"),
+    "refer_to_loop_methods": (0, "weak: True"),
     "use_own_signals": (0, "[27]"),
     "wait_for_blocked_signal": (0, "15"),
     "sleep_in_c": (0, "{0}"),

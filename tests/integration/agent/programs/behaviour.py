@@ -2,6 +2,7 @@
 
 import asyncio
 import builtins
+import copy
 import ctypes
 import gc
 import http.server
@@ -14,6 +15,7 @@ import threading
 import time
 import traceback
 import warnings
+import weakref
 
 FORK = multiprocessing.get_context("fork")
 
@@ -110,6 +112,18 @@ def wait_with_garbage_and_mocks():
     threads = set()
     asyncio.run(wait())
     print("only this thread:", threads == {threading.get_ident()})
+
+
+def refer_to_loop_methods():
+    """Libraries of signals and slots hold their receivers weakly."""
+    loop, function = asyncio.new_event_loop(), asyncio.BaseEventLoop.call_soon
+    print("weak:", weakref.WeakMethod(loop.call_soon_threadsafe)() == loop.call_soon_threadsafe)
+    print(copy.deepcopy(function) is function)
+    print(function.__get__(loop) == loop.call_soon)
+    loop.close()
+    reference = weakref.ref(function, lambda _reference: print("freed"))
+    del function, asyncio.BaseEventLoop.call_soon
+    print(reference())
 
 
 def use_own_signals():
