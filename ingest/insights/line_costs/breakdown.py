@@ -87,13 +87,14 @@ def _is_parallel(duration: float, wall: Sequence[StackCost], busy: Sequence[Stac
 def _busy_in_workers(wall: Sequence[StackCost], busy: Sequence[StackCost]) -> float:
     """Return the busy time of the lines that ran in another thread or process than the call itself.
 
-    Their stacks have a worker's frame. If the profiler cannot follow the worker, they begin in another function.
+    Their stacks have a worker's frame. If the profiler cannot follow the worker, they begin in another function, or
+    in the ``<module>`` of another script.
     """
-    own_roots = {frame.function for cost in wall for frame in cost.stack()[-1:]}
+    own_roots = {(frame.function, frame.file) for cost in wall for frame in cost.stack()[-1:]}
 
     def is_in_worker(cost: StackCost) -> bool:
         stack = cost.stack()
-        has_other_root = any(frame.file and frame.function not in own_roots for frame in stack[-1:])
+        has_other_root = any(frame.file and (frame.function, frame.file) not in own_roots for frame in stack[-1:])
         return has_other_root or any(frame.function in _WORKER_FRAMES for frame in stack)
 
     lines = {cost.line for cost in (*wall, *busy) if is_in_worker(cost)}

@@ -110,6 +110,7 @@ WORKER_CALLERS = {
     "thread pool": ((CallSite(*WORKER_THREAD), MAIN), (CallSite(*WORKER_THREAD), MAIN)),
     "process pool": ((CallSite(*WORKER_PROCESS), MAIN), (MAIN,)),
     "forked child": ((FORK, MAIN), (FORK, MAIN)),
+    "subprocess": ((MAIN,), (CallSite("<module>", "/app/convert.py", 1),)),
     "native threads": ((MAIN,), (CallSite(*NATIVE_THREADS), MAIN)),
     "plain thread": ((MAIN,), (CallSite("Thread._bootstrap", "/usr/lib/python3.12/threading.py", 1),)),
 }
