@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import sys
 
 import pytest
 
-from tests.support.agent.hook_contract import check_contract
+from tests.integration.agent.receiver import receiving, run
+from tests.support.agent.hook_contract import PROGRAM, check_contract
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -17,3 +19,14 @@ def test_every_hook_keeps_the_contract(recorder: str) -> None:
 
     assert {"os._exit", "flask.app.Flask.wsgi_app", "jinja2.environment.Template.from_code"} <= attempts.keys()
     assert len(attempts) > 100
+
+
+@pytest.mark.parametrize("function", ["kill", "killpg"])
+def test_a_timeout_inside_the_hook_on_kills_reaches_the_program(function: str) -> None:
+    with receiving() as receiver:
+        done = run([sys.executable, str(PROGRAM.with_name("interrupted_kills.py")), receiver.url, function])
+
+    assert done.returncode == 0, done.stderr
+    faults = json.loads(done.stdout)
+    assert not any(faults), faults
+    assert len(faults) > 50, "the hook has not run"
