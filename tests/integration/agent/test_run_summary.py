@@ -118,7 +118,8 @@ class Launcher(NamedTuple):
         return environment(**dict.fromkeys(folders, str(self.folder)), PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
 
     def run(self, code: str, *options: str, runner: tuple[str, ...] = ()) -> TerminalRun:
-        return run_in_terminal(self.command(code, *options, runner=runner), self.variables, self.folder)
+        command = self.command(code, *options, runner=runner)
+        return run_in_terminal(command, self.variables, self.folder, waits_for_uploader=True)
 
     def run_without_terminal(self, code: str, *options: str) -> subprocess.CompletedProcess[str]:
         command = self.command(code, *options)

@@ -7,6 +7,7 @@ import pty
 import subprocess
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,28 +15,36 @@ _PROMPT = b"\0$ "
 
 
 class TerminalRun(NamedTuple):
-    lines: list[str]  #: what the terminal showed when the command exited
+    lines: list[str]  #: what the terminal showed
     stdout: str
     status: int
 
 
-def run_in_terminal(command: Sequence[str], variables: Mapping[str, str], folder: Path | None = None) -> TerminalRun:
+def run_in_terminal(
+    command: Sequence[str], variables: Mapping[str, str], folder: Path | None = None, waits_for_uploader: bool = False
+) -> TerminalRun:
+    """Read the terminal until the command exits, or with ``waits_for_uploader`` until no process has it open.
+
+    A program waits at most three seconds for its summary, which may be too short on a loaded machine.
+    """
     terminal, device = pty.openpty()
 
-    def read_until_prompt() -> bytes:
+    def read_terminal() -> bytes:
         output = b""
-        while _PROMPT not in output:
-            output += os.read(terminal, 1 << 16)
+        with suppress(OSError):  # the last process has closed it
+            while _PROMPT not in output:
+                output += os.read(terminal, 1 << 16)
         return output.partition(_PROMPT)[0]
 
     with ThreadPoolExecutor(1) as reader:
-        shown = reader.submit(read_until_prompt)
+        shown, done = reader.submit(read_terminal), None
         try:
             done = subprocess.run(
                 command, stdout=subprocess.PIPE, stderr=device, env=variables, cwd=folder, text=True, timeout=200
             )
         finally:
-            os.write(device, _PROMPT)  # as a shell would
-    os.close(device)
+            if done is None or not waits_for_uploader:
+                os.write(device, _PROMPT)  # as a shell would
+            os.close(device)
     os.close(terminal)
     return TerminalRun(shown.result().decode().splitlines(), done.stdout, done.returncode)
