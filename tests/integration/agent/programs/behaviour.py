@@ -123,7 +123,7 @@ def refer_to_loop_methods():
     loop.close()
     reference = weakref.ref(function, lambda _reference: print("freed"))
     del function, asyncio.BaseEventLoop.call_soon
-    print(reference())
+    print(reference() is None)
 
 
 def use_own_signals():
