@@ -25,7 +25,7 @@ from tests.support.clients.toolchains import cached_build, require
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.launcher import ROOT
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
-from tests.support.hosts.images import CERTIFICATES, bootstrap
+from tests.support.hosts.images import CERTIFICATES, HOST_CERTIFICATES, bootstrap
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -55,6 +55,7 @@ def buildah(tmp_path: Path) -> Iterator[Buildah]:
     root = cached_build("debian", BASE.encode(), lambda folder: bootstrap(BASE, folder / "root")) / "root"
     base = buildah("from", "scratch")
     buildah("add", base, str(root), "/")
+    buildah("add", base, HOST_CERTIFICATES, CERTIFICATES)  # the cached base may come from another machine
     buildah("add", "--chown=10001:10001", base, os.path.realpath(kernel_cache.root()), "/var/cache/phlareweb/kernels")
     buildah("config", f"--env=PIP_CERT={CERTIFICATES}", "--env=PATH=/usr/sbin:/usr/bin:/sbin:/bin", base)
     buildah("commit", "--rm", base, "base")

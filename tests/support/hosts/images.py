@@ -18,7 +18,7 @@ from string import Template
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _DEBIAN = re.compile(r"debian:([a-z]+)(-slim)?")
-_HOST_CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
+HOST_CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
 #: Their copy in a base image.
 CERTIFICATES = "/etc/host-certificates.crt"
 #: Of pip, uv and Bun.
@@ -100,7 +100,7 @@ def bootstrap(base: str, root: Path) -> None:
     policy.chmod(0o755)
     for name in ("hosts", "resolv.conf"):
         shutil.copyfile(f"/etc/{name}", root / "etc" / name)
-    shutil.copyfile(_HOST_CERTIFICATES, f"{root}{CERTIFICATES}")
+    shutil.copyfile(HOST_CERTIFICATES, f"{root}{CERTIFICATES}")
 
 
 def _assignments(text: str, image: Image) -> dict[str, str]:
