@@ -24,6 +24,7 @@ from ingest.wiring.queues import get_orphans
 from ingest.wiring.singleton import singleton
 from ring.config import RingConfig
 from ring.core.availability import Coverage, read_extent
+from ring.core.desc import Instance
 from ring.redis_store import HistoryEntry, RedisRingStore
 
 #: Time limit for rerouting a queue at an operator's request.
@@ -88,10 +89,15 @@ def flush_all(actor: Actor, wait: bool) -> FlushResult:
     ring.wait_until_ready(COMMAND_TIMEOUT_SECONDS)
     # Read the ring and its time before flushing. After a long flush, the snapshot's heartbeats would look stale.
     (snapshot, roster), now_ms = ring.membership(), ring.now_ms()
-    actions = _ring_actions(FLUSH_SECONDS)
+
+    def flush(instance: Instance) -> ActionResult:
+        # A long wait ends early only if the ingester's status disappears, and that of a dead one is already gone.
+        is_alive = instance.is_fresh(now_ms, snapshot.rules.heartbeat_timeout_ms)
+        return _ring_actions(FLUSH_SECONDS if is_alive else COMMAND_TIMEOUT_SECONDS).flush(actor, instance.id, wait)
+
     instances = [instance.id for instance in snapshot.instances]
     with ThreadPoolExecutor(max(1, len(instances))) as threads:
-        results = tuple(threads.map(lambda instance: actions.flush(actor, instance, wait), instances))
+        results = tuple(threads.map(flush, snapshot.instances))
     failed = {name: result for name, result in zip(instances, results, strict=True) if not result.is_good}
     if read_extent(snapshot, now_ms, failed, roster) is Coverage.ALL:
         return FlushResult(results, wait)

@@ -8,6 +8,7 @@ import pytest
 
 from ingest.application import backup
 from ingest.application import ring as ring_actions
+from ingest.application.ring import COMMAND_TIMEOUT_SECONDS, FLUSH_SECONDS
 from ingest.maintenance.backup.errors import BackupError
 from ingest.operations.types import ActionOutcome, ActionResult, Actor
 from ring.core.hashring import Snapshot
@@ -64,3 +65,19 @@ def test_a_backup_continues_after_a_long_flush_or_reports_why_not(
         failure = str(error)
     assert why in failure
     assert bool(failure) == bool(why)
+
+
+def test_a_backup_waits_only_briefly_for_an_ingester_without_a_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
+    ring, timeouts = SlowRing("ASA", failing="b"), {}
+
+    def actions_with(timeout_seconds: float) -> SimpleNamespace:
+        def flush(actor: Actor, name: str, wait: bool) -> ActionResult:
+            timeouts[name] = timeout_seconds
+            return ring.flush(actor, name, wait)
+
+        return SimpleNamespace(flush=flush)
+
+    monkeypatch.setattr(ring_actions, "_ring_actions", actions_with)
+    with override(ring=ring):
+        backup.flush_running(Actor("operator", "manage.py"))
+    assert timeouts == {"a": FLUSH_SECONDS, "b": COMMAND_TIMEOUT_SECONDS, "c": FLUSH_SECONDS}
