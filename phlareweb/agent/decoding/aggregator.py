@@ -260,7 +260,7 @@ class EventAggregator:
             if step.call == events.RUN_ID:
                 of_run.append(step)
             else:
-                self._calls.add_path_step(step, self._labeller.key_with_span(step.sample))
+                self._calls.add_path_step(step, self._labeller.key_with_span)
         self._calls.end_threads(ended_threads)
         self._run_path.add(of_run, interval.path_ends.get(events.RUN_ID), ended_threads)
 

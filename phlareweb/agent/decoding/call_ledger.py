@@ -223,13 +223,19 @@ class CallLedger:
         add_sample(profile, (key[0], key[1] + state), wall_ns, event.weight)
         call.reported_ns += wall_ns
 
-    def add_path_step(self, step: PathStep, key: SampleKey) -> None:
+    def add_path_step(self, step: PathStep, key_of: Callable[[SamplerEvent], SampleKey]) -> None:
         """Add a sample that the call's end may show to be on its critical path."""
         call, sample = self._sampled[step.call], step.sample
         call.tree, call.span = call.tree or PathTree(), max(call.span, sample.span)
-        path_key = PathKey(key[0], group=_REPORTED) if self.state_of(step.call) else PathKey(*key, state_stack(sample))
-        call.tree.add(step, path_key, [sample.value, sample.weight, self._weight_in_call(sample, sample.value)])
-        if path_key.group == _REPORTED:
+        is_reported = bool(self.state_of(step.call))
+
+        def path_key(event: SamplerEvent) -> PathKey:
+            key = key_of(event)
+            return PathKey(key[0], group=_REPORTED) if is_reported else PathKey(*key, state_stack(event))
+
+        values = [sample.value, sample.weight, self._weight_in_call(sample, sample.value)]
+        call.tree.add(step, path_key(sample), values, None if step.blocker is None else path_key(step.blocker))
+        if is_reported:
             call.tree.compact()
 
     def end_threads(self, threads: Sequence[int]) -> None:

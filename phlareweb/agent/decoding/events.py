@@ -35,7 +35,7 @@ SHRINK = 12  #: reference: the block; value: its new size, 0 if it was freed; co
 WALL_AGAIN = 13  #: as WALL, with the stack and labels of the thread's previous WALL
 IMPORTS = 14  #: payload: a sample of `schemas.IMPORTS`, in marshal's format
 #: The preceding WALL or TASK is on a path of the call. value: the sample's number; reference: that of the sample before
-#: it on the path; detail: it is of a run's main thread
+#: it on the path; detail: the bits IS_MAIN_THREAD and CONTINUES_WAIT; thread: of a TASK, see `PathStep.blocker`
 PATH_STEP = 15
 PATH_END = 16  #: precedes the end of the call; reference: the number of the last sample on its critical path
 # The rest are samples. Their payload is a stack.
@@ -62,8 +62,9 @@ KIND, HAS_SPAN, DETAIL, SIZE, THREAD, LABELS, CALL_ID, CALL_LABELS, OUTER_LABELS
 _COUNTED_RUN = re.compile(rb"(?s)(?:[%c%c%c]...\0{4}.{%d}){1,1000}" % (CALL, QUERY, METER, HEADER.size - 8))
 
 WAITS_FOR_TASKS = 1
-#: A thread was in the task's call, and did not just wait for its tasks.
+#: A thread was in the task's call, and did not just wait for its tasks. In a run: the task has yet to start.
 HAS_BUSY_THREAD = 2
+IS_MAIN_THREAD, CONTINUES_WAIT = 1, 2
 #: In place of a call's id, for the path of a program that may be a run.
 RUN_ID = (1 << 64) - 1
 #: In place of a sample's number, at the start of a path.
@@ -108,6 +109,8 @@ class PathStep(NamedTuple):
     previous: int
     is_main_thread: bool
     sample: SamplerEvent
+    blocker: SamplerEvent | None = None  #: of a task, the sample of other code of its call that blocks its event loop
+    continues_wait: bool = False  #: the previous sample is of the same task, which has not been woken since
 
 
 class Interval:
@@ -241,7 +244,16 @@ class EventDecoder:
 
     def _add_step(self, header: Header) -> None:
         sample = self.current.events[-1]
-        step = PathStep(header[CALL_ID], header[VALUE], header[REFERENCE], bool(header[DETAIL]), sample)
+        blocking = self._last_steps.get(header[THREAD]) if sample.kind == TASK else None
+        step = PathStep(
+            header[CALL_ID],
+            header[VALUE],
+            header[REFERENCE],
+            bool(header[DETAIL] & IS_MAIN_THREAD),
+            sample,
+            blocking.sample if blocking and blocking.call == header[CALL_ID] else None,
+            bool(header[DETAIL] & CONTINUES_WAIT),
+        )
         self.current.steps.append(step)
         if sample.kind == WALL:
             self._last_steps[sample.thread] = step

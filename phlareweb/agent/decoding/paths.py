@@ -31,13 +31,23 @@ class PathKey(NamedTuple):
 PathSamples = dict[PathKey, list[int]]
 
 
+class _BlockedWait(NamedTuple):
+    """The latest samples of a task, taken while its event loop was blocked. Only one of the two versions will count."""
+
+    of_task: PathSamples  #: if its wait outlasts the block
+    of_blocker: PathSamples  #: if it is woken as soon as the loop is free
+    #: The last sample has found the loop free. One does not decide, because the loop may have yet to wake the task.
+    has_ended: bool
+
+
 class _Node:
     """A sample, or after a compaction a chain of them, and the sample before it on its path."""
 
-    __slots__ = ("has_known_start", "previous", "samples")
+    __slots__ = ("blocked", "has_known_start", "previous", "samples")
 
     def __init__(self, previous: _Node | None, samples: PathSamples, has_known_start: bool) -> None:
         self.previous, self.samples, self.has_known_start = previous, samples, has_known_start
+        self.blocked: _BlockedWait | None = None  #: not in ``samples``; each successor takes it over
 
 
 class CriticalPath(NamedTuple):
@@ -59,14 +69,24 @@ class PathTree:
         self._latest: dict[int, int] = {}  #: by thread; an idle thread adds to this sample for as long as it is idle
         self._cycle = self._cycle_size = self._max_cycle_size = 0
 
-    def add(self, step: PathStep, key: PathKey, values: list[int]) -> None:
-        """Add a sample. One that repeats a thread's latest sample has the same number."""
+    def add(self, step: PathStep, key: PathKey, values: list[int], blocker_key: PathKey | None = None) -> None:
+        """Add a sample, given the key of its blocker if it has one. A thread's repeated sample has the same number."""
         if (node := self._nodes.get(step.number)) is not None:
             add_path_sample(node.samples, key, values)
             return
         previous = self._nodes.get(step.previous)
         has_known_start = step.previous == NO_SAMPLE if previous is None else previous.has_known_start
-        self._nodes[step.number] = _Node(previous, {key: values}, has_known_start)
+        node = self._nodes[step.number] = _Node(previous, {}, has_known_start)
+        blocked = None if previous is None else previous.blocked
+        if blocked is not None and (blocked.has_ended or not step.continues_wait):
+            node.samples, blocked = dict(blocked.of_task if step.continues_wait else blocked.of_blocker), None
+        if blocked is None and blocker_key is None:
+            add_path_sample(node.samples, key, values)
+        else:
+            of_task, of_blocker = (dict(blocked.of_task), dict(blocked.of_blocker)) if blocked else ({}, {})
+            add_path_sample(of_task, key, values)
+            add_path_sample(of_blocker, blocker_key or key, values)
+            node.blocked = _BlockedWait(of_task, of_blocker, has_ended=blocker_key is None)
         if step.sample.kind == TASK:
             self._of_tasks.append(step.number)
             self._cycle_size = self._cycle_size + 1 if step.sample.reference == self._cycle else 1
@@ -83,7 +103,7 @@ class PathTree:
     def path_to(self, number: int) -> CriticalPath:
         """Return the path that ends with a sample."""
         last = self._nodes.get(number)
-        samples: PathSamples = {}
+        samples: PathSamples = dict(last.blocked.of_blocker) if last and last.blocked else {}
         for node in _chain(last):
             for key, values in node.samples.items():
                 add_path_sample(samples, key, values)

@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from phlareweb.agent.decoding.estimator import divide
-from phlareweb.agent.decoding.events import NO_SAMPLE, TASK, PathStep, SamplerEvent
+from phlareweb.agent.decoding.events import HAS_BUSY_THREAD, NO_SAMPLE, TASK, PathStep, SamplerEvent
 from phlareweb.agent.decoding.paths import PathKey, PathTree
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.profiles import Samples, Stack
@@ -40,12 +40,14 @@ class RunPath:
             sample, group = step.sample, _OF_THREAD
             if sample.kind == TASK:
                 group = _THINNED if sample.weight > 1 else _OF_TASK
-            if group == _THINNED:
+            if group == _THINNED and not sample.detail & HAS_BUSY_THREAD:
                 thinned[sample.reference].append(sample)
             if step.is_main_thread:
                 self._last = step.number
                 self._elapsed_ns += sample.value
-            self._tree.add(step, PathKey(sample.stack or (NO_PYTHON_FRAME,), group=group), [sample.value])
+            key = PathKey(sample.stack or (NO_PYTHON_FRAME,), group=group)
+            blocker_key = None if step.blocker is None else PathKey(step.blocker.stack, group=group)
+            self._tree.add(step, key, [sample.value], blocker_key)
         for chosen in map(most_specific, thinned.values()):
             for sample in chosen:
                 has_room = sample.stack in self._guessed or len(self._guessed) < _MAX_GUESSED_STACKS

@@ -8,6 +8,9 @@
  * The uploader follows the numbers back from the strand that ends the call, see `decoding/paths.py`. A wake-up is never
  * logged, so the log grows only with the samples.
  *
+ * Code that blocks an event loop wakes no task, but delays them. The samples of its call's other tasks therefore name
+ * the blocked thread, and say whether the task has been woken since its previous sample.
+ *
  * A thread is identified by its id. A task or callback is identified by the address of its context, so the trails of
  * a context are removed when it is freed.
  */
@@ -25,11 +28,14 @@ enum { TYPE_DEALLOC = 48 }; /* the offset of PyTypeObject.tp_dealloc */
 /* Values of `trail.sample`. The uploader never receives a sample with the second, so it does not trust that path. */
 enum { NO_SAMPLE, UNKNOWN_SAMPLE };
 
+enum { IS_MAIN_THREAD = 1, CONTINUES_WAIT = 2 }; /* bits of a step's `detail`, as in `decoding/events.py` */
+
 struct trail {
     uint64_t call, sample;
     uint64_t written;    /* a value of `writes`; the trail with the lowest is evicted */
     int64_t task_cycle;  /* the latest cycle of the task sampler that this path has been counted in */
     int64_t finished_at; /* when the thread's job for the call ended; 0 while it runs, and for other strands */
+    bool is_current;     /* `sample` is of this strand, which has not been woken since */
 };
 
 /* A set-associative table. A strand has several trails while it is in nested calls. */
@@ -96,6 +102,7 @@ static struct trail *set_trail(uintptr_t strand, struct trail trail) {
 
 static void hand_over(struct trail trail, uintptr_t strand) {
     trail.finished_at = 0;
+    trail.is_current = false;
     set_trail(strand, trail);
 }
 
@@ -199,6 +206,8 @@ void wake_new_context(PyObject *context) {
 
 void wake_context(PyObject *context) {
     log_lock();
+    struct trail *woken = find_trail((uintptr_t)context, 0);
+    if (woken) woken->is_current = false;
     const struct trail *trail = waking_trail(own_position());
     if (trail) {
         uint64_t call = peek_call((uintptr_t)context).identity.id;
@@ -306,28 +315,31 @@ void end_job_path(const struct stack_link *link) {
     trail->written = ++writes;
 }
 
-static void extend(struct trail *trail, pid_t tid) {
+static void extend(struct trail *trail, pid_t tid, uint16_t detail) {
     struct event *event = log_append(EVENT_PATH_STEP, tid, 0);
     if (!event) return;
     event->call.id = trail->call;
     event->reference = trail->sample;
     event->value = (int64_t)(trail->sample = ++last_sample);
-    event->detail = tid && tid == run_thread;
+    event->detail = detail;
+    trail->is_current = true;
     trail->written = ++writes;
     if (trail->call != RUN_ID) sampled_calls[trail->call % (1 << SAMPLED_BITS)] = trail->call;
 }
 
 /* A callback without a trail serves a socket or a timer. It must not get one, or it would hand that over. */
-void trace_thread_sample(const struct thread *thread, const struct event *sample) {
+void trace_thread_sample(struct thread *thread, const struct event *sample) {
     struct position position = position_of(thread->tid, thread->state);
     if (position.call != sample->call.id) return;
     struct trail *trail = open_trail(position);
     if (!trail && position.phase != IN_CALLBACK && is_followed(position.call))
         trail = set_trail(position.strand, (struct trail){.call = position.call, .sample = UNKNOWN_SAMPLE});
-    if (trail) extend(trail, thread->tid);
+    if (!trail) return;
+    extend(trail, thread->tid, thread->tid == run_thread ? IS_MAIN_THREAD : 0);
+    if (position.phase == IN_CALLBACK) thread->wall.callback = position.strand;
 }
 
-void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link) {
+void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link, pid_t blocker) {
     uint64_t call = sample->call.id ? sample->call.id : RUN_ID;
     struct trail *trail = find_trail(context, call);
     /* An eager task starts without a wake-up. A task that a timer or a socket has started has no link either. */
@@ -335,10 +347,13 @@ void trace_task_sample(uintptr_t context, const struct event *sample, struct sta
         trail = set_trail(context, (struct trail){.call = call, .sample = link.site ? link.sample : UNKNOWN_SAMPLE});
     if (!trail || trail->task_cycle == (int64_t)sample->reference) return;
     trail->task_cycle = (int64_t)sample->reference;
-    extend(trail, 0);
+    extend(trail, blocker, trail->is_current ? CONTINUES_WAIT : 0);
 }
 
-void skip_running_task(const struct thread *thread, int64_t cycle) {
-    struct trail *trail = open_trail(position_of(thread->tid, thread->state));
-    if (trail) trail->task_cycle = cycle;
+uint64_t skip_running_task(const struct thread *thread, int64_t cycle) {
+    struct position position = position_of(thread->tid, thread->state);
+    struct trail *trail = open_trail(position);
+    if (!trail) return 0;
+    trail->task_cycle = cycle;
+    return thread->wall.callback == position.strand && trail->is_current ? trail->call : 0;
 }

@@ -28,7 +28,9 @@ void begin_job_path(const struct stack_link *link);
 void end_job_path(const struct stack_link *link);
 
 /* The following need the lock and `begin_peeking`. A sample must be the latest event of the log. */
-void trace_thread_sample(const struct thread *thread, const struct event *sample);
-void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link);
-void skip_running_task(const struct thread *thread, int64_t cycle); /* the thread's samples cover this instant */
+void trace_thread_sample(struct thread *thread, const struct event *sample);
+/* `blocker` is 0, or the thread of an event loop that other code of the task's call blocks. */
+void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link, pid_t blocker);
+/* The thread's samples cover this instant. Returns the task's call if it has not yielded since the latest, or 0. */
+uint64_t skip_running_task(const struct thread *thread, int64_t cycle);
 void log_run_end(void);

@@ -33,7 +33,8 @@ static PyObject *done_method;             /* Task.done, likewise */
 static PyObject *task_set, *greenlet_set; /* of weak references; or None */
 
 static struct {
-    PyObject *cr_suspended, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name, *__qualname__;
+    PyObject *cr_suspended, *cr_running, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name,
+        *__qualname__;
 } names;
 
 /* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
@@ -50,6 +51,13 @@ static struct {
     uint64_t stacks_hash;                /* of the samples outside calls, in any order */
     uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
     int busy_count;
+
+    struct blocker {
+        uint64_t call; /* or RUN_ID */
+        pid_t tid;
+    } blockers[MAX_BUSY_CALLS]; /* see `find_blocker` */
+
+    int blocker_count;
 } cycle;
 
 static void visit_referents(PyObject *object, visitproc visit, void *argument) {
@@ -170,6 +178,18 @@ static bool is_busy(uint64_t call) {
     return false;
 }
 
+/* Returns the thread whose event loop is blocked by a task or callback of the context's call or run, or 0. */
+static pid_t find_blocker(PyObject *context) {
+    if (!cycle.blocker_count) return 0;
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    uint64_t call = peek_call((uintptr_t)context).identity.id;
+    log_unlock();
+    for (int index = 0; index < cycle.blocker_count; index++)
+        if (cycle.blockers[index].call == (call ? call : RUN_ID)) return cycle.blockers[index].tid;
+    return 0;
+}
+
 /* Returns NULL if the log is full. */
 static struct event *log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
     if (!log_string(EVENT_NAME, (uintptr_t)name)) return NULL;
@@ -206,7 +226,10 @@ static void sample_task(PyObject *task) {
     visit_referents(task, find_task_field, &fields);
     if (!fields.coroutine && fields.dict) visit_referents(fields.dict, find_task_field, &fields); /* a Python class */
     if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context)) return;
-    if (attribute(fields.coroutine, names.cr_suspended) != Py_True) return;
+    /* A task that has yet to start has no stack, and matters only to a path on which it waits for the blocked loop. */
+    bool is_suspended = attribute(fields.coroutine, names.cr_suspended) == Py_True;
+    pid_t blocker = find_blocker(fields.context);
+    if (!is_suspended && (!blocker || attribute(fields.coroutine, names.cr_running) == Py_True)) return;
     int depth = find_awaiting_frames(fields.coroutine);
     bool waits_for_tasks = represents_tasks(awaited_future(task, &fields));
     log_lock();
@@ -216,7 +239,8 @@ static void sample_task(PyObject *task) {
     struct stack_link link = peek_link(NULL, (uintptr_t)fields.context);
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
     struct event *event = log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, waits_for_tasks);
-    if (event) trace_task_sample((uintptr_t)fields.context, event, link);
+    if (event && !is_suspended) event->detail |= HAS_BUSY_THREAD;
+    if (event) trace_task_sample((uintptr_t)fields.context, event, link, blocker);
     log_unlock();
 }
 
@@ -277,14 +301,20 @@ static void for_each_task(void (*function)(PyObject *)) {
     }
 }
 
-static void find_busy_calls(bool has_gil) {
+static void note_running_task(const struct thread *thread) {
+    uint64_t call = skip_running_task(thread, cycle.at);
+    if (call && cycle.blocker_count < MAX_BUSY_CALLS)
+        cycle.blockers[cycle.blocker_count++] = (struct blocker){call, thread->tid};
+}
+
+static void find_busy_calls(bool notes_running_tasks) {
     log_lock();
     FOR_EACH_THREAD(thread) {
         bool may_be_busy = thread->meter.is_running || thread->wall.has_call || runs_loop(thread->state) ||
                            cycle.at - thread->active_at < SECOND;
         if (!may_be_busy || cycle.busy_count == MAX_BUSY_CALLS) continue;
         begin_peeking(READ_SAFELY);
-        if (!has_gil && runs_loop(thread->state)) skip_running_task(thread, cycle.at);
+        if (notes_running_tasks && runs_loop(thread->state)) note_running_task(thread);
         uint64_t call = peek_call(peek_context(thread->state)).identity.id;
         if (call && !is_waiting_for_tasks(thread, call)) cycle.busy_calls[cycle.busy_count++] = call;
     }
@@ -305,21 +335,28 @@ static void begin_cycle(int64_t now) {
         cycle.stacks_hash = 0;
     }
     cycle.at = now;
-    cycle.tasks = cycle.busy_count = 0;
+    cycle.tasks = cycle.busy_count = cycle.blocker_count = 0;
 }
 
 static void run_cycle(PyThreadState *state) {
     begin_cycle(read_clock(CLOCK_MONOTONIC));
     if (!(cycle.call_weight_ns || cycle.other_weight_ns) || !(has_greenlets || has_loops())) return;
-    find_busy_calls(false); /* a task that is running now has often been suspended by the time that the GIL is free */
+    find_busy_calls(true); /* a task that is running now has often been suspended by the time that the GIL is free */
     PyEval_RestoreThread(state);
-    find_busy_calls(true);
+    /* No task has moved while C code held the GIL, so that time belongs to this cycle's samples and not the next's. */
+    int64_t held_ns = read_clock(CLOCK_MONOTONIC) - cycle.at;
+    if (held_ns < period_ns || is_budgeted) held_ns = 0;
+    cycle.call_weight_ns += held_ns;
+    cycle.other_weight_ns += held_ns;
+    find_busy_calls(held_ns > 0);
     check_loops();
     for_each_task(count_task);
     for_each_in_set(greenlet_set, count_task);
     cycle.stride = cycle.tasks / MAX_TASKS + 1;
     for_each_task(sample_task);
     for_each_in_set(greenlet_set, sample_greenlet);
+    cycle.at += held_ns;
+    cycle.background_at += held_ns;
     PyEval_SaveThread();
 }
 
@@ -367,16 +404,29 @@ static void *sample_until_stopped(void *unused) {
     return NULL;
 }
 
+static PyObject *(*original_cancel)(PyObject *task, PyObject *const *arguments, Py_ssize_t count, PyObject *keywords);
+
+/* A task that is already scheduled is cancelled without a wake-up, but still ends because of its canceller. */
+static PyObject *cancel(PyObject *task, PyObject *const *arguments, Py_ssize_t count, PyObject *keywords) {
+    PyObject *result = original_cancel(task, arguments, count, keywords);
+    if (result != Py_True || !is_recording || !is_in_profiled_interpreter()) return result;
+    struct task_fields fields = {0};
+    visit_referents(task, find_task_field, &fields);
+    if (fields.context) wake_context(fields.context);
+    return result;
+}
+
 bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *greenlets) {
 #define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
-    if (!(INTERN(cr_suspended) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) && INTERN(gr_frame) &&
-          INTERN(gr_context) && INTERN(name) && INTERN(__qualname__)))
+    if (!(INTERN(cr_suspended) && INTERN(cr_running) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) &&
+          INTERN(gr_frame) && INTERN(gr_context) && INTERN(name) && INTERN(__qualname__)))
         return false;
     if (PyType_Check(type) && !(waiter_descriptor = PyObject_GetAttrString(type, "_fut_waiter"))) return false;
     if (PyType_Check(type) && !(done_method = PyObject_GetAttrString(type, "done"))) return false;
     period_ns = Py_MIN(period, MAX_PAUSE_NS);
     task_type = PyType_Check(type) ? (PyTypeObject *)Py_NewRef(type) : NULL;
     future_type = task_type ? PyType_GetSlot(task_type, Py_tp_base) : NULL;
+    if (task_type) replace_method(type, "cancel", cancel, &original_cancel);
     task_set = Py_NewRef(PySet_CheckExact(tasks) ? tasks : Py_None);
     greenlet_set = Py_NewRef(PySet_CheckExact(greenlets) ? greenlets : Py_None);
     if (greenlet_set != Py_None && PySet_Size(greenlet_set)) has_greenlets = true;

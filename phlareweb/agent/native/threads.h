@@ -66,6 +66,7 @@ struct thread {
     struct wall_sample {
         int64_t at, cpu_ns;  /* both clocks at the last sample */
         uint64_t stack_hash; /* of the last sample outside a call */
+        uintptr_t callback;  /* the strand of a path that its event loop was running then, or 0 */
         bool is_logged, has_call;
         int64_t repeated_ns, repeats; /* not yet logged */
     } wall;

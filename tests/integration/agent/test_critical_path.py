@@ -8,7 +8,7 @@ from collections import Counter
 
 import pytest
 
-from tests.integration.agent.programs import script_waits
+from tests.integration.agent.programs import blocked_loop, script_waits
 from tests.integration.agent.receiver import ProfileReceiver, receiving
 from tests.support.agent.interpreters import interpreter
 from tests.support.cluster.cluster import wait_for
@@ -102,6 +102,20 @@ def test_a_run_has_the_waits_of_its_tasks_jobs_and_workers(receiver: ProfileRece
     assert seconds("upload") == pytest.approx(script_waits.SECONDS, rel=0.4)
     assert seconds("heartbeat") + seconds("forgotten") < 0.3 * script_waits.SECONDS
     assert seconds("") <= 1.1 * receiver.total("duration", __name__="runs") / 1e9
+
+
+@pytest.mark.parametrize("kind", ["run", "call"])
+@pytest.mark.parametrize("name", blocked_loop.CASES)
+def test_code_that_blocks_the_loop_has_the_time_by_which_it_delays_a_task(
+    receiver: ProfileReceiver, name: str, kind: str
+) -> None:
+    seconds = float(receiver.profile([sys.executable, "blocked_loop.py", name, kind]).stdout)
+    wait_for(lambda: receiver.total("calls") == 1, 30, "the call arrives")
+
+    _, cause = blocked_loop.CASES[name]
+    samples = receiver.select("wall", cause, task="blocked") + receiver.select("backlog_wall", cause)
+    counted_ns = sum(sample.value for sample in samples if "call_state" not in sample.labels)
+    assert counted_ns / 1e9 > 0.6 * seconds
 
 
 def test_the_jobs_of_a_run_continue_the_line_that_started_them(receiver: ProfileReceiver) -> None:

@@ -48,6 +48,22 @@ def uvloop_tasks():
     tasks(run=uvloop.run)
 
 
+def keep_alive_that_is_due_at_the_end():
+    """``asyncio.run`` cancels it after its timer has woken it."""
+
+    async def heartbeat():
+        while True:
+            await asyncio.sleep(0.01)
+
+    async def main():
+        background = asyncio.create_task(heartbeat())
+        await fetch()
+        time.sleep(0.02)
+        return background
+
+    asyncio.run(main())
+
+
 def thread_pool():
     threading.Thread(target=heartbeat, daemon=True).start()
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
@@ -106,7 +122,7 @@ def upload():
 
 #: By the way of waiting, the function that it waits for.
 TRUTHS = {
-    **dict.fromkeys(("tasks", "many_tasks", "uvloop_tasks"), "fetch"),
+    **dict.fromkeys(("tasks", "many_tasks", "uvloop_tasks", "keep_alive_that_is_due_at_the_end"), "fetch"),
     **dict.fromkeys(("thread_pool", "thread_pool_without_results", "with_port"), "download"),
     **dict.fromkeys(("process_pool", "multiprocessing_pool", "processes"), "download"),
 }
