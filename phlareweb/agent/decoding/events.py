@@ -35,7 +35,8 @@ SHRINK = 12  #: reference: the block; value: its new size, 0 if it was freed; co
 WALL_AGAIN = 13  #: as WALL, with the stack and labels of the thread's previous WALL
 IMPORTS = 14  #: payload: a sample of `schemas.IMPORTS`, in marshal's format
 #: The preceding WALL or TASK is on a path of the call. value: the sample's number; reference: that of the sample before
-#: it on the path; detail: the bits IS_MAIN_THREAD and CONTINUES_WAIT; thread: of a TASK, see `PathStep.blocker`
+#: it on the path; detail: the bits IS_MAIN_THREAD and CONTINUES_WAIT. Of a TASK, thread: see `PathStep.blocker`;
+#: count: `PathStep.polled_after`
 PATH_STEP = 15
 PATH_END = 16  #: precedes the end of the call; reference: the number of the last sample on its critical path
 # The rest are samples. Their payload is a stack.
@@ -111,6 +112,8 @@ class PathStep(NamedTuple):
     sample: SamplerEvent
     blocker: SamplerEvent | None = None  #: of a task, the sample of other code of its call that blocks its event loop
     continues_wait: bool = False  #: the previous sample is of the same task, which has not been woken since
+    #: Of a task, the number of a sample after which its event loop is known to have polled for timers and sockets.
+    polled_after: int = NO_SAMPLE
 
 
 class Interval:
@@ -253,6 +256,7 @@ class EventDecoder:
             sample,
             blocking.sample if blocking and blocking.call == header[CALL_ID] else None,
             bool(header[DETAIL] & CONTINUES_WAIT),
+            header[COUNT],
         )
         self.current.steps.append(step)
         if sample.kind == WALL:

@@ -16,6 +16,8 @@ _MAX_STACKS = 10_000
 _RETAINED_CYCLES = 3
 #: Threads are sampled more often than tasks, and a task that a thread has woken refers to that thread's sample.
 _THREAD_CYCLES_PER_TASK_CYCLE = 20
+#: A timer or socket that becomes ready during one iteration of an event loop wakes its task during the next.
+_ITERATIONS_UNTIL_WAKE_UP = 2
 
 
 class PathKey(NamedTuple):
@@ -31,23 +33,45 @@ class PathKey(NamedTuple):
 PathSamples = dict[PathKey, list[int]]
 
 
-class _BlockedWait(NamedTuple):
-    """The latest samples of a task, taken while its event loop was blocked. Only one of the two versions will count."""
+class _LoopIteration(NamedTuple):
+    """A task's samples from one iteration in which its event loop was blocked. Only one of the versions will count."""
 
+    first_sample: int  #: the number of an early sample in this iteration. A later poll starts the next one.
     of_task: PathSamples  #: if its wait outlasts the block
-    of_blocker: PathSamples  #: if it is woken as soon as the loop is free
-    #: The last sample has found the loop free. One does not decide, because the loop may have yet to wake the task.
-    has_ended: bool
+    of_blocker: PathSamples  #: if it is woken as soon as the loop can
 
 
 class _Node:
     """A sample, or after a compaction a chain of them, and the sample before it on its path."""
 
-    __slots__ = ("blocked", "has_known_start", "previous", "samples")
+    __slots__ = ("has_known_start", "previous", "samples", "undecided")
 
     def __init__(self, previous: _Node | None, samples: PathSamples, has_known_start: bool) -> None:
         self.previous, self.samples, self.has_known_start = previous, samples, has_known_start
-        self.blocked: _BlockedWait | None = None  #: not in ``samples``; each successor takes it over
+        #: The latest iterations, the oldest first. They are not in ``samples``, and each successor takes them over.
+        self.undecided: list[_LoopIteration] = []
+
+    def take_over_iterations(self, iterations: list[_LoopIteration], step: PathStep) -> None:
+        """Count the previous node's blocked samples as far as ``step`` shows whose they are, and retain the others."""
+        undecided = iterations.copy()
+        if not step.continues_wait:
+            for iteration in undecided:
+                _add_path_samples(self.samples, iteration.of_blocker)
+            return
+        if step.polled_after >= undecided[-1].first_sample:
+            undecided.append(_LoopIteration(step.number, {}, {}))
+        if len(undecided) > _ITERATIONS_UNTIL_WAKE_UP:
+            _add_path_samples(self.samples, undecided.pop(0).of_task)
+        if any(iteration.of_task for iteration in undecided):
+            self.undecided = undecided
+
+    def add_blocked_sample(self, number: int, key: PathKey, blocker_key: PathKey, values: list[int]) -> None:
+        """Add both versions of a sample to a copy of the latest iteration, which other nodes may share."""
+        latest = self.undecided.pop() if self.undecided else _LoopIteration(number, {}, {})
+        latest = _LoopIteration(latest.first_sample, dict(latest.of_task), dict(latest.of_blocker))
+        add_path_sample(latest.of_task, key, values)
+        add_path_sample(latest.of_blocker, blocker_key, values)
+        self.undecided.append(latest)
 
 
 class CriticalPath(NamedTuple):
@@ -77,16 +101,12 @@ class PathTree:
         previous = self._nodes.get(step.previous)
         has_known_start = step.previous == NO_SAMPLE if previous is None else previous.has_known_start
         node = self._nodes[step.number] = _Node(previous, {}, has_known_start)
-        blocked = None if previous is None else previous.blocked
-        if blocked is not None and (blocked.has_ended or not step.continues_wait):
-            node.samples, blocked = dict(blocked.of_task if step.continues_wait else blocked.of_blocker), None
-        if blocked is None and blocker_key is None:
+        if previous is not None and previous.undecided:
+            node.take_over_iterations(previous.undecided, step)
+        if blocker_key is None:
             add_path_sample(node.samples, key, values)
         else:
-            of_task, of_blocker = (dict(blocked.of_task), dict(blocked.of_blocker)) if blocked else ({}, {})
-            add_path_sample(of_task, key, values)
-            add_path_sample(of_blocker, blocker_key or key, values)
-            node.blocked = _BlockedWait(of_task, of_blocker, has_ended=blocker_key is None)
+            node.add_blocked_sample(step.number, key, blocker_key, values)
         if step.sample.kind == TASK:
             self._of_tasks.append(step.number)
             self._cycle_size = self._cycle_size + 1 if step.sample.reference == self._cycle else 1
@@ -103,10 +123,11 @@ class PathTree:
     def path_to(self, number: int) -> CriticalPath:
         """Return the path that ends with a sample."""
         last = self._nodes.get(number)
-        samples: PathSamples = dict(last.blocked.of_blocker) if last and last.blocked else {}
+        samples: PathSamples = {}
+        for iteration in last.undecided if last else ():
+            _add_path_samples(samples, iteration.of_blocker)
         for node in _chain(last):
-            for key, values in node.samples.items():
-                add_path_sample(samples, key, values)
+            _add_path_samples(samples, node.samples)
         return CriticalPath(samples, number == NO_SAMPLE if last is None else last.has_known_start)
 
     def compact(self) -> None:
@@ -131,6 +152,11 @@ def add_path_sample(samples: PathSamples, key: PathKey, values: list[int]) -> No
     samples[key] = values.copy() if known is None else [sum(pair) for pair in zip(known, values, strict=True)]
 
 
+def _add_path_samples(samples: PathSamples, added: PathSamples) -> None:
+    for key, values in added.items():
+        add_path_sample(samples, key, values)
+
+
 def _chain(node: _Node | None) -> Iterator[_Node]:
     while node is not None:
         yield node
@@ -151,8 +177,7 @@ def _merge_chains(retained: set[_Node]) -> None:
     for node in [node for node in seen if node in retained or successors[node] > 1]:
         while (previous := node.previous) is not None and previous not in retained and successors[previous] == 1:
             smaller, larger = sorted((node.samples, previous.samples), key=len)
-            for key, values in smaller.items():
-                add_path_sample(larger, key, values)
+            _add_path_samples(larger, smaller)
             node.samples, node.previous = larger, previous.previous
         if len(node.samples) > _MAX_STACKS:
             node.samples = _truncated(node.samples)

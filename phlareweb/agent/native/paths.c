@@ -9,7 +9,8 @@
  * logged, so the log grows only with the samples.
  *
  * Code that blocks an event loop wakes no task, but delays them. The samples of its call's other tasks therefore name
- * the blocked thread, and say whether the task has been woken since its previous sample.
+ * the blocked thread, and say whether the task has been woken since its previous sample. They also say when the running
+ * callback was scheduled, from which the uploader infers the loop's iterations.
  *
  * A thread is identified by its id. A task or callback is identified by the address of its context, so the trails of
  * a context are removed when it is freed.
@@ -32,10 +33,10 @@ enum { IS_MAIN_THREAD = 1, CONTINUES_WAIT = 2 }; /* bits of a step's `detail`, a
 
 struct trail {
     uint64_t call, sample;
-    uint64_t written;    /* a value of `writes`; the trail with the lowest is evicted */
-    int64_t task_cycle;  /* the latest cycle of the task sampler that this path has been counted in */
-    int64_t finished_at; /* when the thread's job for the call ended; 0 while it runs, and for other strands */
-    bool is_current;     /* `sample` is of this strand, which has not been woken since */
+    uint64_t written;     /* a value of `writes`; the trail with the lowest is evicted */
+    int64_t task_cycle;   /* the latest cycle of the task sampler that this path has been counted in */
+    int64_t finished_at;  /* when the thread's job for the call ended; 0 while it runs, and for other strands */
+    uint64_t woken_after; /* the value of `last_sample` when the strand was last woken or started */
 };
 
 /* A set-associative table. A strand has several trails while it is in nested calls. */
@@ -96,13 +97,13 @@ static struct trail *set_trail(uintptr_t strand, struct trail trail) {
     int way = same >= 0 ? same : own >= MAX_TRAILS_PER_STRAND ? oldest_own : unused >= 0 ? unused : oldest;
     set_strand(bucket, way, strand);
     trail.written = ++writes;
+    trail.woken_after = last_sample;
     bucket->trails[way] = trail;
     return &bucket->trails[way];
 }
 
 static void hand_over(struct trail trail, uintptr_t strand) {
     trail.finished_at = 0;
-    trail.is_current = false;
     set_trail(strand, trail);
 }
 
@@ -207,7 +208,7 @@ void wake_new_context(PyObject *context) {
 void wake_context(PyObject *context) {
     log_lock();
     struct trail *woken = find_trail((uintptr_t)context, 0);
-    if (woken) woken->is_current = false;
+    if (woken) woken->woken_after = last_sample;
     const struct trail *trail = waking_trail(own_position());
     if (trail) {
         uint64_t call = peek_call((uintptr_t)context).identity.id;
@@ -315,16 +316,17 @@ void end_job_path(const struct stack_link *link) {
     trail->written = ++writes;
 }
 
-static void extend(struct trail *trail, pid_t tid, uint16_t detail) {
+/* Returns NULL if the log is full. */
+static struct event *extend(struct trail *trail, pid_t tid, uint16_t detail) {
     struct event *event = log_append(EVENT_PATH_STEP, tid, 0);
-    if (!event) return;
+    if (!event) return NULL;
     event->call.id = trail->call;
     event->reference = trail->sample;
     event->value = (int64_t)(trail->sample = ++last_sample);
     event->detail = detail;
-    trail->is_current = true;
     trail->written = ++writes;
     if (trail->call != RUN_ID) sampled_calls[trail->call % (1 << SAMPLED_BITS)] = trail->call;
+    return event;
 }
 
 /* A callback without a trail serves a socket or a timer. It must not get one, or it would hand that over. */
@@ -334,12 +336,12 @@ void trace_thread_sample(struct thread *thread, const struct event *sample) {
     struct trail *trail = open_trail(position);
     if (!trail && position.phase != IN_CALLBACK && is_followed(position.call))
         trail = set_trail(position.strand, (struct trail){.call = position.call, .sample = UNKNOWN_SAMPLE});
-    if (!trail) return;
-    extend(trail, thread->tid, thread->tid == run_thread ? IS_MAIN_THREAD : 0);
-    if (position.phase == IN_CALLBACK) thread->wall.callback = position.strand;
+    if (!trail || !extend(trail, thread->tid, thread->tid == run_thread ? IS_MAIN_THREAD : 0)) return;
+    if (position.phase == IN_CALLBACK) thread->wall.callback_sample = trail->sample;
 }
 
-void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link, pid_t blocker) {
+void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link,
+                       struct running_callback running) {
     uint64_t call = sample->call.id ? sample->call.id : RUN_ID;
     struct trail *trail = find_trail(context, call);
     /* An eager task starts without a wake-up. A task that a timer or a socket has started has no link either. */
@@ -347,13 +349,16 @@ void trace_task_sample(uintptr_t context, const struct event *sample, struct sta
         trail = set_trail(context, (struct trail){.call = call, .sample = link.site ? link.sample : UNKNOWN_SAMPLE});
     if (!trail || trail->task_cycle == (int64_t)sample->reference) return;
     trail->task_cycle = (int64_t)sample->reference;
-    extend(trail, blocker, trail->is_current ? CONTINUES_WAIT : 0);
+    struct event *step = extend(trail, running.blocked_thread, trail->sample > trail->woken_after ? CONTINUES_WAIT : 0);
+    if (step) step->count = (int64_t)(running.call ? running.woken_after : last_sample);
 }
 
-uint64_t skip_running_task(const struct thread *thread, int64_t cycle) {
+struct running_callback skip_running_task(const struct thread *thread, int64_t cycle) {
     struct position position = position_of(thread->tid, thread->state);
     struct trail *trail = open_trail(position);
-    if (!trail) return 0;
-    trail->task_cycle = cycle;
-    return thread->wall.callback == position.strand && trail->is_current ? trail->call : 0;
+    if (trail) trail->task_cycle = cycle;
+    if (!trail || position.phase != IN_CALLBACK) return (struct running_callback){0};
+    /* Since the thread's latest sample, the callback has been running, or queued behind others that were. */
+    bool is_blocked = thread->wall.callback_sample > trail->woken_after;
+    return (struct running_callback){trail->call, trail->woken_after, is_blocked ? thread->tid : 0};
 }

@@ -27,10 +27,18 @@ void note_path_in_link(struct stack_link *link);
 void begin_job_path(const struct stack_link *link);
 void end_job_path(const struct stack_link *link);
 
+/* A task or callback on a path that an event loop is running. */
+struct running_callback {
+    uint64_t call;        /* or RUN_ID; 0 if there is no such callback */
+    uint64_t woken_after; /* the number of the last sample, on any path, before it was scheduled */
+    pid_t blocked_thread; /* the loop's thread if its latest sample shows what delays the other tasks, or 0 */
+};
+
 /* The following need the lock and `begin_peeking`. A sample must be the latest event of the log. */
 void trace_thread_sample(struct thread *thread, const struct event *sample);
-/* `blocker` is 0, or the thread of an event loop that other code of the task's call blocks. */
-void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link, pid_t blocker);
-/* The thread's samples cover this instant. Returns the task's call if it has not yielded since the latest, or 0. */
-uint64_t skip_running_task(const struct thread *thread, int64_t cycle);
+/* `running` is other code of the task's call. */
+void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link,
+                       struct running_callback running);
+/* The thread's samples cover this instant. */
+struct running_callback skip_running_task(const struct thread *thread, int64_t cycle);
 void log_run_end(void);

@@ -51,13 +51,8 @@ static struct {
     uint64_t stacks_hash;                /* of the samples outside calls, in any order */
     uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
     int busy_count;
-
-    struct blocker {
-        uint64_t call; /* or RUN_ID */
-        pid_t tid;
-    } blockers[MAX_BUSY_CALLS]; /* see `find_blocker` */
-
-    int blocker_count;
+    struct running_callback callbacks[MAX_BUSY_CALLS];
+    int callback_count;
 } cycle;
 
 static void visit_referents(PyObject *object, visitproc visit, void *argument) {
@@ -178,16 +173,17 @@ static bool is_busy(uint64_t call) {
     return false;
 }
 
-/* Returns the thread whose event loop is blocked by a task or callback of the context's call or run, or 0. */
-static pid_t find_blocker(PyObject *context) {
-    if (!cycle.blocker_count) return 0;
+/* Returns what an event loop is running for the context's call or run. */
+static struct running_callback find_running_callback(PyObject *context) {
+    struct running_callback found = {0};
+    if (!cycle.callback_count) return found;
     log_lock();
     begin_peeking(READ_DIRECTLY);
     uint64_t call = peek_call((uintptr_t)context).identity.id;
     log_unlock();
-    for (int index = 0; index < cycle.blocker_count; index++)
-        if (cycle.blockers[index].call == (call ? call : RUN_ID)) return cycle.blockers[index].tid;
-    return 0;
+    for (int index = 0; index < cycle.callback_count && !found.blocked_thread; index++)
+        if (cycle.callbacks[index].call == (call ? call : RUN_ID)) found = cycle.callbacks[index];
+    return found;
 }
 
 /* Returns NULL if the log is full. */
@@ -228,8 +224,8 @@ static void sample_task(PyObject *task) {
     if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context)) return;
     /* A task that has yet to start has no stack, and matters only to a path on which it waits for the blocked loop. */
     bool is_suspended = attribute(fields.coroutine, names.cr_suspended) == Py_True;
-    pid_t blocker = find_blocker(fields.context);
-    if (!is_suspended && (!blocker || attribute(fields.coroutine, names.cr_running) == Py_True)) return;
+    struct running_callback running = find_running_callback(fields.context);
+    if (!is_suspended && (!running.blocked_thread || attribute(fields.coroutine, names.cr_running) == Py_True)) return;
     int depth = find_awaiting_frames(fields.coroutine);
     bool waits_for_tasks = represents_tasks(awaited_future(task, &fields));
     log_lock();
@@ -240,7 +236,7 @@ static void sample_task(PyObject *task) {
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
     struct event *event = log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, waits_for_tasks);
     if (event && !is_suspended) event->detail |= HAS_BUSY_THREAD;
-    if (event) trace_task_sample((uintptr_t)fields.context, event, link, blocker);
+    if (event) trace_task_sample((uintptr_t)fields.context, event, link, running);
     log_unlock();
 }
 
@@ -302,9 +298,8 @@ static void for_each_task(void (*function)(PyObject *)) {
 }
 
 static void note_running_task(const struct thread *thread) {
-    uint64_t call = skip_running_task(thread, cycle.at);
-    if (call && cycle.blocker_count < MAX_BUSY_CALLS)
-        cycle.blockers[cycle.blocker_count++] = (struct blocker){call, thread->tid};
+    struct running_callback running = skip_running_task(thread, cycle.at);
+    if (running.call && cycle.callback_count < MAX_BUSY_CALLS) cycle.callbacks[cycle.callback_count++] = running;
 }
 
 static void find_busy_calls(bool notes_running_tasks) {
@@ -335,7 +330,7 @@ static void begin_cycle(int64_t now) {
         cycle.stacks_hash = 0;
     }
     cycle.at = now;
-    cycle.tasks = cycle.busy_count = cycle.blocker_count = 0;
+    cycle.tasks = cycle.busy_count = cycle.callback_count = 0;
 }
 
 static void run_cycle(PyThreadState *state) {

@@ -64,9 +64,9 @@ struct thread {
     } lock_wait;
 
     struct wall_sample {
-        int64_t at, cpu_ns;  /* both clocks at the last sample */
-        uint64_t stack_hash; /* of the last sample outside a call */
-        uintptr_t callback;  /* the strand of a path that its event loop was running then, or 0 */
+        int64_t at, cpu_ns;       /* both clocks at the last sample */
+        uint64_t stack_hash;      /* of the last sample outside a call */
+        uint64_t callback_sample; /* its number on a path if the thread's event loop was in a callback, or 0 */
         bool is_logged, has_call;
         int64_t repeated_ns, repeats; /* not yet logged */
     } wall;

@@ -14,8 +14,10 @@ from phlareweb import agent
 SECONDS = 2
 
 
-async def block():
-    time.sleep(SECONDS)
+async def block(seconds=SECONDS, times=1):
+    for _ in range(times):
+        time.sleep(seconds)
+        await asyncio.sleep(0)
 
 
 async def hold_gil():
@@ -26,15 +28,17 @@ async def wait(seconds):
     await asyncio.sleep(seconds)
 
 
-async def wait_beside_chunks_of_work():
-    async def compute():
-        while True:
-            sum(range(10_000))
-            await asyncio.sleep(0)
+async def compute():
+    while True:
+        sum(range(10_000))
+        await asyncio.sleep(0)
 
-    background = asyncio.create_task(compute())
-    await wait(SECONDS)
-    background.cancel()
+
+async def wait_beside(seconds, *coroutines):
+    background = [asyncio.create_task(coroutine) for coroutine in coroutines]
+    await wait(seconds)
+    for task in background:
+        task.cancel()
 
 
 async def upload():
@@ -47,7 +51,10 @@ CASES = {
     "wait_ends_while_gil_is_held": (lambda: (wait(0.1), hold_gil()), "hold_gil"),
     "wait_starts_after_block": (lambda: (block(), wait(0.01)), "block"),
     "wait_outlasts_block": (lambda: (wait(SECONDS + 2), block()), "wait"),
-    "work_yields": (lambda: (wait_beside_chunks_of_work(),), "wait"),
+    "wait_ends_during_first_of_many_blocks": (lambda: (wait(0.1), *(block(0.05) for _ in range(40))), "block"),
+    "wait_ends_before_block_yields": (lambda: (wait(0.1), block(1, times=2)), "block"),
+    "work_yields": (lambda: (wait_beside(SECONDS, compute()),), "wait"),
+    "wait_outlasts_many_blocks": (lambda: (wait_beside(8, block(0.3, times=99), block(0.3, times=99)),), "wait"),
 }
 
 

@@ -48,19 +48,21 @@ def test_compaction_changes_no_path_and_bounds_the_memory(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_a_blocker_has_the_samples_that_directly_precede_a_wake_up(seed: int) -> None:
+def test_a_blocker_has_its_samples_of_the_last_two_iterations_before_a_wake_up(seed: int) -> None:
     rng, tree, number = Random(seed), PathTree(), events.NO_SAMPLE
     of_task, of_blocker = (PathKey(((name, "app.py", 1),)) for name in ("fetch", "compute"))
     expected: Counter[PathKey] = Counter()
     for _ in range(200):
-        are_blocked = [rng.random() < 0.6 for _ in range(rng.randint(1, 9))]  # the samples of one wait
-        for index, is_blocked in enumerate(are_blocked):
-            sample = SimpleNamespace(kind=events.TASK, reference=number)
-            step = PathStep(1, number + 1, number, False, sample, continues_wait=index > 0)
-            tree.add(step, of_task, [1], of_blocker if is_blocked else None)
-            tree.compact()
-            number += 1
-            expected[of_blocker if is_blocked and all(are_blocked[index:-1]) else of_task] += 1
+        woken_after = number
+        for remaining_iterations in range(rng.randint(1, 5), 0, -1):  # of one wait
+            polled_after = number
+            for _ in range(rng.randint(1, 4)):
+                sample, is_blocked = SimpleNamespace(kind=events.TASK, reference=number), rng.random() < 0.6
+                step = PathStep(1, number + 1, number, False, sample, None, number > woken_after, polled_after)
+                tree.add(step, of_task, [1], of_blocker if is_blocked else None)
+                tree.compact()
+                number += 1
+                expected[of_blocker if is_blocked and remaining_iterations <= 2 else of_task] += 1
 
         assert tree.path_to(number).samples == {key: [count] for key, count in expected.items()}
 
