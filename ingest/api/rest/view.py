@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
+from functools import cache
 from typing import Any
 from uuid import UUID
 
@@ -11,7 +13,7 @@ import msgspec
 from django.http import HttpRequest, HttpResponse
 from rest_framework.renderers import JSONRenderer
 from rest_framework.request import Request
-from rest_framework.serializers import BooleanField, Serializer, ValidationError
+from rest_framework.serializers import BooleanField, Field, Serializer, ValidationError
 from rest_framework.views import APIView
 
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
@@ -29,6 +31,12 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryResult
 
 _MAX_JSON_BYTES = 16 * 1024
+
+
+@cache
+def _fields_of(serializer: type[Serializer]) -> Mapping[str, Field]:
+    """Return a serializer's fields by name. DRF copies them for each instance, which is slow beside a small query."""
+    return dict(serializer().fields)
 
 
 class ApiView(APIView):
@@ -94,7 +102,8 @@ class ApiView(APIView):
         With ``reject_others``, an unknown parameter is an error. Use that option in views where ignoring a misspelt
         parameter could cause lasting damage.
         """
-        query = serializer(data=values_of(self.request.query_params, serializer().fields))
+        fields = _fields_of(serializer)  # type: ignore[arg-type]  # mypy takes an untyped class for unhashable
+        query = serializer(data=values_of(self.request.query_params, fields))
         if not query.is_valid() or (reject_others and self.request.unread):
             raise ValidationError(
                 {**query.errors, **{name[:40]: "is no parameter." for name in self.request.unread[:3]}}
