@@ -32,7 +32,7 @@ BUGS = {
     "an empty disk counts for the quorum": ("ring.core.roster.Roster.after_loss", lambda roster, *_: roster),
     "earlier replication is ignored": ("ring.core.replication.Replication.is_weaker_than", lambda *_: False),
     "two processes share a name": ("ring.lease.NameLease._swap", lambda *_: None),
-    "a restored disk is taken for intact": ("ring.replica.Replica.committed", lambda _: None),
+    "a restored disk is taken for intact": ("ring.replica.Replica.on_commit", lambda _: None),
     "a query trusts its cached ring": ("ring.client.RingClient.catch_up", lambda _: None),
     "the roster is lost with Redis": ("ring.core.roster.Roster.merged", lambda roster, *_, **__: roster),
     "forgetting starts no repair": (
