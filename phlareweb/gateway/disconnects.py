@@ -21,7 +21,6 @@ class OpenRequest:
 
     protocol: Any  #: Granian's object for the request
     on_disconnect: Callable[[], None]  #: may run on any thread, and must not block
-    disconnect: Any = None  #: Granian's future, once the request is watched
 
 
 class DisconnectWatch:
@@ -29,30 +28,32 @@ class DisconnectWatch:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._requests: set[OpenRequest] = set()
+        #: Each request with Granian's future, or None until it is watched. The future's callback refers to the request,
+        #: and the garbage collector cannot see that reference. So the request must not refer to the future.
+        self._disconnects: dict[OpenRequest, Any] = {}
 
     def add(self, request: OpenRequest) -> None:
         with self._lock:
-            self._requests.add(request)
+            self._disconnects[request] = None
 
     def remove(self, request: OpenRequest) -> None:
         """Unregister a request that has ended."""
         with self._lock:
-            self._requests.remove(request)
-        if request.disconnect is not None:
-            request.disconnect.cancel()  # Granian would never complete it
+            disconnect = self._disconnects.pop(request)
+        if disconnect is not None:
+            disconnect.cancel()  # Granian would never complete it
 
     def watch_open_requests(self) -> None:
         """Begin to watch the requests that are not watched yet. One whose client has left is reported at once."""
         with self._lock:
-            unwatched = [request for request in self._requests if request.disconnect is None]
-            for request in unwatched:
-                request.disconnect = request.protocol.client_disconnect()
-        for request in unwatched:
-            request.disconnect.add_done_callback(partial(self._report, request), context=REQUEST_CONTEXT)
+            unwatched = [request for request, disconnect in self._disconnects.items() if disconnect is None]
+            disconnects = {request: request.protocol.client_disconnect() for request in unwatched}
+            self._disconnects.update(disconnects)
+        for request, disconnect in disconnects.items():
+            disconnect.add_done_callback(partial(self._report, request), context=REQUEST_CONTEXT)
 
     def _report(self, request: OpenRequest, _disconnect: object) -> None:
         with self._lock:
-            is_open = request in self._requests
+            is_open = request in self._disconnects
         if is_open:
             request.on_disconnect()

@@ -11,6 +11,7 @@ import operator
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import reduce
@@ -39,6 +40,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 MAX_BYTES_PER_REPETITION = 10
 #: Only a leak takes this many. Pools fill within a few, and cancelled timers are released within half a minute.
 MAX_WINDOWS = 40
+#: The web process checks its open requests twice per second.
+WATCHED_AFTER_SECONDS = 0.6
 #: The files that allocate the entries of caches that the probe cannot empty, each with the cache's limit.
 CACHES = {
     "django/db/backends/sqlite3/base.py": "sqlite3 retains weak references to 200 cursors per connection",
@@ -157,6 +160,15 @@ def view(scene: Scene) -> None:
     scene.get(next(_pages), service=scene.service)
 
 
+def read_slowly(scene: Scene) -> None:
+    """Send a query that stays open long enough for the server to watch its connection."""
+    with ThreadPoolExecutor(1) as pool:
+        with scene.cluster.halted("ingester-0"):
+            reading = pool.submit(scene.get, "/api/v1/labels")
+            assert not wait([reading], timeout=WATCHED_AFTER_SECONDS).done
+        reading.result()
+
+
 def reconnect(scene: Scene) -> None:
     """Close all connections to Redis, and wait until the workers have subscribed to their control channel again."""
     subscribers = len(scene.client.client_list("pubsub"))
@@ -208,7 +220,15 @@ def find_leaks(scene: Scene, operation: Callable[[Scene], None], repetitions: in
 
 @pytest.mark.parametrize(
     ("operation", "repetitions"),
-    [(write, 100), (write_from_new_pod_and_release, 100), (reject, 100), (read, 50), (view, 20), (reconnect, 3)],
+    [
+        (write, 100),
+        (write_from_new_pod_and_release, 100),
+        (reject, 100),
+        (read, 50),
+        (read_slowly, 2),
+        (view, 20),
+        (reconnect, 3),
+    ],
 )
 def test_an_operation_retains_nothing(scene: Scene, operation: Callable[[Scene], None], repetitions: int) -> None:
     assert find_leaks(scene, operation, repetitions) == {}
