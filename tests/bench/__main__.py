@@ -50,6 +50,7 @@ MODULES = (
     "services",
     "first_page",
     "accuracy",
+    "waits",
 )
 ROOT = Path(__file__).resolve().parents[2]
 _GOAL = re.compile(r"(<=|>=|<|>)? *([0-9.]+)")

@@ -2,47 +2,28 @@
 
 from __future__ import annotations
 
-import json
 import sys
-from collections import Counter
 
 import pytest
 
 from tests.integration.agent.programs import blocked_loop, script_waits
-from tests.integration.agent.receiver import ProfileReceiver, receiving
+from tests.integration.agent.receiver import ProfileReceiver
+from tests.integration.agent.waits import measure_generated, measure_stack
 from tests.support.agent.interpreters import interpreter
+from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import wait_for
-from tests.support.waits.shares import largest_error, seconds_by_line
+from tests.support.waits.shares import largest_error
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 #: Of a line's share. The usual error is 0.02, but a busy machine takes fewer samples. A wrong rule errs by 0.3 or more.
 TOLERANCE = 0.2
+needs_postgresql = pytest.mark.skipif(postgresql.skip_reason() is not None, reason=postgresql.skip_reason() or "")
 
 
 def executable(python: str) -> str:
     """Without a version, return the Python that has the tests' packages."""
     return interpreter(python) if python else sys.executable
-
-
-def measure(receiver: ProfileReceiver, command: list[str], **labels: str) -> tuple[Counter[str], dict[str, float]]:
-    """Return the seconds by line according to the profiler, and according to the reference."""
-    expected = json.loads(receiver.profile(command).stdout)
-
-    def measured() -> Counter[str]:
-        return seconds_by_line(receiver.select("wall", **labels) + receiver.select("backlog_wall", **labels))
-
-    wait_for(
-        lambda: receiver.total("duration", __name__="calls", **labels) / 1e9 > 0.95 * sum(expected.values()),
-        30,
-        "all calls arrive",
-    )
-    return measured(), expected
-
-
-def measure_generated(python: str, loop: str, seed: int, variant: str) -> tuple[Counter[str], dict[str, float]]:
-    with receiving() as receiver:
-        return measure(receiver, [executable(python), "generated_waits.py", loop, str(seed), variant], task="generated")
 
 
 @pytest.mark.parametrize(
@@ -57,15 +38,15 @@ def measure_generated(python: str, loop: str, seed: int, variant: str) -> tuple[
     ],
 )
 def test_each_line_of_a_generated_program_has_its_share(python: str, loop: str, seed: int) -> None:
-    measured, expected = measure_generated(python, loop, seed, "added")
+    lines = measure_generated(executable(python), loop, seed, "added")
 
-    assert largest_error(measured, expected) < TOLERANCE, (measured, expected)
+    assert lines.error < TOLERANCE, lines
 
 
 @pytest.mark.parametrize("seed", [1, 2])
 def test_middleware_keep_alives_and_forgotten_work_change_no_line(seed: int) -> None:
-    _, without_additions = measure_generated("", "asyncio", seed, "plain")
-    measured, _ = measure_generated("", "asyncio", seed, "added")
+    _, without_additions = measure_generated(sys.executable, "asyncio", seed, "plain")
+    measured, _ = measure_generated(sys.executable, "asyncio", seed, "added")
 
     assert largest_error(measured, without_additions) < TOLERANCE, (measured, without_additions)
 
@@ -79,12 +60,15 @@ def test_middleware_keep_alives_and_forgotten_work_change_no_line(seed: int) -> 
         ("anyio_pipeline", "asyncio"),
         ("django_asgi", "asyncio"),
         ("aiohttp_server", "uvloop"),
+        pytest.param("asyncpg_pool", "uvloop", marks=needs_postgresql),
+        ("litestar_events", "asyncio"),
+        ("openai_stream", "uvloop"),
     ],
 )
-def test_each_line_of_a_real_stack_has_its_share(receiver: ProfileReceiver, stack: str, loop: str) -> None:
-    measured, expected = measure(receiver, [sys.executable, "served_waits.py", loop, stack], method="GET")
+def test_each_line_of_a_real_stack_has_its_share(stack: str, loop: str) -> None:
+    lines = measure_stack(stack, loop)
 
-    assert largest_error(measured, expected) < TOLERANCE, (measured, expected)
+    assert lines.error < TOLERANCE, lines
 
 
 @pytest.mark.parametrize(

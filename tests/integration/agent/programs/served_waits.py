@@ -1,11 +1,12 @@
 """Serves overlapping requests with a real framework, and prints the reference's seconds by line.
 
-Usage: ``served_waits.py asyncio|uvloop STACK``, with the name of a function such as ``django_asgi``.
+Usage: ``served_waits.py asyncio|uvloop STACK [DATABASE_URL]``, with the name of a function such as ``django_asgi``.
 """
 
 import asyncio
 import importlib
 import json
+import re
 import socket
 import sys
 import time
@@ -26,7 +27,9 @@ client = httpx2.AsyncClient(trust_env=False)
 
 
 async def answer_slowly(reader, writer):
-    await reader.readuntil(b"\r\n\r\n")
+    headers = await reader.readuntil(b"\r\n\r\n")
+    if length := re.search(rb"content-length: (\d+)", headers, re.IGNORECASE):
+        await reader.readexactly(int(length[1]))  # closing a socket with unread data would reset the connection
     writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: text/event-stream\r\n\r\n")
     for _ in range(2):
         await asyncio.sleep(0.3)
@@ -176,6 +179,64 @@ async def aiohttp_server():
         await web.SockSite(runner, listener).start()
         yield
     await runner.cleanup()
+
+
+@asynccontextmanager
+async def asyncpg_pool():
+    import asyncpg
+    from starlette.applications import Starlette
+    from starlette.responses import Response
+    from starlette.routing import Route
+
+    async def step_query_prices():
+        await pool.execute("SELECT pg_sleep(0.5)")
+
+    async def step_query_stock():
+        await pool.execute("SELECT pg_sleep(0.25)")
+
+    async def step_view(_request):
+        await asyncio.gather(step_query_prices(), step_query_stock())
+        await step_handle()
+        return Response("done")
+
+    application = Starlette(routes=[Route("/", step_view)])
+    async with asyncpg.create_pool(sys.argv[3]) as pool, with_middleware(application):
+        yield
+
+
+def litestar_events():
+    from litestar import Litestar, get
+    from litestar.response import ServerSentEvent
+
+    @get("/")
+    async def view() -> ServerSentEvent:
+        await step_handle()
+        return ServerSentEvent(step_tokens())
+
+    return serving(Litestar([view]))
+
+
+@asynccontextmanager
+async def openai_stream():
+    from openai import AsyncOpenAI
+    from starlette.applications import Starlette
+    from starlette.responses import StreamingResponse
+    from starlette.routing import Route
+
+    model_client = AsyncOpenAI(base_url=UPSTREAM_URL, api_key="test", http_client=client)
+
+    async def step_complete():
+        async for _ in await model_client.chat.completions.create(model="test", messages=[], stream=True):
+            yield "token"
+        await anyio.to_thread.run_sync(step_save)
+
+    async def view(_request):
+        return StreamingResponse(step_complete())
+
+    async for _ in step_complete():  # the first call imports modules
+        pass
+    async with with_middleware(Starlette(routes=[Route("/", view)])):
+        yield
 
 
 async def request(delay):
