@@ -50,7 +50,7 @@ shell: $(VENV)/runtime.stamp  ## Open a Python shell with querier, ring and sett
 	@exec $(BIN)/python manage.py shell $(ARGS)
 
 fix: $(VENV)/dev.stamp  ## Format the code and fix what the linter can
-	$(BIN)/ruff check --fix .
+	$(BIN)/ruff check --fix-only .
 	$(BIN)/ruff format .
 	$(BIN)/clang-format -i $(C_SOURCES)
 	$(PRETTIER) --write $(SCRIPTS_AND_STYLES)
