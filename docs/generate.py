@@ -37,7 +37,7 @@ def settings_page() -> Iterator[str]:
     for section, descriptions in tomllib.loads(DESCRIPTIONS.read_text(encoding="utf-8")).items():
         rows = []
         for name, text in descriptions.items():
-            names = ", ".join(f"`{one}`" for one in (name, f"{name}_FILE") if one in declared)
+            names = ", ".join(f"`{variant}`" for variant in (name, f"{name}_FILE") if variant in declared)
             rows.append((names, _escaped(declared[name].default.replace(",", ", ")), declared[name].unit, text))
         yield f"## {section}"
         yield _table(("variable", "default", "unit", "meaning"), rows)
