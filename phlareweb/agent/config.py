@@ -10,7 +10,7 @@ from phlareweb.agent.delivery.validation import is_server_url, parse_labels
 from phlareweb.config.variables import Problem, ProblemId, Variables
 
 #: As in pyproject.toml. The profiler may run in an environment that lacks its metadata.
-VERSION = "0.15.0"
+VERSION = "0.16.0"
 DEFAULT_SAMPLE_RATE_HZ = 100
 #: Above this rate the overhead outweighs the gain in resolution.
 MAX_SAMPLE_RATE_HZ = 1000
