@@ -10,6 +10,7 @@ from ingest.access.types import Principal, Scope
 from ingest.profiles.reasons import Reason, Rejection
 
 _TO_DO = {Scope.PUSH: "push to", Scope.QUERY: "query", Scope.ADMIN: "administer"}
+_SUSPENDED = " The token's owner has lost that right. An admin can take the token over under Settings, Tokens."
 
 
 def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, ...] | Rejection:
@@ -23,7 +24,7 @@ def resolve_tenants(principal: Principal, named: tuple[str, ...]) -> tuple[str, 
         return named
     if principal.chosen_tenant:
         return (principal.chosen_tenant,)
-    own = [tenant for tenant, scopes in principal.grants.items() if scopes]
+    own = [tenant for tenant, scopes in principal.grants.items() if scopes or principal.suspended]
     if len(own) == 1:
         return (own[0],)
     if not own and not principal.is_operator:
@@ -42,5 +43,6 @@ def rejection_for(
     for tenant in tenants:
         if not principal.may(tenant, scope):
             target = f"tenant {tenant}" if is_multitenant else "this server"
-            return Rejection(Reason.FORBIDDEN, f"{principal.name} may not {_TO_DO[scope]} {target}.")
+            cause = _SUSPENDED if scope in principal.suspended and tenant in principal.grants else ""
+            return Rejection(Reason.FORBIDDEN, f"{principal.name} may not {_TO_DO[scope]} {target}.{cause}")
     return None

@@ -43,8 +43,10 @@ class KnownToken:
     id: int
     prefix: str
     tenant: str
-    scopes: frozenset[Scope]
+    scopes: frozenset[Scope]  #: without the suspended ones
     expires_at_ms: int | None = None  #: Unix time; None = never
+    owner_id: int | None = None
+    suspended: frozenset[Scope] = frozenset()
 
     def is_expired(self, now_ms: int) -> bool:
         return self.expires_at_ms is not None and now_ms >= self.expires_at_ms

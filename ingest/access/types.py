@@ -75,6 +75,8 @@ class Principal:
     is_operator: bool = False  #: has every scope in every tenant
     is_staff: bool = False  #: may view the installation and operate the ring
     chosen_tenant: str = ""  #: the tenant selected in the browser session
+    user_id: int | None = None  #: the user's account, or the account that owns the token
+    suspended: frozenset[Scope] = frozenset()  #: the scopes of a token that its owner has lost
 
     def may(self, tenant: str, scope: Scope) -> bool:
         """Return whether the principal has `scope` in `tenant`."""

@@ -112,6 +112,7 @@ _ACCESS = [
     path("api/v1/whoami/tenant", access.ChooseTenantView.as_view(), name="choose-tenant"),
     path("api/v1/tokens", access.TokensView.as_view(), name="tokens"),
     path("api/v1/tokens/<str:prefix>", access.TokenView.as_view(), name="token"),
+    path("api/v1/tokens/<str:prefix>/take-over", access.TokenOwnerView.as_view(), name="token_owner"),
     path("api/v1/deletions", deletions.DeletionsView.as_view(), name="deletions"),
     path("api/v1/audit", access.AccessLogView.as_view(), name="audit"),
 ]

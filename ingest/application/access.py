@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
@@ -16,7 +16,7 @@ from ingest.access.types import AccessAction, Scope
 from ingest.adapters import login_backend, sso_backend
 from ingest.adapters.catalogue.revocations import write_revocations_on_commit
 from ingest.adapters.redis.redis_copy import RedisCopy
-from ingest.adapters.tenants import membership_records, token_records
+from ingest.adapters.tenants import membership_records, token_owners, token_records
 from ingest.adapters.tenants.tenant_names import known_tenants
 from ingest.adapters.tenants.token_table import Tokens, TokenTable
 from ingest.clock import unix_ms
@@ -54,6 +54,12 @@ def _renew_copy() -> None:
     transaction.on_commit(lambda: _new_token_table().refresh())
 
 
+def publish_revocations() -> None:
+    """After the current transaction, which may have reduced a user's or token's rights, update their copies."""
+    _renew_copy()
+    write_revocations_on_commit()
+
+
 def access_problems() -> list[str]:
     """Return the reasons why this process cannot authenticate requests yet.
 
@@ -86,15 +92,19 @@ def create_token(token: ApiToken, actor: Actor) -> str:
 def change_token(token: ApiToken, actor: Actor) -> None:
     """Save changes to a token's name, scopes and expiry. Raises django.db.DatabaseError."""
     token_records.save_changed_token(token, actor)
+    publish_revocations()
+
+
+def take_over_token(token: ApiToken, actor: Actor) -> None:
+    """Make the actor the owner of a token, so that their rights limit it. Raises django.db.DatabaseError."""
+    token_records.take_over_token(token, actor)
     _renew_copy()
-    write_revocations_on_commit()
 
 
 def revoke_token(token: ApiToken, actor: Actor) -> bool:
     """Revoke a token permanently. Return False if it was already revoked. Raises django.db.DatabaseError."""
     was_live = token_records.revoke_token(token, actor)
-    _renew_copy()
-    write_revocations_on_commit()
+    publish_revocations()
     return was_live
 
 
@@ -122,12 +132,24 @@ def find_token_by_prefix(prefix: str) -> ApiToken | None:
 
 
 def token_document(token: ApiToken) -> dict[str, Any]:
-    """Serialize the non-secret fields of a token."""
+    """Serialize the non-secret fields of a token. Raises django.db.DatabaseError."""
+    return token_documents([token])[0]
+
+
+def token_documents(tokens: Iterable[ApiToken]) -> list[dict[str, Any]]:
+    """Like :func:`token_document`, with the same number of queries for any number of tokens."""
+    lost, owners = token_owners.lost_scopes(), token_owners.owner_names()
+    return [_document(token, token_owners.suspended_of(lost, token), owners) for token in tokens]
+
+
+def _document(token: ApiToken, suspended: Collection[Scope], owners: Mapping[int, str]) -> dict[str, Any]:
     return {
         "prefix": token.prefix,
         "name": token.name,
         "tenant": token.tenant,
         "scopes": sorted(token_records.scopes_of(token)),
+        "suspended_scopes": sorted(suspended),
+        "owner": None if token.owner_id is None else owners.get(token.owner_id, ""),
         "created_at": _format_time(token.created_at),
         "created_by": token.created_by,
         "expires_at": _format_time(token.expires_at),

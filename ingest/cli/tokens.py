@@ -79,7 +79,7 @@ def revoke(context: Context, prefix: str) -> None:
         click.echo(f"{prefix} is revoked; every process rejects it within seconds.")
 
 
-_COLUMNS = ("prefix", "name", "scopes", "created_at", "expires_at", "revoked_at", "last_used_at")
+_COLUMNS = ("prefix", "name", "scopes", "suspended_scopes", "created_at", "expires_at", "revoked_at", "last_used_at")
 
 
 def _text(value: Any) -> str:

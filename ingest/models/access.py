@@ -43,6 +43,14 @@ class ApiToken(models.Model):
     digest = models.CharField(max_length=64, unique=True, editable=False, help_text="SHA-256 hash of the token.")
     created_at = models.DateTimeField("created at", auto_now_add=True)
     created_by = models.CharField("created by", max_length=150, editable=False)
+    owner_id = models.BigIntegerField(
+        null=True,
+        editable=False,
+        help_text=(
+            "The user whose rights limit the token. Empty for a token of the operator. Not a foreign key, because the "
+            "id of a deleted user must remain, so that the token does not become the operator's."
+        ),
+    )
     revoked_at = models.DateTimeField(null=True, editable=False)
     last_used_at = models.DateTimeField(
         "last used", null=True, editable=False, help_text="When the token was last used, accurate to the hour."

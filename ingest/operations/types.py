@@ -77,6 +77,7 @@ class Actor:
 
     name: str
     source: str  #: the client's address, or ``manage.py``
+    user_id: int | None = None  #: the account that the actor uses, directly or through one of its tokens
 
 
 @dataclass(frozen=True, slots=True)

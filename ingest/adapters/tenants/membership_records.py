@@ -27,6 +27,7 @@ def principal_of_user(user: Any, chosen_tenant: str = "") -> Principal:
         is_operator=user.is_superuser,
         is_staff=user.is_staff or user.is_superuser,
         chosen_tenant=chosen_tenant,
+        user_id=user.pk,
     )
 
 

@@ -18,27 +18,27 @@ from ingest.access.tokens import KnownToken, NewToken
 from ingest.access.types import AccessAction, Scope
 from ingest.adapters.db.database import renew
 from ingest.adapters.db.orm_audit import record_access
+from ingest.adapters.tenants.token_owners import COLUMN_OF, lost_scopes, suspended_of
 from ingest.models import MAX_TOKENS, ApiToken
 from ingest.operations.types import Actor
 
 #: Resolution of a token's last-used time.
 USE_PRECISION = timedelta(hours=1)
 
-_COLUMN_OF: Mapping[Scope, str] = {Scope.PUSH: "can_push", Scope.QUERY: "can_query", Scope.ADMIN: "can_admin"}
-
 
 @dataclass(frozen=True, slots=True)
 class TokenRevision:
-    """The version of the token table. Any change to the table changes at least one field."""
+    """The version of the token table. Any change to the table, or to what owners allow, changes at least one field."""
 
     tokens: int
     last: int  #: largest id
     changes: int
     now_ms: int = field(default=0, compare=False)  #: by the database's clock
+    lost: Mapping[int, frozenset[Scope]] = field(default_factory=dict, hash=False)  #: see :func:`lost_scopes`
 
 
 def token_revision() -> TokenRevision:
-    """Return the current revision, using one query. Raises django.db.DatabaseError."""
+    """Return the current revision, using two queries. Raises django.db.DatabaseError."""
     renew()
     found = ApiToken.objects.aggregate(
         tokens=Count("id"),
@@ -46,15 +46,22 @@ def token_revision() -> TokenRevision:
         changes=Coalesce(Sum("changes"), 0),
         now=Coalesce(Max(Now()), Now()),
     )
-    return TokenRevision(found["tokens"], found["last"], found["changes"], round(found["now"].timestamp() * 1000))
+    now_ms = round(found["now"].timestamp() * 1000)
+    return TokenRevision(found["tokens"], found["last"], found["changes"], now_ms, lost_scopes())
 
 
 def load_tokens() -> dict[str, KnownToken]:
     """Return the tokens that are not revoked, by digest. Raises django.db.DatabaseError."""
-    return {
-        token.digest: KnownToken(token.id, token.prefix, token.tenant, scopes_of(token), _ms(token.expires_at))
-        for token in ApiToken.objects.filter(revoked_at=None)
-    }
+    tokens = list(ApiToken.objects.filter(revoked_at=None))
+    lost = lost_scopes()  # second, so that it covers every token
+    known = {}
+    for token in tokens:
+        suspended = suspended_of(lost, token)
+        scopes, expires_at_ms = scopes_of(token) - suspended, _ms(token.expires_at)
+        known[token.digest] = KnownToken(
+            token.id, token.prefix, token.tenant, scopes, expires_at_ms, token.owner_id, suspended
+        )
+    return known
 
 
 def tokens_created_by(names: Collection[str]) -> list[ApiToken]:
@@ -66,8 +73,12 @@ def tokens_created_by(names: Collection[str]) -> list[ApiToken]:
     while created := list(ApiToken.objects.filter(created_by__in=names).exclude(id__in=found)):
         found |= {token.id: token for token in created}
         names = [f"token {token.prefix}" for token in created]
-    working = ApiToken.objects.filter(Q(expires_at=None) | Q(expires_at__gt=Now()), id__in=found, revoked_at=None)
-    return list(working)
+    return working_tokens(found)
+
+
+def working_tokens(ids: Collection[int]) -> list[ApiToken]:
+    """Return those of these tokens that are neither revoked nor expired. Raises django.db.DatabaseError."""
+    return list(ApiToken.objects.filter(Q(expires_at=None) | Q(expires_at__gt=Now()), id__in=ids, revoked_at=None))
 
 
 def note_use(ids: Collection[int]) -> None:
@@ -77,18 +88,19 @@ def note_use(ids: Collection[int]) -> None:
 
 
 def scopes_of(token: ApiToken) -> frozenset[Scope]:
-    return frozenset(scope for scope, column in _COLUMN_OF.items() if getattr(token, column))
+    return frozenset(scope for scope, column in COLUMN_OF.items() if getattr(token, column))
 
 
 def set_scopes(token: ApiToken, scopes: Collection[Scope]) -> None:
     """Set a token's scopes without saving it."""
-    for scope, column in _COLUMN_OF.items():
+    for scope, column in COLUMN_OF.items():
         setattr(token, column, scope in scopes)
 
 
 def save_new_token(token: ApiToken, new: NewToken, actor: Actor) -> None:
     """Save a newly generated token. Raises django.db.DatabaseError."""
     token.prefix, token.digest, token.created_by = new.prefix, new.digest, actor.name[:150]
+    token.owner_id = actor.user_id
     with transaction.atomic():
         token.save(force_insert=True)
         record_access(actor, AccessAction.CREATE_TOKEN, token.tenant, _description(token))
@@ -99,9 +111,17 @@ def save_changed_token(token: ApiToken, actor: Actor) -> None:
     """Save changes to a token's name, scopes and expiry. Raises django.db.DatabaseError."""
     with transaction.atomic():
         token.changes = F("changes") + 1
-        token.save(update_fields=["name", *_COLUMN_OF.values(), "expires_at", "changes"])
+        token.save(update_fields=["name", *COLUMN_OF.values(), "expires_at", "changes"])
         token.refresh_from_db()
         record_access(actor, AccessAction.CHANGE_TOKEN, token.tenant, _description(token))
+
+
+def take_over_token(token: ApiToken, actor: Actor) -> None:
+    """Make the actor the owner of a token. Raises django.db.DatabaseError."""
+    with transaction.atomic():
+        ApiToken.objects.filter(id=token.id).update(owner_id=actor.user_id, changes=F("changes") + 1)
+        record_access(actor, AccessAction.CHANGE_TOKEN, token.tenant, f"took over {_description(token)}")
+    token.refresh_from_db()
 
 
 def revoke_token(token: ApiToken, actor: Actor) -> bool:

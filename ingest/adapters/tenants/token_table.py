@@ -36,7 +36,7 @@ class TokenStore(Protocol):
     """Implemented by :mod:`ingest.adapters.tenants.token_records`. All methods raise DatabaseError."""
 
     def token_revision(self) -> TokenRevision:
-        """Return the current revision, using one cheap query."""
+        """Return the current revision, which is cheaper than loading the tokens."""
 
     def load_tokens(self) -> Tokens:
         """Return the unrevoked tokens by digest."""

@@ -160,7 +160,9 @@ def _by_token(text: str) -> Principal | Rejection:
     tokens = get_token_table()
     found = tokens.find(text)
     if found is not None:
-        return Principal(f"token {found.prefix}", {found.tenant: found.scopes})
+        return Principal(
+            f"token {found.prefix}", {found.tenant: found.scopes}, user_id=found.owner_id, suspended=found.suspended
+        )
     return _unauthenticated(_NO_TOKEN) if tokens.is_known else _unreadable()
 
 

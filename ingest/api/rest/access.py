@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from django.conf import settings
@@ -28,10 +29,12 @@ from ingest.application.access import (
     list_tokens,
     new_tenant,
     revoke_token,
+    take_over_token,
     token_document,
+    token_documents,
     unsaved_token,
 )
-from ingest.models import AuditEntry
+from ingest.models import ApiToken, AuditEntry
 from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.token_text import token_name
@@ -94,9 +97,12 @@ class TenantAdminView(ApiView):
         """
         super().initial(request, *args, **kwargs)
         if settings.ACCESS_ENABLED:
-            self.actor = actor_of(request._request, _principal(request._request).name)
-            return
-        self.actor = raise_if_rejected(administrator_of(request._request))
+            principal = _principal(request._request)
+            actor = actor_of(request._request, principal.name)
+        else:
+            actor = raise_if_rejected(administrator_of(request._request))
+            principal = _principal(request._request)
+        self.actor = replace(actor, user_id=principal.user_id)
 
 
 class TokensView(TenantAdminView):
@@ -105,7 +111,7 @@ class TokensView(TenantAdminView):
     @extend_schema(operation_id="tokens", responses={200: shapes.TokensResponse, **_ERRORS})
     def get(self, request: Request) -> HttpResponse:
         """List the tenant's tokens, including expired and revoked ones."""
-        tokens = [token_document(token) for token in list_tokens(self.tenant())]
+        tokens = token_documents(list_tokens(self.tenant()))
         return json_response({"tokens": tokens, **_novelty(self.tenant())})
 
     @extend_schema(
@@ -137,11 +143,21 @@ class TokenView(TenantAdminView):
     @extend_schema(operation_id="revokeToken", responses={200: shapes.TokenResponse, **_ERRORS, 404: ErrorResponse})
     def delete(self, request: Request, prefix: str) -> HttpResponse:
         """Permanently revoke a token of the tenant. This is idempotent."""
-        tenant, prefix = self.tenant(), token_name(prefix)
-        token = find_token_by_prefix(prefix)
-        if token is None or token.tenant != tenant:
-            raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"There is no token {prefix}."))
+        token = _token_of(self.tenant(), prefix)
         revoke_token(token, self.actor)
+        return json_response(token_document(token))
+
+
+class TokenOwnerView(TenantAdminView):
+    """The owner of one API token."""
+
+    @extend_schema(
+        operation_id="takeOverToken", request=None, responses={200: shapes.TokenResponse, **_ERRORS, 404: ErrorResponse}
+    )
+    def post(self, request: Request, prefix: str) -> HttpResponse:
+        """Become the owner of a token of the tenant. Its suspended scopes work again, for anyone who has it."""
+        token = _token_of(self.tenant(), prefix)
+        take_over_token(token, self.actor)
         return json_response(token_document(token))
 
 
@@ -161,6 +177,14 @@ class AccessLogView(AdministrationView):
         limit = self.read_query(LinesQuery)["limit"]
         lines = [{**line, "at": line["at"].isoformat()} for line in AuditEntry.objects.values(*_AUDIT_FIELDS)[:limit]]
         return json_response({"entries": lines})
+
+
+def _token_of(tenant: str, typed_prefix: str) -> ApiToken:
+    prefix = token_name(typed_prefix)
+    token = find_token_by_prefix(prefix)
+    if token is None or token.tenant != tenant:
+        raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"There is no token {prefix}."))
+    return token
 
 
 def _novelty(tenant: str) -> dict[str, object]:

@@ -101,6 +101,14 @@ class TokenResponse(serializers.Serializer):
     name = serializers.CharField()
     tenant = serializers.CharField()
     scopes = serializers.ListField(child=serializers.CharField())
+    suspended_scopes = serializers.ListField(
+        child=serializers.CharField(), help_text="The scopes that do not work, because the owner has lost them."
+    )
+    owner = serializers.CharField(
+        allow_null=True,
+        allow_blank=True,
+        help_text="The user whose rights limit the token. Empty if they were deleted; null for the operator.",
+    )
     created_at = serializers.DateTimeField()
     created_by = serializers.CharField()
     expires_at = serializers.DateTimeField(allow_null=True)

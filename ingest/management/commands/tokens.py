@@ -17,7 +17,9 @@ from ingest.application.access import (
     find_token_by_prefix,
     list_tokens,
     revoke_token,
+    take_over_token,
     token_document,
+    token_documents,
     tokens_created_by,
     unsaved_token,
 )
@@ -39,6 +41,7 @@ examples:
   phlareweb tokens create team-a --name grafana --scope query --expires-in 90d
   phlareweb tokens list team-a --json
   phlareweb tokens revoke phl_mfzwizlt
+  phlareweb tokens take-over phl_mfzwizlt
 """
 
 
@@ -64,8 +67,10 @@ class Command(CommandWithExamples):
         listing.add_argument("tenant", nargs="?", help="list only the tokens of this tenant")
         listing.add_argument("--created-by", metavar="USER", help="list only the working tokens that this user created")
         revoke = actions.add_parser("revoke", help="permanently revoke a token")
-        revoke.add_argument("prefix", help="first characters of the token, as shown by `tokens list`")
-        for action in (create, listing, revoke):
+        take_over = actions.add_parser("take-over", help="make a token independent of the user who owns it")
+        for action in (revoke, take_over):
+            action.add_argument("prefix", help="first characters of the token, as shown by `tokens list`")
+        for action in (create, listing, revoke, take_over):
             action.add_argument("--json", action="store_true", help="print JSON")
 
     def handle(self, *_args: Any, **options: Any) -> None:
@@ -78,6 +83,8 @@ class Command(CommandWithExamples):
                     self._list(options["tenant"], options["created_by"], options["json"])
                 case "revoke":
                     self._revoke(options["prefix"], options["json"])
+                case "take-over":
+                    self._take_over(options["prefix"], options["json"])
         except DatabaseError as error:
             raise CommandError(f"The database is unavailable: {error}") from error
 
@@ -94,30 +101,36 @@ class Command(CommandWithExamples):
             self._print({**token_document(token), "token": text})
         else:
             self.stdout.write(text)
-            self.stderr.write(f"{_line(token)}\nSave it now: it is not shown again.")
+            self.stderr.write(f"{_line(token_document(token))}\nSave it now: it is not shown again.")
 
     def _list(self, tenant: str | None, creator: str | None, as_json: bool) -> None:
         if creator is None:
             tokens = list_tokens(tenant)
         else:
             tokens = [token for token in tokens_created_by([creator]) if tenant in (None, token.tenant)]
+        documents = token_documents(tokens)
         if as_json:
-            self._print([token_document(token) for token in tokens])
+            self._print(documents)
             return
-        for token in tokens:
-            self.stdout.write(_line(token))
+        for document in documents:
+            self.stdout.write(_line(document))
         self.stdout.write(f"{len(tokens)} tokens")
 
     def _revoke(self, prefix: str, as_json: bool) -> None:
-        prefix = token_name(prefix)
-        token = find_token_by_prefix(prefix)
-        if token is None:
-            raise CommandError(f"There is no token {prefix}.")
+        token = _find(prefix)
         was_live = revoke_token(token, _actor())
         if as_json:
             self._print(token_document(token))
         else:
-            self.stdout.write(f"{prefix} is revoked" if was_live else f"{prefix} is already revoked")
+            self.stdout.write(f"{token.prefix} is revoked" if was_live else f"{token.prefix} is already revoked")
+
+    def _take_over(self, prefix: str, as_json: bool) -> None:
+        token = _find(prefix)
+        take_over_token(token, _actor())
+        if as_json:
+            self._print(token_document(token))
+        else:
+            self.stdout.write(f"{token.prefix} no longer depends on a user's rights")
 
     def _print(self, document: Any) -> None:
         self.stdout.write(json_text(document))
@@ -134,9 +147,17 @@ def _end(text: str) -> datetime:
         raise CommandError(str(error)) from error
 
 
-def _line(token: ApiToken) -> str:
-    shown = token_document(token)
+def _find(typed_prefix: str) -> ApiToken:
+    prefix = token_name(typed_prefix)
+    token = find_token_by_prefix(prefix)
+    if token is None:
+        raise CommandError(f"There is no token {prefix}.")
+    return token
+
+
+def _line(shown: dict[str, Any]) -> str:
     parts = [shown["prefix"], shown["tenant"], ",".join(shown["scopes"]), repr(shown["name"])]
+    parts += [f"suspended: {','.join(shown['suspended_scopes'])}"] if shown["suspended_scopes"] else []
     parts += [f"until {shown['expires_at']}"] if shown["expires_at"] else []
     parts += [f"revoked {shown['revoked_at']}"] if shown["revoked_at"] else []
     parts.append(f"last used {shown['last_used_at']}" if shown["last_used_at"] else "never used")

@@ -57,7 +57,7 @@ class EditableAdmin(ModelAdmin):
 def actor_of(request: HttpRequest) -> Actor:
     """Return the user and source IP address of a request, for the audit log."""
     user: Any = request.user
-    return Actor(user.get_username(), source_address(request.META))
+    return Actor(user.get_username(), source_address(request.META), user.pk)
 
 
 def is_confirmed(request: HttpRequest) -> bool:

@@ -11,8 +11,9 @@ from django.http import HttpRequest, HttpResponse
 from django.template.response import TemplateResponse
 from unfold.decorators import display
 
+from ingest.adapters.tenants.token_owners import lost_scopes, owner_names, suspended_of
 from ingest.adapters.tenants.token_records import scopes_of
-from ingest.application.access import change_token, create_token, revoke_token
+from ingest.application.access import change_token, create_token, revoke_token, take_over_token
 from ingest.models import ApiToken
 from ingest.text.units import counted
 from ingest.ui.admin.base import EditableAdmin, actor_of, confirmation, is_confirmed
@@ -24,24 +25,37 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
     """API tokens. A token is shown only when it is created. Expired and revoked tokens stay listed."""
 
     effect_note = "Changes take effect within seconds. Tokens are only required if access control is enabled."
-    list_display = ("prefix", "name", "tenant", "scopes", "state", "expires_at", "last_used_at", "created_by")
+    list_display = ("prefix", "name", "tenant", "working_scopes", "state", "expires_at", "last_used_at", "created_by")
     list_filter = (TokenStateFilter, TokenScopeFilter, TenantNameFilter)
     list_filter_submit = True
     list_per_page = 50
     search_fields = ("prefix", "name", "tenant")
-    readonly_fields = ("prefix", "state", "created_at", "created_by", "revoked_at", "last_used_at")
+    readonly_fields = ("prefix", "state", "created_at", "created_by", "owner", "revoked_at", "last_used_at")
     fieldsets = (
         (None, {"fields": ("name", "tenant", "expires_at")}),
         ("Scopes", {"fields": ("can_push", "can_query", "can_admin")}),
-        ("Status", {"fields": (("prefix", "state"), ("created_at", "created_by"), "last_used_at")}),
+        ("Status", {"fields": (("prefix", "state"), ("created_at", "created_by"), ("owner", "last_used_at"))}),
     )
     add_fieldsets = fieldsets[:2]
-    actions = ("revoke",)
+    actions = ("revoke", "take_over")
+
+    def get_changelist_instance(self, request: HttpRequest) -> Any:
+        """Find the suspended scopes of the listed tokens, with one query."""
+        listing, lost = super().get_changelist_instance(request), lost_scopes()
+        for token in listing.result_list:
+            token.suspended = suspended_of(lost, token)
+        return listing
 
     @display(description="scopes")
-    def scopes(self, token: ApiToken) -> str:
-        """Return the scopes, comma-separated."""
-        return ", ".join(sorted(scopes_of(token)))
+    def working_scopes(self, token: Any) -> str:
+        """Return the scopes, comma-separated, and mark the suspended ones."""
+        scopes = sorted(scopes_of(token))
+        return ", ".join(f"{scope} (suspended)" if scope in token.suspended else scope for scope in scopes)
+
+    @display(description="owner")
+    def owner(self, token: ApiToken) -> str:
+        """Return the user whose rights limit the token."""
+        return "the operator" if token.owner_id is None else owner_names().get(token.owner_id, "a deleted user")
 
     @display(description="state", label={"active": "success", "expired": "warning", "revoked": "danger"})
     def state(self, token: ApiToken) -> str:
@@ -82,7 +96,7 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
             "title": f"Token {obj.name} for {obj.tenant}",
             "opts": self.model._meta,
             "token": obj,
-            "scopes": self.scopes(obj),
+            "scopes": ", ".join(sorted(scopes_of(obj))),
         }
         response = TemplateResponse(request, "ingest/admin/token_created.html", context)
         response["Cache-Control"] = "no-store"
@@ -101,4 +115,23 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
             return confirmation(self, request, "revoke", tokens, title, consequence)
         revoked = sum(revoke_token(token, actor_of(request)) for token in tokens)
         self.message_user(request, f"Revoked {counted(revoked, 'token')}. This takes effect within seconds.")
+        return None
+
+    @admin.action(description="Take over the selected tokens", permissions=["change"])
+    def take_over(self, request: HttpRequest, queryset: QuerySet[ApiToken]) -> HttpResponse | None:
+        """Become the owner of tokens after a confirmation."""
+        tokens = list(queryset.filter(revoked_at=None))
+        if not tokens:
+            self.message_user(request, "The selected tokens are revoked.")
+            return None
+        if not is_confirmed(request):
+            consequence = (
+                "Your rights then limit these tokens, and their suspended scopes work again. If the previous owner "
+                "still has a copy of a token, they can use it: create a new token instead."
+            )
+            title = f"Take over {counted(len(tokens), 'token')}?"
+            return confirmation(self, request, "take_over", tokens, title, consequence)
+        for token in tokens:
+            take_over_token(token, actor_of(request))
+        self.message_user(request, f"You now own {counted(len(tokens), 'token')}. This takes effect within seconds.")
         return None

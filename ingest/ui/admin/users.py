@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
-from django.contrib import messages
 from django.contrib.auth.admin import GroupAdmin, UserAdmin
 from django.contrib.auth.models import Permission
 from django.db.models import QuerySet
 from django.http import HttpRequest
-from django.urls import reverse
-from django.utils.html import format_html
 from unfold.admin import TabularInline
 from unfold.decorators import display
 from unfold.forms import AdminPasswordChangeForm, UserChangeForm, UserCreationForm
@@ -21,12 +17,11 @@ from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.revocations import write_revocations_on_commit
 from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.tenants.membership_records import delete_membership, save_membership
-from ingest.application.access import tokens_created_by
 from ingest.models import Membership
-from ingest.text.units import counted
-from ingest.ui.admin.base import MAX_NAMED, EditableAdmin, actor_of
+from ingest.ui.admin.base import EditableAdmin, actor_of
 from ingest.ui.admin.filters import TenantNameFilter
 from ingest.ui.admin.new_tenants import NewTenantConfirmationAdmin
+from ingest.ui.admin.token_notice import RightsAdmin
 
 #: The permissions that the admin pages check. Django's other permissions have no effect here.
 USEFUL_PERMISSIONS = frozenset(
@@ -62,7 +57,7 @@ class RolesOfUser(TabularInline):
         return field
 
 
-class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
+class OperatorUserAdmin(RightsAdmin, NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
     """The admin for users. Roles grant access to tenants; staff status and permissions grant access to the admin.
 
     Only superusers may change privileges, so that users cannot grant privileges that they do not have themselves.
@@ -138,21 +133,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
         """Delete the selected users. Only superusers may delete staff users."""
         if not _is_superuser(request):
             queryset = queryset.filter(is_staff=False, is_superuser=False)
-        _offer_revocation(request, list(queryset))
         super().delete_queryset(request, queryset)
-        write_revocations_on_commit()
-
-    def delete_model(self, request: HttpRequest, obj: Any) -> None:
-        """Delete the user."""
-        _offer_revocation(request, [obj])
-        super().delete_model(request, obj)
-        write_revocations_on_commit()
-
-    def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
-        """Save the user. Deactivating one does not end their tokens either."""
-        super().save_model(request, obj, form, change)
-        if "is_active" in form.changed_data and not obj.is_active:
-            _offer_revocation(request, [obj])
 
     def log_addition(self, request: HttpRequest, obj: Any, message: Any) -> Any:
         """Record a new user in the audit log and in Django's admin log."""
@@ -172,7 +153,7 @@ class OperatorUserAdmin(NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
         return super().log_deletions(request, queryset)
 
 
-class OperatorGroupAdmin(GroupAdmin, EditableAdmin):
+class OperatorGroupAdmin(RightsAdmin, GroupAdmin, EditableAdmin):
     """The admin for groups of permissions. Only superusers may change groups."""
 
     filter_horizontal = ()
@@ -211,7 +192,7 @@ class OperatorGroupAdmin(GroupAdmin, EditableAdmin):
         return super().log_deletions(request, queryset)
 
 
-class MembershipAdmin(NewTenantConfirmationAdmin, EditableAdmin):
+class MembershipAdmin(RightsAdmin, NewTenantConfirmationAdmin, EditableAdmin):
     """Roles of users in tenants."""
 
     effect_note = "Changes apply to the user's next request. Roles are only checked if access control is enabled."
@@ -231,34 +212,15 @@ class MembershipAdmin(NewTenantConfirmationAdmin, EditableAdmin):
         """Save the role with an audit log entry."""
         self.check_tenants(request, [obj.tenant])
         save_membership(obj, actor_of(request))
-        write_revocations_on_commit()
 
     def delete_model(self, request: HttpRequest, obj: Membership) -> None:
         """Remove the role."""
         delete_membership(obj, actor_of(request))
-        write_revocations_on_commit()
 
     def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Membership]) -> None:
         """Remove the selected roles."""
         for membership in queryset:
             delete_membership(membership, actor_of(request))
-        write_revocations_on_commit()
-
-
-def _offer_revocation(request: HttpRequest, users: Sequence[Any]) -> None:
-    """Show the tokens of users who leave. They are not revoked at once, because production may push with them."""
-    tokens = tokens_created_by([user.get_username() for user in users])
-    if not tokens:
-        return
-    notice = f"Still working: {counted(len(tokens), 'API token')} created by {', '.join(map(str, users))}."
-    operator: Any = request.user
-    if not operator.has_perm("ingest.change_apitoken"):
-        messages.warning(request, f"{notice} Ask a superuser to revoke them.")
-        return
-    names = ", ".join(f"{token.name} ({token})" for token in tokens[:MAX_NAMED])
-    url = f"{reverse('admin:ingest_apitoken_changelist')}?id__in={','.join(str(token.id) for token in tokens)}"
-    link = '{} {}. <a class="underline" href="{}">Review and revoke them</a>.'
-    messages.warning(request, format_html(link, notice, names, url))
 
 
 def _useful(db_field: Any) -> dict[str, Any]:

@@ -30,9 +30,14 @@ export function openForm(id, problem, send, notices = []) {
   dialog.showModal();
 }
 
-/** Send DELETE to `path` after a confirmation (templates/ingest/confirm_dialog.html), then call `ondone`. */
-export function confirmDeletion(question, path, ondone) {
+/** Await `send()` after a confirmation (templates/ingest/confirm_dialog.html). */
+export function confirmAction(question, send) {
   $('confirm-question').textContent = question;
-  openForm('confirm', 'Failed', () => request(path, { method: 'DELETE' }).then(ondone));
+  openForm('confirm', 'Failed', send);
   $('confirm-cancel').focus();
+}
+
+/** Send DELETE to `path` after a confirmation, then call `ondone`. */
+export function confirmDeletion(question, path, ondone) {
+  confirmAction(question, () => request(path, { method: 'DELETE' }).then(ondone));
 }

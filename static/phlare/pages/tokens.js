@@ -1,8 +1,8 @@
-// The tokens page: creates API tokens for the usual purposes, and lists and revokes them.
-import { confirmDeletion } from '../controls/form_dialog.js';
+// The tokens page: creates API tokens for the usual purposes, and lists, revokes and takes over tokens.
+import { confirmAction, confirmDeletion } from '../controls/form_dialog.js';
 import { copyText } from '../lib/clipboard.js';
 import { $, cell, element, refill } from '../lib/dom.js';
-import { allowedScopes } from '../lib/identity.js';
+import { allowedScopes, whoAmI } from '../lib/identity.js';
 import { failure, showNotices } from '../lib/notices.js';
 import { getJson, sendJson } from '../lib/requests.js';
 import { serverNow, since } from '../lib/server_clock.js';
@@ -10,17 +10,23 @@ import { dateTime } from '../lib/time_range.js';
 
 const PATH = '/api/v1/tokens';
 
-function row({
-  prefix,
-  name,
-  scopes,
-  created_at: created,
-  created_by: author,
-  last_used_at: used,
-  expires_at: expires,
-}) {
+function row(
+  {
+    prefix,
+    name,
+    scopes,
+    suspended_scopes: suspended,
+    owner,
+    created_at: created,
+    created_by: author,
+    last_used_at: used,
+    expires_at: expires,
+  },
+  userName,
+) {
   const expiresMs = Date.parse(expires);
-  const onclick = () =>
+  const revoke = () => {
+    $('confirm-submit').textContent = 'Revoke';
     confirmDeletion(
       `Revoke ${name} (${prefix})? Programs that use it are rejected within seconds.`,
       `${PATH}/${prefix}`,
@@ -29,28 +35,43 @@ function row({
         return load();
       },
     );
+  };
+  const takeOver = () => {
+    $('confirm-submit').textContent = 'Take over';
+    confirmAction(
+      `Take over ${name} (${prefix})? Your rights then limit it. Anyone who has a copy of the token can use it.`,
+      () => sendJson('POST', `${PATH}/${prefix}/take-over`).then(load),
+    );
+  };
+  const isOfOtherUser = owner !== null && owner !== userName;
   return element(
     'tr',
     { 'data-key': prefix },
     cell(name, ' ', element('code', {}, `${prefix}…`)),
-    cell(scopes.join(', ')),
+    cell(scopes.map((scope) => (suspended.includes(scope) ? `${scope} (suspended)` : scope)).join(', ')),
+    cell(owner === null ? 'the operator' : owner || 'a deleted user'),
     cell(`${dateTime(Date.parse(created))} by ${author}`),
     cell(
       used ? element('span', { title: 'Updated once per hour' }, `used ${since(Date.parse(used))}`) : 'no use recorded',
     ),
     cell(expires ? `${expiresMs > serverNow() ? 'expires' : 'expired'} ${dateTime(expiresMs)}` : 'never expires'),
-    cell(element('button', { 'aria-label': `Revoke ${name}`, onclick }, 'Revoke')),
+    cell(
+      element('button', { 'aria-label': `Revoke ${name}`, onclick: revoke }, 'Revoke'),
+      ' ',
+      isOfOtherUser ? element('button', { 'aria-label': `Take over ${name}`, onclick: takeOver }, 'Take over') : '',
+    ),
   );
 }
 
 async function load() {
   try {
-    if (!$('tenant') && !(await allowedScopes()).has('admin')) {
+    if (!(await allowedScopes()).has('admin')) {
       showNotices([['info', 'Managing tokens requires the admin role. Ask an admin for a token.']]);
       return;
     }
     const tokens = (await getJson(PATH)).tokens.filter((token) => !token.revoked_at);
-    refill($('tokens').tBodies[0], ...tokens.map(row));
+    const { name } = await whoAmI();
+    refill($('tokens').tBodies[0], ...tokens.map((token) => row(token, name)));
     $('tokens').parentElement.hidden = !tokens.length;
     $('manage').hidden = false;
     showNotices([]);

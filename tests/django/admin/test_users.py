@@ -144,28 +144,37 @@ def test_permissions_without_effect_are_not_offered(site: Admin) -> None:
         assert "Can add session" not in page
 
 
-@pytest.mark.parametrize("way", ["delete", "delete selected", "deactivate"])
-def test_the_tokens_of_a_user_who_leaves_are_offered_for_revocation(site: Admin, way: str) -> None:
-    def create(name: str, creator: str) -> ApiToken:
-        create_token(token := unsaved_token("team-a", name, [Scope.ADMIN], None), Actor(creator, ""))
+@pytest.mark.parametrize("way", ["delete", "delete selected", "deactivate", "delete role", "demote"])
+def test_the_tokens_of_a_user_who_leaves_are_listed_and_can_be_taken_over(site: Admin, way: str) -> None:
+    def create(name: str, creator: Actor) -> ApiToken:
+        create_token(token := unsaved_token("ours", name, [Scope.ADMIN], None), creator)
         return token
 
     ana = User.objects.create_user("ana")
-    own, revoked = create("<b>laptop</b>", "ana"), create("old", "ana")
-    derived = create("derived", f"token {revoked.prefix}")
-    create("production", "anabel")
+    role = Membership.objects.create(user=ana, tenant="ours", role="admin")
+    own, revoked = create("<b>laptop</b>", Actor("ana", "", ana.pk)), create("old", Actor("ana", "", ana.pk))
+    derived = create("derived", Actor(f"token {revoked.prefix}", "", ana.pk))
+    create("production", Actor("admin token", ""))
     revoke_token(revoked, Actor("root", ""))
     path, form = {
         "delete": (f"{USERS}{ana.pk}/delete/", {"post": "yes"}),
         "delete selected": (USERS, {"action": "delete_selected", "_selected_action": [ana.pk], "post": "yes"}),
         "deactivate": (f"{USERS}{ana.pk}/change/", form_of(ana, is_active="")),
+        "delete role": (f"/admin/ingest/membership/{role.pk}/delete/", {"post": "yes"}),
+        "demote": (f"/admin/ingest/membership/{role.pk}/change/", {"role": "member"}),
     }[way]
     page = site.superuser.post(path, form, follow=True).content.decode()
-    assert "2 API tokens created by ana" in page
+    assert "affects 2 API tokens" in page
     assert "&lt;b&gt;laptop" in page
-    [link] = re.findall(r'href="([^"]+)">Review and revoke them', page)
-    assert set(site.superuser.get(link).context["cl"].result_list) == {own, derived}
-    assert ApiToken.objects.filter(tenant="team-a", revoked_at=None).count() == 3
+    [link] = re.findall(r'href="([^"]+)">Take over or revoke', page)
+    listing = site.superuser.get(link)
+    assert set(listing.context["cl"].result_list) == {own, derived}
+    assert listing.content.decode().count("admin (suspended)") == 2
+
+    action = {"action": "take_over", "_selected_action": [derived.pk]}
+    assert "Take over 1 token?" in site.superuser.post(link, action).content.decode()
+    site.superuser.post(link, {**action, "confirmed": "yes"})
     listed = io.StringIO()
     call_command("tokens", "list", "--created-by", "ana", "--json", stdout=listed)
-    assert {token["prefix"] for token in json.loads(listed.getvalue())} == {own.prefix, derived.prefix}
+    suspended = {token["prefix"]: token["suspended_scopes"] for token in json.loads(listed.getvalue())}
+    assert suspended == {own.prefix: ["admin"], derived.prefix: []}

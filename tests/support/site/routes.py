@@ -270,6 +270,7 @@ ROWS = [
     Row("api/v1/tokens", "GET", Kind.ADMIN),
     Row("api/v1/tokens", "POST", Kind.ADMIN),
     Row("api/v1/tokens/<str:prefix>", "DELETE", Kind.ADMIN),
+    Row("api/v1/tokens/<str:prefix>/take-over", "POST", Kind.ADMIN),
     Row("api/v1/deletions", "GET", Kind.ADMIN),
     Row("api/v1/deletions", "POST", Kind.ADMIN),
     Row("api/v1/whoami", "GET", Kind.KNOWN),
