@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 import tarfile
+import tomllib
 import urllib.error
 import urllib.request
 from collections.abc import Mapping
@@ -17,7 +18,12 @@ from tests.integration.contracts.transcript import Step
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, clean_environment, wait_for
 
 HERE = Path(__file__).parent
+#: A folder per release, with its stored data and the transcript of the queries of that data.
 RELEASES = HERE / "releases"
+#: What is recorded of the preceding release only: its interface, its session, and its version and commit.
+PRECEDING = HERE / "preceding"
+_PRECEDING_RELEASE = tomllib.loads((PRECEDING / "release.toml").read_text())
+PRECEDING_VERSION, PRECEDING_COMMIT = _PRECEDING_RELEASE["version"], _PRECEDING_RELEASE["commit"]
 CURRENT_PROGRAMS = Path(sys.executable).parent
 #: The stored data is as old as its release, and is compacted only on request.
 SERVER_SETTINGS = {**OF_ANY_TIME, "PHLARE_COMPACTION_ENABLED": "0", "PHLARE_ROLLUP_RETENTION_SECONDS": "3650d"}

@@ -1,7 +1,8 @@
 """Records the contract of a release: ``make contract CHECKOUT=folder``.
 
 The folder is a checkout of the release with its own ``.venv``. Its cluster is filled, killed and archived. A second
-cluster then opens the archive, as the tests do, and its results become the transcript.
+cluster then opens the archive, as the tests do, and its results become the transcripts. The release replaces the one
+in ``preceding``.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from tests.integration.contracts import scenario
-from tests.integration.contracts.player import RELEASES, SERVER_SETTINGS, Player, read_surface, unpack_data
+from tests.integration.contracts.player import PRECEDING, RELEASES, SERVER_SETTINGS, Player, read_surface, unpack_data
 from tests.integration.contracts.steps import CPU, request
 from tests.integration.contracts.stored_data import Timetable, capture_uploads, fill
 from tests.integration.contracts.transcript import Step, Transcript
@@ -58,9 +59,11 @@ class ReleasedCluster(Cluster):
 
 def record(checkout: Path, folder: Path) -> None:
     programs = checkout / ".venv" / "bin"
-    release = RELEASES / tomllib.loads((checkout / "pyproject.toml").read_text())["project"]["version"]
+    version = tomllib.loads((checkout / "pyproject.toml").read_text())["project"]["version"]
+    commit = subprocess.check_output(["git", "-C", checkout, "rev-parse", "HEAD"], text=True).strip()
+    release = RELEASES / version
     release.mkdir(parents=True, exist_ok=True)
-    (release / "surface.json").write_text(read_surface(programs, checkout, folder / "empty"))
+    surface = read_surface(programs, checkout, folder / "empty")
     times = Timetable.until(int(time.time()))
 
     data_dir = folder / "filled" / "data"
@@ -79,7 +82,10 @@ def record(checkout: Path, folder: Path) -> None:
         assert CPU in profile_types
         reads = list(_recorded(player, scenario.reads(times, profile_types)))
         session = list(_recorded(player, [*repeated, *scenario.session(times, uploads, profile_types)]))
-    Transcript(scenario.FILES, reads, session).save(release / "transcript.json.xz")
+    Transcript(reads).save(release / "reads.json.xz")
+    Transcript(session, scenario.FILES).save(PRECEDING / "session.json.xz")
+    (PRECEDING / "surface.json").write_text(surface)
+    (PRECEDING / "release.toml").write_text(f'version = "{version}"\ncommit = "{commit}"\n')
     print(f"recorded {len(reads) + len(session)} steps in {release}")
 
 

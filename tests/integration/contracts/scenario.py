@@ -93,6 +93,7 @@ def _calls(times: Timetable) -> Iterator[Step]:
     yield request("/api/v1/endpoints", hour, mentions=('"GET /search"', '"/cart/<int:number>"'))
     yield request("/api/v1/lines", {**hour, "endpoint": "GET /search"}, mentions=("shop.py", '"burn"'))
     yield request("/api/v1/outcomes", hour, mentions=('"statuses"', '"200"', '"2xx"'))
+    yield request("/api/v1/lines", hour, mentions=('"library_call"', '"title"'))
     for name in ("running", "deaths", "runs"):
         yield request(f"/api/v1/{name}", {"query": _SHOP, "from": deployed, "until": deployed + HOUR}, output="any")
 
@@ -138,8 +139,10 @@ def _accepted_requests(times: Timetable) -> Iterator[Step]:
     pages += " tokens incidents"
     documents = "attention overview report inbox limits whoami ring status status/buildinfo alerts/groups receivers"
     documents += " limits/labels incidents"
-    for path in ("", "ready", "healthz", "metrics", *pages.split(), *(f"api/v1/{one}" for one in documents.split())):
+    probes = ("ready", "ready/pages", "healthz", "metrics")
+    for path in ("", *probes, *pages.split(), *(f"api/v1/{one}" for one in documents.split())):
         yield request(f"/{path}", output="any")
+    yield request("/", {"all": 1}, output="any")
     yield request("/api/v1/top", {"query": "{"}, is_error=True, output="any")
     yield rpc("/mcp", {"jsonrpc": "2.0", "id": 1, "method": "tools/list"}, output="superset")
 
@@ -212,6 +215,8 @@ def _commands(times: Timetable) -> Iterator[Step]:
     yield command("phlareweb rules load rules.yaml --namespace ci", output="any")
     yield request("/prometheus/config/v1/rules/ci")
     yield command("phlareweb rules load empty.yaml --namespace ci", output="any")
+    yield command("phlareweb tenant set leaver max-label-names-per-series 20", output="any")
+    yield command("phlareweb tenant remove leaver --dry-run", output="any")
 
 
 def _sql_views(times: Timetable) -> Iterator[Step]:
@@ -256,6 +261,8 @@ def _programs() -> Iterator[Step]:
     runs = {"query": '{release="module"}', **_RECENT}
     yield request("/api/v1/runs", runs, mentions=('"work"',), is_polled=True)
     yield command("phlare run --init --service init -- python -c 'raise SystemExit(3)'", output="any")
+    yield command("phlare run --html work.html --service saved -- python -m work", output="any")
+    yield command("""python -c 'print(open("work.html").read())'""", mentions=("work.py",))
     yield from run("library", "python app.py", PHLARE_AGENT_URL="$URL")
     yield values("library", "step", profile_type=CPU)
     yield from run("jobs", "phlare run -- python jobs.py --url x", OTEL_SERVICE_NAME="storefront")

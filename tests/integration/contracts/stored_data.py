@@ -103,10 +103,9 @@ def fill(player: Player, times: Timetable) -> list[Step]:
 
 def _pushes(uploads: list[Step], start: int, release: int) -> Iterator[Step]:
     """Yield two or three minutes of profiles and metrics from each of two pods."""
-    pushes = [one for one in uploads if one.path.startswith("/push.v1")]  # 0.7.0 sent Datadog's format
     for pod, minutes in (("a", 3), ("b", 2)):
         for at in range(start + 60, start + 60 * (minutes + 1), 60):
-            yield from (_restamped(one, at + 20 * number, pod) for number, one in enumerate(pushes))
+            yield from (_restamped(one, at + 20 * number, pod) for number, one in enumerate(uploads))
             labels = {"service_name": "api", "pod": pod, "version": release}
             yield request("/api/v1/profiles", labels, _labelled_profile(at, release), output="any")
             samples = remote_write.series({"__name__": "orders_total", "pod": pod}, [(at * 1000, at % DAY * minutes)])

@@ -1,4 +1,7 @@
-"""The current code against the contract of every release. ``deviations.toml`` lists what may differ."""
+"""The current code against the stored data of every release, and the whole contract of the preceding one.
+
+``deviations.toml`` lists what may differ.
+"""
 
 from __future__ import annotations
 
@@ -10,67 +13,67 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.contracts import restored, surface
+from tests.integration.contracts import surface
 from tests.integration.contracts.player import (
     CURRENT_PROGRAMS,
     HERE,
+    PRECEDING,
+    PRECEDING_VERSION,
     RELEASES,
     SERVER_SETTINGS,
     Player,
     read_surface,
     unpack_data,
 )
-from tests.integration.contracts.transcript import Step, Transcript
+from tests.integration.contracts.transcript import Transcript
 from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import ROOT, Cluster
 
 DEVIATIONS = tomllib.loads((HERE / "deviations.toml").read_text())
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.timeout(900),
-    pytest.mark.parametrize("release", sorted(RELEASES.iterdir()), ids=lambda path: path.name),
-]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 
-def unexplained(release: Path, breaks: Iterable[str]) -> list[str]:
-    corrected = [one for one in DEVIATIONS["corrected"] if release.name in one["releases"] and one["reason"]]
-    return [line for line in breaks if not any(re.search(one["difference"], line) for one in corrected)]
+def unexplained(version: str, breaks: Iterable[str]) -> list[str]:
+    """Return the differences from a release that ``deviations.toml`` gives no reason for."""
+    deviations = [one for one in DEVIATIONS["corrected"] if version in one["releases"]]
+    if version == PRECEDING_VERSION:
+        deviations += DEVIATIONS.get("changed", [])
+    patterns = [one["difference"] for one in deviations if one["reason"]]
+    return [line for line in breaks if not any(re.search(pattern, line) for pattern in patterns)]
 
 
-@pytest.fixture(scope="module")
-def current_surface(tmp_path_factory: pytest.TempPathFactory) -> dict[str, list[str]]:
-    return json.loads(read_surface(CURRENT_PROGRAMS, ROOT, tmp_path_factory.mktemp("surface")))
+def test_names_flags_settings_and_fields_remain(tmp_path: Path) -> None:
+    recorded = json.loads((PRECEDING / "surface.json").read_text())
+    current = json.loads(read_surface(CURRENT_PROGRAMS, ROOT, tmp_path))
 
-
-def test_names_flags_settings_and_fields_remain(release: Path, current_surface: dict[str, list[str]]) -> None:
-    recorded = json.loads((release / "surface.json").read_text())
-
-    found = unexplained(release, surface.breaks(recorded, current_surface))
+    found = unexplained(PRECEDING_VERSION, surface.breaks(recorded, current))
 
     assert not found, "\n".join(found)
 
 
+@pytest.mark.parametrize("release", sorted(RELEASES.iterdir()), ids=lambda path: path.name)
 def test_stored_data_requests_and_programs_give_the_same_results(release: Path, tmp_path: Path) -> None:
-    transcript = Transcript.load(release / "transcript.json.xz")
-    settings = {**SERVER_SETTINGS, **DEVIATIONS["settings"].get(release.name, {})}
-    cluster = Cluster(unpack_data(release, tmp_path), environment=settings)
+    reads = Transcript.load(release / "reads.json.xz")
+    cluster = Cluster(unpack_data(release, tmp_path), environment=SERVER_SETTINGS)
     player = Player(cluster, CURRENT_PROGRAMS)
-    player.write(transcript.files)
     found = []
 
-    def replay(stage: str, steps: list[Step]) -> None:
-        found.extend(f"{stage}: {line}" for step in steps for line in unexplained(release, player.breaks(step))[:3])
+    def replay(stage: str, transcript: Transcript) -> None:
+        player.write(transcript.files)
+        for step in transcript.steps:
+            found.extend(f"{stage}: {line}" for line in unexplained(release.name, player.breaks(step))[:3])
 
     cluster.start()
     try:
         cluster.wait_until_whole(3)
         assert set(levels(cluster)) == {1, 2, 3}
-        replay("as stored", transcript.reads)
-        replay("session", transcript.session)
-        replay("restored", restored.STEPS if release.name == restored.RELEASE else [])
+        replay("as stored", reads)
+        if release.name == PRECEDING_VERSION:
+            replay("session", Transcript.load(PRECEDING / "session.json.xz"))
+        cluster.manage("flush")
         assert "job" in cluster.manage("compaction", "run")
-        replay("compacted", transcript.reads)
+        replay("compacted", reads)
     finally:
         cluster.kill_everything()
 

@@ -59,12 +59,11 @@ class Step(msgspec.Struct, omit_defaults=True, kw_only=True):
         return [f"{self.name}: {one}" for one in comparison.differences(old, result.get("output"))]
 
 
-class Transcript(msgspec.Struct):
-    """The steps of one contract, in the order in which they run."""
+class Transcript(msgspec.Struct, omit_defaults=True):
+    """Steps in the order in which they run."""
 
-    files: dict[str, str]  #: the working directory of the commands
-    reads: list[Step]  #: of the stored data; repeatable
-    session: list[Step]  #: these may write
+    steps: list[Step]
+    files: dict[str, str] = {}  #: the working directory of the commands
 
     def save(self, path: Path) -> None:
         path.write_bytes(lzma.compress(msgspec.json.encode(self)))

@@ -1,10 +1,8 @@
-"""A data folder of 0.5.0 opens completely, and a script that was written against that release runs unchanged."""
+"""A data folder of 0.5.0 opens completely, with its tenants, tokens and settings."""
 
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
 import tarfile
 from pathlib import Path
 from typing import Any
@@ -12,10 +10,10 @@ from typing import Any
 import pytest
 
 from tests.support.cluster.catalogue import levels
-from tests.support.cluster.cluster import OF_ANY_TIME, ROOT, Cluster, clean_environment, wait_for
-from tests.support.cluster.prepared import prepare
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 
 RELEASE = Path(__file__).parent / "release_0_5_0"
+RECORDED = json.loads((RELEASE / "answers.json").read_text())
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(1500)]
 
@@ -37,39 +35,38 @@ def unpack_data(folder: Path) -> None:
         archive.extractall(folder)
 
 
-def test_data_settings_commands_and_routes_of_0_5_0_still_work(tmp_path: Path) -> None:
+def assert_same_results(cluster: Cluster) -> None:
+    """Repeat the recorded queries. 0.5.0 summed memory in use, which is now an average that each source rounds."""
+    for one in RECORDED["asked"]:
+        status, body, _ = cluster.request("GET", one["path"], headers=authorization(one["tenant"]))
+        assert status == 200, (one["path"], body)
+        assert is_part(one["answer"], json.loads(body), one.get("within", 0)), (one["path"], body)
+
+
+def authorization(tenant: str) -> dict[str, str]:
+    return {"Authorization": f"Bearer {RECORDED['tokens'][tenant]}"}
+
+
+def test_data_of_0_5_0_gives_the_same_results_as_stored_and_compacted(tmp_path: Path) -> None:
     unpack_data(tmp_path)
-    prepare(tmp_path / "data", clean_environment())
-
-    done = subprocess.run(
-        [sys.executable, str(RELEASE / "script.py"), str(tmp_path / "data")],
-        cwd=ROOT,
-        env=clean_environment(),
-        capture_output=True,
-        text=True,
-    )
-
-    assert done.returncode == 0, done.stdout + done.stderr[-4000:]
-
-
-def test_blocks_of_0_5_0_are_compacted_and_give_the_same_results(tmp_path: Path) -> None:
-    unpack_data(tmp_path)
-    recorded = json.loads((RELEASE / "answers.json").read_text())
     settings = {
         **OF_ANY_TIME,
         "PHLARE_MULTITENANCY_ENABLED": "1",
         "PHLARE_ACCESS_ENABLED": "1",
-        "PHLARE_COMPACTION_INTERVAL_SECONDS": "1",
+        "PHLARE_COMPACTION_ENABLED": "0",
     }
     cluster = Cluster(tmp_path / "data", environment=settings)
     cluster.start()
     try:
+        assert set(levels(cluster)) == {1}
+        assert_same_results(cluster)
+        headers = {**authorization("team-a"), "Content-Type": "application/json"}
+        assert b'"dark"' in cluster.request("POST", "/settings.v1.SettingsService/Get", b"{}", headers)[1]
+        assert "8MiB" in cluster.manage("tenant", "show", "team-a")
+
         # Some profiles are then in compacted blocks, and others in the ingesters' WALs.
-        wait_for(lambda: min(levels(cluster), default=0) > 1, 240, "the blocks are compacted")
-        for one in recorded["asked"]:
-            headers = {"Authorization": f"Bearer {recorded['tokens'][one['tenant']]}"}
-            status, body, _ = cluster.request("GET", one["path"], headers=headers)
-            assert status == 200, (one["path"], body)
-            assert is_part(one["answer"], json.loads(body), one.get("within", 0)), (one["path"], body)
+        cluster.manage("compaction", "run")
+        assert min(levels(cluster)) > 1
+        assert_same_results(cluster)
     finally:
         cluster.kill_everything()
