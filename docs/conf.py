@@ -14,8 +14,6 @@ from sphinx.application import Sphinx
 
 _DOCS = Path(__file__).resolve().parent
 _PAGE_LINK = re.compile(r"\]\(([^)#]+)\.md\)")
-#: Pages whose former path appears in the messages, alert rules or systemd units of 0.8.0. Each links to its new path.
-_MOVED = [page for page in _DOCS.glob("*.md") if page.read_text(encoding="utf-8").startswith("Moved to ")]
 
 project = "phlareweb"
 release = tomllib.loads((_DOCS.parent / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"]
@@ -23,11 +21,8 @@ extensions = ["myst_parser", "sphinx_copybutton", "sphinx_reredirects"]
 
 root_doc = "docs/README"
 include_patterns = ["docs/**.md", "ingest/**.md", "phlareweb/**.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
-exclude_patterns = [".*", "build", "data", "tests", *(f"docs/{page.name}" for page in _MOVED)]
-redirects = {
-    "index": f"{root_doc}.html",
-    **{f"docs/{page.stem}": _PAGE_LINK.findall(page.read_text(encoding="utf-8"))[0] + ".html" for page in _MOVED},
-}
+exclude_patterns = [".*", "build", "data", "tests"]
+redirects = {"index": f"{root_doc}.html"}
 
 myst_heading_anchors = 4
 smartquotes = False  # they would turn --option into a dash

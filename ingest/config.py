@@ -94,16 +94,10 @@ class IngestConfig:
     in the WAL.
     """
 
-    upload_deduplication_enabled: bool = True
-    """Whether an equal upload without an idempotency key is a retry instead of a new measurement."""
-
     # -------------------------------------------------------------------------------------------------- read path
 
     pyroscope_sums: bool = False
     """Whether the Pyroscope API sums gauge profiles over time, as Pyroscope does, instead of averaging them."""
-
-    confirm_empty_rules: bool = True
-    """Whether ``rules load`` needs a confirmation before a file without rules empties a namespace."""
 
     query_deadline_seconds: float = 30.0
     """How long a query waits for its sources. Sources that respond later are reported as missing."""

@@ -74,7 +74,6 @@ agent_config(env, "phlareweb")
 env.env_text("PHLARE_URL", unit="URL")
 env.env_text("PHLARE_TOKEN", unit="secret")
 env.env_text("PHLARE_TENANT")
-env.env_choice("PHLARE_COMPARE_METHOD", "auto", ("auto", "shares"))
 
 # ---------------------------------------------------------------------------------------------------------- the ring
 
@@ -106,9 +105,6 @@ env.problems.extend(Problem(ProblemId.CONFLICT, "PHLARE_RING_*", message) for me
 
 LIMITS = limits_from_environment(env)
 _ingest = IngestConfig(data_dir=DATA_DIR)  # provides the defaults for the variables below
-_hedge_seconds = env.env_duration("PHLARE_QUERY_HEDGE_SECONDS", _ingest.query_hedge_seconds)
-#: A legacy setting: turning it off is equivalent to PHLARE_QUERY_HEDGE_SECONDS=0.
-_minimize_requests = env.env_bool("PHLARE_QUERY_MINIMIZE_ENABLED", True)
 INGEST = IngestConfig(
     data_dir=DATA_DIR,
     instance_id=INSTANCE_ID,
@@ -135,10 +131,6 @@ INGEST = IngestConfig(
     local_retention_seconds=env.env_duration("PHLARE_LOCAL_RETENTION_SECONDS", _ingest.local_retention_seconds),
     flush_on_shutdown=env.env_bool("PHLARE_FLUSH_ON_SHUTDOWN", _ingest.flush_on_shutdown),
     leave_timeout_seconds=env.env_duration("PHLARE_LEAVE_TIMEOUT_SECONDS", _ingest.leave_timeout_seconds, minimum=1),
-    upload_deduplication_enabled=env.env_bool(
-        "PHLARE_UPLOAD_DEDUPLICATION_ENABLED", _ingest.upload_deduplication_enabled
-    ),
-    confirm_empty_rules=env.env_bool("PHLARE_CONFIRM_EMPTY_RULES", _ingest.confirm_empty_rules),
     pyroscope_sums=env.env_bool("PHLARE_PYROSCOPE_SUMS", _ingest.pyroscope_sums),
     query_deadline_seconds=env.env_duration(
         "PHLARE_QUERY_DEADLINE_SECONDS", _ingest.query_deadline_seconds, minimum=0.1
@@ -150,7 +142,7 @@ INGEST = IngestConfig(
     query_max_blocks=env.env_int("PHLARE_QUERY_MAX_BLOCKS", _ingest.query_max_blocks, unit="blocks", minimum=1),
     core_hour_price=env.env_price("PHLARE_CORE_HOUR_PRICE"),
     currency=env.env_text("PHLARE_CURRENCY"),
-    query_hedge_seconds=_hedge_seconds if _minimize_requests else 0,
+    query_hedge_seconds=env.env_duration("PHLARE_QUERY_HEDGE_SECONDS", _ingest.query_hedge_seconds),
     shard_lookback_seconds=env.env_duration("PHLARE_SHARD_LOOKBACK_SECONDS", _ingest.shard_lookback_seconds),
     release_webhook=service_urls.receiver(env, "PHLARE_RELEASE_WEBHOOK", gets_alerts=False),
     weekly_report=env.env_bool("PHLARE_WEEKLY_REPORT", _ingest.weekly_report),

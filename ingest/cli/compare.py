@@ -79,9 +79,7 @@ def _without_exit_1(command: Callable[..., Any]) -> Callable[..., Any]:
     "--method",
     type=click.Choice(["auto", "shares"]),
     default="auto",
-    envvar="PHLARE_COMPARE_METHOD",
     show_default=True,
-    show_envvar=True,
     help="With `shares`, only the shares of functions are compared, and a change that looks like load fails too.",
 )
 @click.option("--format", "format_name", type=click.Choice([*FORMATS, "json"]), default="text", show_default=True)
@@ -121,8 +119,7 @@ def compare(
     ]
     if "profile_type" in selection:
         parameters.append(("profile_type", selection["profile_type"]))
-    if method != "auto":  # older servers do not know the parameter
-        parameters.append(("method", method))
+    parameters.append(("method", method))
     result = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _MIN_POINTS)))])
     if context.as_json or format_name == "json":
         print_json({**result, "failed": bool(fails.violations(result))})

@@ -184,9 +184,9 @@ def _run_costs(script: Mapping[str, Any]) -> list[str]:
 
 
 def _code_points(change: Mapping[str, Any]) -> float:
-    """Return a function's change in percentage points, excluding the part that is due to a change of load.
+    """Return a change in percentage points, excluding the part that is due to a change of load.
 
-    If the result comes from an older server that does not report the load's part, the whole change is returned.
+    A handler's change is per call, so load has no part in it.
     """
     return float(change["points"] - change.get("load_points", 0.0))
 

@@ -62,7 +62,7 @@ def history(
         click.echo(f"{printable(function)} was not found in the roll-ups of this range.")
     click.echo(f"Totals per {format_duration(result['step_ms'] / 1000)}, {_span(result)} UTC.", err=True)
     _warn_missing(result)
-    for span in result.get("repeated", []):  # older servers omit this field
+    for span in result["repeated"]:
         click.echo(
             f"Totals for {_span(span)} may be too high: late replicas may have been counted twice. Percentages "
             "are still valid.",

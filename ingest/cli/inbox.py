@@ -60,8 +60,7 @@ def limits(context: Context) -> None:
     ]
     click.echo(f"tenant {printable(result['tenant'])}")
     click.echo(table(["limit", "in force", "used", "from"], rows, right=(1, 2)))
-    # Servers up to 0.13.0 do not list services.
-    if services := result.get("largest_services"):
+    if services := result["largest_services"]:
         sizes = [[usage["service_name"], amount(usage["series"], "count"), usage["label"] or "-"] for usage in services]
         click.echo("\n" + table(["service", "active series", "label with the most values"], sizes, right=(1,)))
 

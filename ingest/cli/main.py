@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 import click
 
 from ingest.cli import inbox, process_state, query, run, services
@@ -15,6 +17,7 @@ from ingest.cli.push import push
 from ingest.cli.report import report
 from ingest.cli.sql import sql
 from ingest.cli.tokens import tokens
+from phlareweb.config.variables import Variables
 
 
 @click.group(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
@@ -25,6 +28,8 @@ def cli() -> None:
     if access control is on, and --json for JSON output. Exit codes: 0 success, 1 rejected, 2 usage error, 3 server
     unreachable.
     """
+    for problem in Variables(os.environ).removed_settings():
+        click.echo(f"Warning: {problem.message} {problem.hint}", err=True)
 
 
 class RunCommand(click.Command):

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from operator import attrgetter
-from typing import Any, Protocol
+from typing import Any
 
 import msgspec
 
@@ -100,12 +100,6 @@ class _MergedProfile:
     observations: Sequence[FunctionSums] = ()
 
 
-class _Comparer(Protocol):
-    def compare(
-        self, left: Selection, right: Selection, smallest_change: float, by_shares: bool
-    ) -> QueryResult[Any]: ...
-
-
 class Querier:
     """Runs queries. Thread-safe; one per process."""
 
@@ -116,17 +110,15 @@ class Querier:
         now_ms: Callable[[], int],
         names: SymbolLookup | None = None,
         both: PairRunner = in_turn,
-        comparer_of: Callable[[Querier], _Comparer] | None = None,
         sums: SumCatalogue | None = None,
     ) -> None:
         """Create the querier.
 
         ``names`` is the symbol lookup that resolves native addresses to function names. Without a lookup, native frames
-        that were not symbolized at ingestion are shown as addresses. ``comparer_of`` implements :meth:`compare`.
+        that were not symbolized at ingestion are shown as addresses.
         """
         self.both = both  #: for callers too, such as those that read both sides of a comparison
         self._names = names
-        self._comparer_of = comparer_of
         self._fanout = fanout
         self._sums = None if sums is None else SumQuerier(sums, fanout, lambda tenant: limits_of(tenant).release_label)
         self._limits_of = limits_of
@@ -174,9 +166,7 @@ class Querier:
 
     def over(self, catalogue: Catalogue, deletions: DeletionsOf) -> Querier:
         """Return a querier that has the same limits but reads the blocks of a different catalogue."""
-        return Querier(
-            self._fanout.over(catalogue, deletions), self._limits_of, self._now_ms, comparer_of=self._comparer_of
-        )
+        return Querier(self._fanout.over(catalogue, deletions), self._limits_of, self._now_ms)
 
     def with_any_length(self) -> Querier:
         """Return a querier that does not apply ``max_query_length``.
@@ -270,14 +260,6 @@ class Querier:
         return QueryResult(
             graph, together([result.sources for result in results]), sum(result.rows for result in results)
         )
-
-    def compare(
-        self, left: Selection, right: Selection, smallest_change: float, by_shares: bool = False
-    ) -> QueryResult[Any]:
-        """Compare the functions of two selections, for users of the shell. See ``FunctionComparer.compare``."""
-        if self._comparer_of is None:
-            raise NotImplementedError("this querier was created without a comparer")
-        return self._comparer_of(self).compare(left, right, smallest_change, by_shares)
 
     def comparison_side(self, sel: Selection) -> QueryResult[Side]:
         """Fetch the data for one side of a comparison. The step size depends on how much of the range has profiles."""
@@ -413,8 +395,6 @@ class Querier:
         with_profiles = {tuple(points.labels) for reply in read.replies for points in reply.points}
         averages = tuple(average for average in gauge_averages(_integrals(read)) if average.labels in with_profiles)
         return QueryResult(averages, read.sources, read.rows)
-
-    levels = gauge_averages  #: the name in 0.7.0
 
     def step_series(
         self, sel: Selection, step_ms: int, group_by: tuple[str, ...]

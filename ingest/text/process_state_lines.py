@@ -34,9 +34,9 @@ def death_lines(document: _Document) -> Iterator[str]:
     yield f"{counted(document['count'], 'death')}{_latest(document['count'], document['deaths'])}."
     for death in document["deaths"]:
         process = " ".join(filter(None, (death["service"], death["process"]["title"])))
-        cause = ", ".join(filter(None, (death["cause"], death.get("exception"))))  # older servers send none
+        cause = ", ".join(filter(None, (death["cause"], death["exception"])))
         yield f"{_time(death['time_ms'])} {process}: {cause}"
-        is_earlier_sample = death["stack"].get("is_earlier_sample")  # older servers send none
+        is_earlier_sample = death["stack"]["is_earlier_sample"]
         lead = "crashed at an unknown line; last sampled" if is_earlier_sample else "last"
         yield f"  {lead} {_position(death['stack'])}"
         yield from _frames(death["stack"])
@@ -63,7 +63,7 @@ def run_lines(document: _Document) -> Iterator[str]:
             f"id {run['id']}",
         )
         yield f"{_time(run['start_ms'])} {run['service']} {run['script']}: {'; '.join(figures)}"
-    for job in document.get("schedules", ()):  # older servers send none
+    for job in document["schedules"]:
         due = f"{'OVERDUE since' if job['is_overdue'] else 'next due at'} {_time(job['due_ms'])}"
         yield f"{job['service']} {job['script']} runs {every(job['interval_ms'])}; {due}"
 

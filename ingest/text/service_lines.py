@@ -16,7 +16,7 @@ OUTSIDE_CALLS: Final = "[outside calls]"
 SHOW_OUTSIDE: Final = "outside"
 
 _Document = Mapping[str, Any]
-#: The fields that mark a time as uncertain, with that time. Older servers do not send them.
+#: The fields that mark a time as uncertain, with that time.
 _MARKS = {"has_few_samples": "mean_ns", "baseline_has_few_samples": "baseline_ns"}
 _SHARE_MARKS = {"has_few_samples": "share", "baseline_has_few_samples": "baseline_share"}
 _UNKNOWN: Final = "\N{EN DASH}"
@@ -67,7 +67,7 @@ def history_lines(document: _Document, service: str) -> Iterator[str]:
 
 
 def _incident_lines(document: _Document, service: str) -> Iterator[str]:
-    for incident in document.get("incidents", ()):  # a server before version 0.11 has none
+    for incident in document["incidents"]:
         if not service or service in incident["services"]:
             state = f" (ended {_time(incident['ended_ms'])})" if incident["ended_ms"] else ""
             yield f"incident{' (silenced)' if incident['is_silenced'] else state}: {incident['text']}"
@@ -81,7 +81,7 @@ def endpoint_lines(document: _Document) -> Iterator[str]:
         yield f"{endpoint['title']}{kind}: {call_figures(endpoint['calls'], endpoint['baseline_calls'])}"
     if not document["endpoints"]:
         yield "No calls were counted."
-    if outside := document.get("outside_calls"):  # a server before version 0.14 has none
+    if outside := document["outside_calls"]:
         yield _outside_figures(outside)
 
 
@@ -108,9 +108,7 @@ def time_row(line: _Document, duration_ns: float, has_baseline: bool = False) ->
         parts.append(_operations(outgoing, "outgoing call", "outgoing calls"))
     details = [f"grew in the upgrade {line['upgrade']}"] if line.get("upgrade") else []
     details += _library_call(line)
-    callees = [
-        callee for callee in line["callees"] if callee.get("count") or _adds_to(line.get("library_call", ""), callee)
-    ]
+    callees = [callee for callee in line["callees"] if callee.get("count") or _adds_to(line["library_call"], callee)]
     for prefix, neighbors in (("", callees), ("called from ", line.get("callers", ()))):
         for neighbor in neighbors:
             is_large = max(neighbor["mean_ns"] or 0, neighbor["baseline_ns"] or 0) >= _MIN_CALLEE_FRACTION * duration_ns
@@ -121,8 +119,7 @@ def time_row(line: _Document, duration_ns: float, has_baseline: bool = False) ->
 
 
 def _library_call(line: _Document) -> list[str]:
-    """A server before version 0.15 sends neither this field nor the titles of callees."""
-    return [f"in {line['library_call']}"] if line.get("library_call") else []
+    return [f"in {line['library_call']}"] if line["library_call"] else []
 
 
 def _adds_to(library_call: str, callee: _Document) -> bool:

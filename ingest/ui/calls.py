@@ -4,19 +4,11 @@ from __future__ import annotations
 
 from typing import TypedDict
 
-from django.http import HttpRequest, HttpResponse
-from django.shortcuts import redirect
-from django.urls import reverse
-from django.views.decorators.http import require_safe
-
 from ingest.insights.calls.rows import ROUGH_NOTE, HandlerCost
 from ingest.insights.releases.detection import Release
 from ingest.insights.service_stats.reader import narrowed
 from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import Handler
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import parse_selector, selector_text
-from ingest.profiles.reasons import Rejection
 from ingest.ui.figures import shown_share
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring import processes
@@ -37,20 +29,6 @@ class CallCostTable(TypedDict):
     rows: list[CallCostRow]
     release: Release | None
     notes: list[str]
-
-
-@require_safe
-def calls(request: HttpRequest) -> HttpResponse:
-    """Redirect the Cost per call page of version 0.8 to the page of the service that ``query`` selects."""
-    given = request.GET.dict()
-    parsed = parse_selector(given.get("query") or "{}")
-    matchers = () if isinstance(parsed, Rejection) else parsed
-    named = next((matcher for matcher in matchers if (matcher.name, matcher.op) == (LABEL_SERVICE_NAME, "=")), None)
-    if named is None:
-        return redirect(reverse("overview", query=given))
-    others = tuple(matcher for matcher in matchers if matcher != named)
-    given |= {"service": named.value, "query": selector_text(others) if others else ""}
-    return redirect(reverse("service", query={name: value for name, value in given.items() if value}))
 
 
 def cost_table(scope: ServiceScope) -> CallCostTable | None:

@@ -90,7 +90,7 @@ def service_table(page: FleetPage, troubled: Sequence[str]) -> ServiceTable:
         lambda: read_pulses(reader, sel, services),
         lambda: {} if is_limited else read_trends(reader, sel, services, services),
     )
-    order = page.given.get("sort", "").removesuffix("-growth")  # as in the URLs of version 0.8
+    order = page.given.get("sort", "")
     figure = _ORDERS.get(order, _ORDERS["cores"])
     services.sort(key=lambda service: (-(figure(service, pulses[service.name]) or 0), service.name.casefold()))
     if order not in _ORDERS:

@@ -6,7 +6,7 @@ from django.conf import settings
 from django.contrib.auth.views import LogoutView
 from django.urls import path
 
-from ingest.ui import calls, dependencies, endpoint, home, incidents, libraries, reports, service, sign_in, views
+from ingest.ui import dependencies, endpoint, home, incidents, libraries, reports, service, sign_in, views
 
 urlpatterns = [
     path("", home.home, name="home"),
@@ -18,7 +18,6 @@ urlpatterns = [
     path("destinations", dependencies.destinations, name="destinations"),
     path("incidents", incidents.incidents, name="incidents"),
     path("endpoint", endpoint.endpoint, name="endpoint"),
-    path("calls", calls.calls, name="calls-page"),
     path("libraries", libraries.libraries, name="libraries"),
     path("report", reports.report, name="report-page"),
     path("report/diff", reports.comparison, name="comparison-page"),

@@ -51,7 +51,6 @@ from ingest.distributor.rates import RateLimiter
 from ingest.distributor.series import SeriesLimiter
 from ingest.ingester.directory_lock import DirectoryLock
 from ingest.insights.releases.detection import Releases
-from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.jit.warm_up import freeze_loaded_objects, warm_up_core_once
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.acks import Ack
@@ -299,7 +298,6 @@ def get_querier() -> Querier:
         unix_ms,
         get_native_names(),
         at_once,
-        FunctionComparer,
         OrmSums(get_rollback_guard()),
     )
 

@@ -13,9 +13,11 @@ import pytest
 from django.test import Client
 
 from ingest.insights.calls.measures import Measure
+from ingest.insights.findings.findings import call_table
 from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.detection import Releases
 from ingest.profiles.call_types import QUERIES
+from ingest.profiles.labels.selector import parse_selector
 from ingest.querier.types import Selection
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS
@@ -156,7 +158,6 @@ def test_cpu_time_without_call_counts_is_excluded_from_the_cost_per_call(tmp_pat
         for query in ('{service_name="shop", pod="old"}', '{service_name="uncounted"}'):
             assert per_call(deployment, query)[0] is None
             assert get(deployment, "calls", query=query)["handlers"] == []
-            assert "No calls were counted" in html_of(
-                Client().get("/calls", {**RANGE, "query": query}, follow=True).content
-            )
+            selection = Selection(("anonymous",), parse_selector(query), None, RANGE["from"], RANGE["until"])
+            assert "No calls were counted" in html_of(Client().get(call_table(selection)).content)
         assert Client().get("/api/v1/calls", RANGE).status_code == 400

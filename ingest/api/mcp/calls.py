@@ -19,6 +19,7 @@ from ingest.api.mcp.arguments import (
 from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.insights.calls.reader import names_one_service
 from ingest.insights.calls.rows import MEAN_TITLES, ROUGH_NOTE
+from ingest.insights.findings.findings import service_parameters
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.text.units import share
@@ -46,7 +47,7 @@ def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
     sel = typed_selection(sel, ":cpu:nanoseconds:")
     table = complete(get_call_costs().table(sel, processes.get_limits(caller.tenants[0]).release_label))
     selector = selector_text(matchers)
-    report = TextBuilder(caller.link("calls", query=selector, from_=sel.start_ms, until=sel.end_ms))
+    report = TextBuilder(caller.link("service", **service_parameters(sel), from_=sel.start_ms, until=sel.end_ms))
     report.add(f"{one_line(selector)}, {span(table.start_ms, table.end_ms)}")
     report.add(*(one_line(note, _NOTE_CHARS) for note in table.notes))
     if not table.rows:

@@ -12,8 +12,6 @@ import json
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from django.conf import settings
-
 from ingest.application.files import get_upload_times
 from ingest.profiles.limits import Limits
 from ingest.text.units import shown_ns
@@ -37,9 +35,9 @@ def upload_clock(
 
     Normally, the result is the time at which an upload with the same content, parameters and idempotency key first
     arrived. If the upload has a `time` parameter and no idempotency key, the result is the real current time, so an
-    upload with `time=now` always becomes a new profile. So does every upload without a key if deduplication is off.
+    upload with `time=now` always becomes a new profile.
     """
-    if not idempotency_key and (parameters.get("time") or not settings.INGEST.upload_deduplication_enabled):
+    if not idempotency_key and parameters.get("time"):
         return UploadClock(now_ns)
     digest = hashlib.sha256(json.dumps([idempotency_key, sorted(parameters.items())]).encode())
     digest.update(data)

@@ -82,13 +82,13 @@ class HandlerCost:
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> HandlerCost:
-        """Reverse :meth:`to_json`. Older servers send fewer fields."""
+        """Reverse :meth:`to_json`."""
         change = None
         if sides := row["change"]:
             before, after = CallSummary.from_json(sides["before"]), CallSummary.from_json(sides["after"])
-            grown = tuple(measure for measure in Measure if measure in sides.get("grown", ()))
+            grown = tuple(measure for measure in Measure if measure in sides["grown"])
             change = ReleaseCosts(before, after, CostVerdict(sides["verdict"]), grown)
-        handler = row["label"], row["name"], row.get("method", ""), row.get("variant", "")
+        handler = row["label"], row["name"], row["method"], row["variant"]
         return cls(*handler, row["per_second"], CallSummary.from_json(row["per_call"]), row["cpu_ns"], change)
 
     def to_json(self) -> dict[str, Any]:

@@ -37,10 +37,8 @@ class CallSummary:
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> CallSummary:
-        """Reverse :meth:`to_json`. A server of version 0.9 or earlier sends the waiting time but not the duration."""
-        means = {measure: document.get(info.json_name) for measure, info in MEASURE_TABLE.items()}
-        if means[Measure.DURATION] is None and document["wait_ns"] is not None:
-            means[Measure.DURATION] = document["wait_ns"] + document["cpu_ns"]
+        """Reverse :meth:`to_json`."""
+        means = {measure: document[info.json_name] for measure, info in MEASURE_TABLE.items()}
         return cls.of_means(document["calls"], means)
 
     def to_json(self) -> dict[str, float | None]:

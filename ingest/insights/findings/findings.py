@@ -17,6 +17,7 @@ from ingest.insights.findings.phases import Phase
 from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.findings.thresholds import CLEARLY_WORSE
 from ingest.profiles.calls import Handler
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
@@ -167,7 +168,14 @@ def per_call(sel: Selection) -> str:
 
 def call_table(sel: Selection) -> str:
     """Return the URL path of the page that lists the routes and tasks of the selected service."""
-    return f"/calls?{urlencode({'query': selector_text(sel.matchers), 'from': sel.start_ms, 'until': sel.end_ms})}"
+    return f"/service?{urlencode({**service_parameters(sel), 'from': sel.start_ms, 'until': sel.end_ms})}"
+
+
+def service_parameters(sel: Selection) -> dict[str, str]:
+    """Return the parameters with which a service's page shows the selection, which must name one service."""
+    named = next(matcher for matcher in sel.matchers if (matcher.name, matcher.op) == (LABEL_SERVICE_NAME, "="))
+    others = tuple(matcher for matcher in sel.matchers if matcher != named)
+    return {"service": named.value, **({"query": selector_text(others)} if others else {})}
 
 
 def service_page(service: str, from_ms: int, **more: str) -> str:

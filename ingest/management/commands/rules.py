@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import click
-from django.conf import settings
 from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 
@@ -99,8 +98,7 @@ class Command(CommandWithExamples):
         groups = parse_file(text)
         rules = sum(len(group.rules) for group in groups)
         stored = [stored_group.group for stored_group in groups_of((tenant,), namespace)]
-        needs_confirmation = settings.INGEST.confirm_empty_rules and not is_confirmed
-        if not rules and needs_confirmation and (lost := sum(len(group.rules) for group in stored)):
+        if not rules and not is_confirmed and (lost := sum(len(group.rules) for group in stored)):
             _confirm(f"{file} has no rules: loading it deletes {counted(lost, 'rule')} of the namespace {namespace}.")
         save_groups(tenant, namespace, groups, actor, is_all=True)
         for name in sorted({group.name for group in stored} - {group.name for group in groups}):

@@ -11,7 +11,6 @@ from itertools import product
 from pathlib import Path
 
 import pytest
-from django.test import Client
 
 from ingest.text.service_lines import endpoint_lines, line_table_lines
 from tests.support.model.deployment import INGESTERS
@@ -223,18 +222,6 @@ def test_figures_that_were_not_recorded_are_unknown_rather_than_zero(page: GetPa
     assert "No timed calls" in page("/endpoint", service="shop", route="/other")
     assert "No profiles of this service" in page("/service", service="other")
     assert "Release 9 has no profiles" in page("/service", service="shop", release="9")
-
-
-@pytest.mark.parametrize(
-    ("query", "target"),
-    [
-        ("", "/overview?from=now-6h&query="),
-        ('{service_name="a b"}', "/service?from=now-6h&service=a+b"),
-        ('{service_name="a", pod="b"}', "/service?from=now-6h&query=%7Bpod%3D%22b%22%7D&service=a"),
-    ],
-)
-def test_the_cost_per_call_page_redirects_to_its_service(client: Client, query: str, target: str) -> None:
-    assert client.get("/calls", {"from": "now-6h", "query": query})["Location"] == target
 
 
 @pytest.mark.parametrize(("old_pod_until", "expected"), [(59, "100 MiB"), (60, "180 MiB"), (55, "80 MiB")])

@@ -135,7 +135,7 @@ def _accepted_requests(times: Timetable) -> Iterator[Step]:
         yield request("/pyroscope/render", {name: value, "query": CPU + _SEARCH, **hour})
     for name in ("pprof", "speedscope", "svg", "html", "csv", "parquet", "dot"):
         yield request("/api/v1/export", {"format": name, "query": _SEARCH, "profile_type": CPU, **hour}, output="any")
-    pages = "explore graph overview calls libraries report alerts diff upload inbox ring start status limits api/docs"
+    pages = "explore graph overview libraries report alerts diff upload inbox ring start status limits api/docs"
     pages += " tokens incidents"
     documents = "attention overview report inbox limits whoami ring status status/buildinfo alerts/groups receivers"
     documents += " limits/labels incidents"

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from phlareweb.config.variables import REMOVED_SETTINGS, Variables
 from tests.integration.contracts import surface
 from tests.integration.contracts.player import (
     CURRENT_PROGRAMS,
@@ -30,6 +31,7 @@ from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import ROOT, Cluster
 
 DEVIATIONS = tomllib.loads((HERE / "deviations.toml").read_text())
+RECORDED_SURFACE = json.loads((PRECEDING / "surface.json").read_text())
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -43,13 +45,25 @@ def unexplained(version: str, breaks: Iterable[str]) -> list[str]:
     return [line for line in breaks if not any(re.search(pattern, line) for pattern in patterns)]
 
 
-def test_names_flags_settings_and_fields_remain(tmp_path: Path) -> None:
-    recorded = json.loads((PRECEDING / "surface.json").read_text())
-    current = json.loads(read_surface(CURRENT_PROGRAMS, ROOT, tmp_path))
+@pytest.fixture(scope="module")
+def current_surface(tmp_path_factory: pytest.TempPathFactory) -> dict[str, list[str]]:
+    return json.loads(read_surface(CURRENT_PROGRAMS, ROOT, tmp_path_factory.mktemp("surface")))
 
-    found = unexplained(PRECEDING_VERSION, surface.breaks(recorded, current))
+
+def test_names_flags_settings_and_fields_remain(current_surface: dict[str, list[str]]) -> None:
+    found = unexplained(PRECEDING_VERSION, surface.breaks(RECORDED_SURFACE, current_surface))
 
     assert not found, "\n".join(found)
+
+
+def test_each_removed_setting_gets_a_warning_with_its_replacement(current_surface: dict[str, list[str]]) -> None:
+    gone = RECORDED_SURFACE.keys() - current_surface.keys()
+    removed = sorted(subject.removeprefix("setting ") for subject in gone if subject.startswith("setting "))
+
+    warnings = Variables(dict.fromkeys(removed, "1")).unknown_variables()
+
+    assert sorted(REMOVED_SETTINGS) == removed
+    assert {(one.message.split()[0], one.hint) for one in warnings} == REMOVED_SETTINGS.items()
 
 
 @pytest.mark.parametrize("release", sorted(RELEASES.iterdir()), ids=lambda path: path.name)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.limits import Limits
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BlockTotals, CanDoWithout, ReadSet
@@ -66,4 +65,4 @@ class MemorySources:
     def querier(self, limits: Limits | None = None, now_ms: int = NOW_MS) -> Querier:
         chosen = limits if limits is not None else Limits()
         fanout = QueryFanout(self, self, self, 1.0, max_blocks=100)
-        return Querier(fanout, lambda tenant: chosen, lambda: now_ms, comparer_of=FunctionComparer)
+        return Querier(fanout, lambda tenant: chosen, lambda: now_ms)

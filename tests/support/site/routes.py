@@ -319,7 +319,6 @@ ROWS = [
     Row("start", "GET", Kind.KNOWN_PAGE),
     Row("limits", "GET", Kind.KNOWN_PAGE),
     Row("overview", "GET", Kind.KNOWN_PAGE),
-    Row("calls", "GET", Kind.KNOWN_PAGE),
     Row("service", "GET", Kind.KNOWN_PAGE),
     Row("endpoint", "GET", Kind.KNOWN_PAGE),
     Row("incidents", "GET", Kind.KNOWN_PAGE),

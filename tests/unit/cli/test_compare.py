@@ -57,9 +57,16 @@ def test_fail_if_threshold_determines_the_exit_code(sent_parameters: dict[str, s
     assert ended.exit_code == code, ended.output
 
 
-def test_the_method_can_come_from_the_environment(sent_parameters: dict[str, str]) -> None:
-    CliRunner().invoke(cli, ["compare", "--base", 'v="1"', "--head", 'v="2"'], env={"PHLARE_COMPARE_METHOD": "shares"})
+def test_the_method_is_sent(sent_parameters: dict[str, str]) -> None:
+    CliRunner().invoke(cli, ["compare", "--base", 'v="1"', "--head", 'v="2"', "--method", "shares"])
     assert sent_parameters["method"] == "shares"
+
+
+def test_the_removed_variable_for_the_method_gets_a_warning(sent_parameters: dict[str, str]) -> None:
+    arguments = ["compare", "--base", 'v="1"', "--head", 'v="2"']
+    ended = CliRunner().invoke(cli, arguments, env={"PHLARE_COMPARE_METHOD": "shares"})
+    assert "PHLARE_COMPARE_METHOD was removed and has no effect. Pass --method" in ended.stderr
+    assert sent_parameters["method"] == "auto"
 
 
 def test_a_change_that_may_be_load_says_so_first_and_gets_no_tick() -> None:

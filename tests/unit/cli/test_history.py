@@ -13,6 +13,7 @@ RESPONSE = {
     "from_ms": 20_000 * DAY_MS,
     "until_ms": 20_001 * DAY_MS,
     "missing": [{"from_ms": 20_000 * DAY_MS + 79_200_000, "until_ms": 20_001 * DAY_MS}],
+    "repeated": [],
     "series": [{"labels": {"version": "1.5"}, "points": [{**POINT, "profiles": 7}]}],
 }
 

@@ -99,15 +99,8 @@ def test_default_retention_shorter_than_the_upload_delay_fails_the_system_check(
     assert ended.returncode == 0, ended.stderr
 
 
-@pytest.mark.parametrize(
-    ("variables", "seconds"),
-    [
-        ({}, "1.0"),
-        ({"PHLARE_QUERY_HEDGE_SECONDS": "0"}, "0.0"),
-        ({"PHLARE_QUERY_MINIMIZE_ENABLED": "no", "PHLARE_QUERY_HEDGE_SECONDS": "3s"}, "0"),
-    ],
-)
-def test_queries_contact_all_ingesters_at_once_by_either_variable(run, variables, seconds):
+@pytest.mark.parametrize(("variables", "seconds"), [({}, "1.0"), ({"PHLARE_QUERY_HEDGE_SECONDS": "0"}, "0.0")])
+def test_hedging_can_be_turned_off(run, variables, seconds):
     assert shown(run, "settings.INGEST.query_hedge_seconds", **variables) == seconds
 
 

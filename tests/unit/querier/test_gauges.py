@@ -9,6 +9,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import SampleType
@@ -234,7 +235,7 @@ def test_sides_of_a_comparison_are_averages() -> None:
     pods = [(100, every(0, HOUR, 15)), (50, every(0, HOUR, 60))]
     querier, selection = querier_for(pushed(pods, HOUR), HOUR)
     half = replace(selection, end_ms=selection.start_ms + 1_800_000)
-    found = querier.compare(half, selection, 0.01).value
+    found = FunctionComparer(querier).compare(half, selection, 0.01).value
     assert (found.left.total, found.right.total, found.findings, found.why_unsure) == (150, 150, (), "")
     graph = querier.diff(half, selection, 0).value
     assert (graph.left_total, graph.right_total) == (150, 150)

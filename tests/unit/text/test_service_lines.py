@@ -7,7 +7,7 @@ SHOWN = FINDING | {"is_aside": False, "is_silenced": False}
 
 
 def lines(findings, service="", judged_ms=1, unknown=()):
-    document = {"findings": findings, "waiting": [], "judged_ms": judged_ms, "unknown": unknown}
+    document = {"findings": findings, "incidents": [], "waiting": [], "judged_ms": judged_ms, "unknown": unknown}
     return list(finding_lines(document, service))
 
 

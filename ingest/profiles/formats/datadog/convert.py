@@ -60,11 +60,9 @@ def _calls(profiles: Sequence[ConvertedProfile], upload: DatadogUpload) -> list[
     """Convert the upload's endpoint counts to a ``calls`` profile.
 
     The profile gets the same timestamp as the upload's CPU profile, so that any query range contains both or neither.
-    Uploads from the ddtrace-based versions of ``phlareweb.agent`` get no ``calls`` profile, because their endpoint
-    names identify label sets instead of endpoints.
     """
     cpu = next((profile for profile in profiles if (LABEL_NAME, CPU.name) in profile.labels), None)
-    if cpu is None or not upload.endpoint_counts or upload.label_sets is not None:
+    if cpu is None or not upload.endpoint_counts:
         return []
     decoded = decode_pprof(cpu.pprof)
     if isinstance(decoded, Rejection):

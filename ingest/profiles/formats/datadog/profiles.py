@@ -15,9 +15,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.formats.datadog.label_frames import with_frames_as_labels
 from ingest.profiles.formats.datadog.sample_types import CPU, Family, meaning_of
-from ingest.profiles.formats.datadog.short_threads import with_short_threads
 from ingest.profiles.formats.datadog.upload import DatadogUpload
 from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.jfr.rows import distinct, offsets_of, rows_of
@@ -46,8 +44,6 @@ _LABELS: Final = {
 _NOT_OF_THE_PROGRAM: Final = frozenset({"local root span id"})
 #: Labels whose values may contain a serial number.
 _NUMBERED: Final = frozenset({"thread", "task"})
-#: Labels in which the ddtrace-based versions of ``phlareweb.agent`` send the name of a sample's label set.
-_STAND_FOR_SETS: Final = frozenset({"task", "endpoint"})
 _NUMBER: Final = re.compile(r"[0-9]+")
 #: Numbers of the pprof fields Profile.sample, Sample.label and Label.num.
 _SAMPLE_FIELD, _LABEL_FIELD, _NUMBER_FIELD = 2, 3, 3
@@ -74,10 +70,8 @@ def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Fa
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
         raise ConversionError(decoded)
-    if upload.label_sets:
-        decoded = with_frames_as_labels(decoded, upload.label_sets)
     texts: dict[str, int] = {}
-    samples = _sum_equal_samples(decoded, upload, *_label_rows(decoded, upload, texts))
+    samples = _sum_equal_samples(decoded, *_label_rows(decoded, upload, texts))
     bare = without_samples(decoded.raw)
     if not decoded.header[wire.TIME_NANOS]:
         bare = with_time(bare, upload.start_ns)
@@ -152,20 +146,18 @@ def _label_rows(decoded: DecodedProfile, upload: DatadogUpload, texts: dict[str,
     def index_of(text: str) -> int:
         return len(decoded.strings) + texts.setdefault(text, len(texts))
 
-    sent = np.column_stack((decoded.labels, _numeric_spans(decoded, upload)))
+    sent = np.column_stack((decoded.labels, _numeric_spans(decoded)))
     unique, inverse = np.unique(sent, axis=0, return_inverse=True)
-    found = [
-        _labels_of(decoded.string(key), str(span % _MAX_SPAN) if span else decoded.string(value), upload)
+    labels = [
+        _stored_label(decoded.string(key), str(span % _MAX_SPAN) if span else decoded.string(value), upload)
         for key, value, span in unique.tolist()
     ]
-    pairs = [(index_of(name), index_of(text)) for labels in found for name, text in labels.items()]
-    counts = np.array([len(labels) for labels in found], np.int64)
-    starts = offsets_of(counts)[inverse.reshape(-1)]
-    ends = starts + counts[inverse.reshape(-1)]
-    return np.array(pairs, np.int64).reshape(-1, 2)[rows_of(starts, ends)], ends - starts
+    pairs = np.array([(index_of(label[0]), index_of(label[1])) if label else (0, 0) for label in labels], np.int64)
+    is_stored = np.array([label is not None for label in labels], np.bool_)[inverse.reshape(-1)]
+    return pairs.reshape(-1, 2)[inverse.reshape(-1)[is_stored]], is_stored.astype(np.int64)
 
 
-def _numeric_spans(decoded: DecodedProfile, upload: DatadogUpload) -> I64:
+def _numeric_spans(decoded: DecodedProfile) -> I64:
     """Return each label's numeric span id, or 0 if the label has no such id.
 
     The ids are read in a second pass over the file, because the decoder reads only string values.
@@ -173,7 +165,7 @@ def _numeric_spans(decoded: DecodedProfile, upload: DatadogUpload) -> I64:
     spans = np.zeros(len(decoded.labels), np.int64)
     keys = [key for key in np.unique(decoded.labels[:, 0]).tolist() if decoded.string(key) == _SENT_SPAN]
     positions = np.flatnonzero(np.isin(decoded.labels[:, 0], keys) & (decoded.labels[:, 1] == 0))
-    if len(positions) and upload.label_sets is None:
+    if len(positions):
         try:
             labels = Fields.of_message(decoded.raw.tobytes()).of(_SAMPLE_FIELD).inner().of(_LABEL_FIELD)
             spans[positions] = labels.at(positions).inner().of(_NUMBER_FIELD, VARINT).numbers(len(positions))
@@ -182,19 +174,11 @@ def _numeric_spans(decoded: DecodedProfile, upload: DatadogUpload) -> I64:
     return spans
 
 
-def _labels_of(sent: str, text: str, upload: DatadogUpload) -> Mapping[str, str]:
-    """Convert one sample label to zero or more labels.
-
-    A label may be renamed or dropped. A label that refers to a label set is replaced by the labels of that set.
-    """
+def _stored_label(sent: str, text: str, upload: DatadogUpload) -> tuple[str, str] | None:
+    """Return the name and value under which a sample label is stored, or None if it is dropped."""
     name = _name_of(sent, upload.own_labels)
-    if upload.label_sets is not None:
-        if name == _SPAN:
-            return {}
-        if (name in _STAND_FOR_SETS or sent == text) and text in upload.label_sets:
-            return {name: value for name, value in upload.label_sets[text].items() if not name.startswith("__")}
     value = _value_of(name, text) if name and text else ""
-    return {name: value} if value else {}
+    return (name, value) if value else None
 
 
 def _name_of(sent: str, own: frozenset[str] | None) -> str:
@@ -216,7 +200,7 @@ def _value_of(name: str, text: str) -> str:
     return text
 
 
-def _sum_equal_samples(decoded: DecodedProfile, upload: DatadogUpload, labels: I64, counts: I64) -> _Samples:
+def _sum_equal_samples(decoded: DecodedProfile, labels: I64, counts: I64) -> _Samples:
     """Sum the samples that have equal stacks and labels."""
     count, types = decoded.sample_count, decoded.type_count
     if (np.diff(decoded.samples[:, 1]) != types).any():
@@ -226,7 +210,6 @@ def _sum_equal_samples(decoded: DecodedProfile, upload: DatadogUpload, labels: I
     values = decoded.values.reshape(count, types)
     if float(np.abs(values.astype(np.float64)).sum(axis=0, initial=0).max(initial=0)) >= float(1 << 63):
         raise malformed("malformed profile: the values are too large to be summed")
-    values = with_short_threads(decoded, values, upload.short_threads)
     stack, _ = _number_slices(decoded.refs, decoded.samples[:, 0])
     label_set, sets = _number_slices(labels, offsets_of(counts)[decoded.samples[:, 2]])
     found, sample = distinct(stack * max(1, len(sets)) + label_set)

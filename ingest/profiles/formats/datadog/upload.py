@@ -48,9 +48,6 @@ _OF_THE_PROFILER: Final = re.compile(
     r"_|(runtime|profiler?|process|library)([-_.]|$)|(language|format|snapshot|pgo|pid)$|go_execution|entrypoint|svc\."
 )
 _SESSION_DIGITS: Final = 16
-#: Up to a day. As nanoseconds, a hundred thousand of them still fit into int64.
-_Microseconds = Annotated[int, msgspec.Meta(ge=0, le=86_400_000_000)]
-_Threads = Annotated[dict[str, tuple[_Microseconds, _Microseconds]], msgspec.Meta(max_length=100_000)]
 _Counts = Annotated[dict[str, Annotated[int, msgspec.Meta(ge=0, le=1 << 40)]], msgspec.Meta(max_length=100_000)]
 
 
@@ -60,8 +57,6 @@ class _Event(msgspec.Struct):
     tags_profiler: str = ""
     family: str = ""
     custom_attributes: list[str] | None = None
-    label_sets: dict[str, dict[str, str]] | None = None
-    short_threads: _Threads | None = None
     endpoint_counts: _Counts | None = None
 
 
@@ -74,11 +69,6 @@ class DatadogUpload:
     labels: Mapping[str, str]  #: series labels
     own_labels: frozenset[str] | None  #: names of the program's custom sample labels; None means any unknown label
     files: tuple[tuple[str, bytes], ...]  #: (file name, content) of each profile, as sent
-    #: Label sets by task or endpoint name. Sent by the ddtrace-based versions of ``phlareweb.agent``, whose sampler
-    #: records only such names and uses the span id to number threads.
-    label_sets: Mapping[str, Mapping[str, str]] | None = None
-    #: Also from that agent: CPU time and lifetime in microseconds, by name, of the threads that started and ended.
-    short_threads: Mapping[str, tuple[int, int]] = field(default_factory=dict)
     #: Completed requests by endpoint. The tracer counts them, so they are absent if tracing is off.
     endpoint_counts: Mapping[str, int] = field(default_factory=dict)
 
@@ -97,8 +87,6 @@ def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> DatadogUploa
         if "go" in (metadata.family, tags.get("runtime"))
         else frozenset(metadata.custom_attributes or ()),
         files=tuple([file for file in files if PurePath(file[0]).suffix in _PROFILE_ENDINGS]),
-        label_sets=metadata.label_sets,
-        short_threads=metadata.short_threads or {},
         endpoint_counts={name: count for name, count in (metadata.endpoint_counts or {}).items() if name and count},
     )
 

@@ -8,7 +8,6 @@ import pytest
 from ingest.insights.calls.cost_table import by_handler, summary_of
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.rows import HandlerCost
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.detection import Releases
 from ingest.profiles.call_types import BACKLOG_CPU, CALLS, CPU_TIME, QUERIES
@@ -75,8 +74,3 @@ def test_a_route_that_only_fails_more_often_is_not_called_slower():
     rows = CallCosts(querier, reader, Releases(querier, None)).table(sel, "version").value.rows
     [row] = (HandlerCost.from_json(row.to_json()) for row in rows if row.title == CART.name)
     assert row.change_text.endswith("(fails more often)")
-
-
-def test_a_row_of_an_older_server_has_its_waiting_time():
-    summary = CallSummary.from_json({"calls": 4, "cpu_ns": 3e6, "wait_ns": 7e6, "queries": None})
-    assert (summary.wait_ns, summary.mean_or_none(Measure.QUERIES)) == (7e6, None)

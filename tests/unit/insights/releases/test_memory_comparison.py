@@ -12,6 +12,7 @@ from ingest.insights.calls.reader import CallReader
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.analysis.summary import functions_named, sentence
 from ingest.insights.releases.comparer import PerCallComparer
+from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.querier.types import Selection
@@ -35,7 +36,7 @@ def compared(pods: dict[str, Pod]) -> tuple[str, str, list[str]]:
     left, right = (
         Selection((TENANT,), (), HEAP, NOW_MS - ago * MINUTE_MS, NOW_MS - (ago - 30) * MINUTE_MS) for ago in (60, 30)
     )
-    found = tenant.querier().compare(left, right, 0.01).value
+    found = FunctionComparer(tenant.querier()).compare(left, right, 0.01).value
     return found.verdict, sentence(found, HEAP, 0.01), functions_named(found)
 
 

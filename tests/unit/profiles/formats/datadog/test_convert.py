@@ -20,7 +20,6 @@ from tests.support.formats.reading import folded, profile_of, types_of
 from tests.support.profiles.pprof_model import NOW_NS, Profile, Sample
 
 LIMITS = Limits()
-SETS = {"cart": {"route": "/a", "view": "b", "__name__": "c"}}
 STACK = (("main", "a.py", 1), ("work", "a.py", 2))
 
 
@@ -101,14 +100,6 @@ def a_file(labels: tuple[tuple[str, str | int], ...], value: int = 5, kind: str 
         pytest.param((("customer", "a"),), {"custom_attributes": ["customer"]}, {"customer": "a"}, id="the program's"),
         pytest.param((("route", "/a"),), {"family": "go"}, {"route": "/a"}, id="Go has only the program's"),
         pytest.param((("end_timestamp_ns", 7),), {"family": "go"}, {}, id="a time"),
-        pytest.param(
-            (("task name", "cart"),), {"label_sets": SETS}, {"route": "/a", "view": "b"}, id="a name of labels"
-        ),
-        pytest.param(
-            (("trace endpoint", "cart"),), {"label_sets": SETS}, {"route": "/a", "view": "b"}, id="of a thread"
-        ),
-        pytest.param((("task name", "poll"),), {"label_sets": SETS}, {"task": "poll"}, id="a name of none"),
-        pytest.param((("span id", "255"),), {"label_sets": SETS}, {}, id="a number of labels"),
     ],
 )
 def test_labels_of_samples(
@@ -120,66 +111,6 @@ def test_labels_of_samples(
     [sample] = message.sample
     text = message.string_table
     assert {text[label.key]: text[label.str] for label in sample.label} == expected
-
-
-def test_a_frame_that_is_named_after_labels_leaves_its_stack_and_labels_its_sample() -> None:
-    sets = {"route=/a": {"route": "/a"}, "route=/b": {"route": "/b"}, "region": {"route": "/a", "step": "pay"}}
-    a, b, (main, work) = ("route=/a", "labels.py", 1), ("route=/b", "labels.py", 1), STACK
-    samples = [
-        Sample((main, work), (1,), ()),
-        Sample((main, a, work), (2,), ()),
-        Sample((main, a, b, work), (4,), (("thread name", "pool"),)),
-        Sample((main, a, work), (8,), (("task name", "region"),)),
-        Sample((main, work, b), (16,), ()),
-    ]
-    file = Profile(samples, types=(("cpu-time", "nanoseconds"),)).encode()
-
-    [one] = converted(event(label_sets=sets), ("p.pprof", file))
-
-    message = profile_of(one)
-    text = message.string_table
-    assert {one.value[0]: {text[label.key]: text[label.str] for label in one.label} for one in message.sample} == {
-        1: {},
-        2: {"route": "/a"},
-        4: {"route": "/b", "thread": "pool"},
-        8: {"route": "/a", "step": "pay"},
-        16: {"route": "/b"},
-    }
-    assert len({tuple(one.location_id) for one in message.sample}) == 1
-    assert len(message.sample[0].location_id) == 2
-
-
-PERIOD_NS = 10_000_000
-
-
-@pytest.mark.parametrize(
-    ("threads", "expected_ms"),
-    [
-        pytest.param({}, {"a": 1, "b": 1, "main": 1}, id="none is short"),
-        pytest.param({"a": (12_000, 15_000)}, {"a": 12, "b": 1, "main": 1}, id="the time after the last sample"),
-        pytest.param(
-            {"a": (2000, 2000), "b": (12_000, 15_000), "c": (2000, 2000), "d": (3000, 3000)},
-            {"a": 7, "b": 12, "main": 1},
-            id="a short one stands for those that no sample met",
-        ),
-        pytest.param(
-            {"a": (2000, 2000), "b": (1000, 2000), "c": (6000, 6000)},
-            {"a": 6, "b": 3, "main": 1},
-            id="for less if it mostly waits",
-        ),
-        pytest.param({"c": (2000, 2000)}, {"a": 1, "b": 1, "main": 1}, id="without a sample nothing is made up"),
-    ],
-)
-def test_short_threads_have_all_their_time(threads: dict[str, tuple[int, int]], expected_ms: dict[str, int]) -> None:
-    types = (("cpu-time", "nanoseconds"), ("wall-time", "nanoseconds"), ("wall-samples", "count"))
-    samples = [
-        Sample(((name, "a.py", 1),), (1_000_000, PERIOD_NS, 1), (("thread name", name),)) for name in expected_ms
-    ]
-
-    cpu, wall = converted(event(short_threads=threads), ("p.pprof", Profile(samples, types=types).encode()))
-
-    assert folded(cpu) == {name: ms * 1_000_000 for name, ms in expected_ms.items()}
-    assert folded(wall) == dict.fromkeys(expected_ms, PERIOD_NS)
 
 
 def test_equal_stacks_are_one_sample_whatever_their_times() -> None:
