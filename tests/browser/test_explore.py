@@ -328,8 +328,8 @@ def test_timeline_graph_views_and_service_list_work_by_keyboard(page: Page) -> N
     page.keyboard.press("2")
     expect(page.locator("#functions")).to_be_visible()
     expect(page.locator("#flame")).to_be_hidden()
-    page.locator("#services .pick").first.focus()
-    for key in ("ArrowDown", "ArrowDown", "Enter"):
+    page.locator("#services").focus()
+    for key in ("Home", "ArrowDown", "ArrowDown", "Enter"):
         page.keyboard.press(key)
     has_state(page, query='{service_name="catalog"}')
 

@@ -27,14 +27,14 @@ def test_only_visible_services_are_rendered_and_a_phone_offers_all_in_a_select(p
     names = [f"service-{number:04d}" for number in range(SERVICES)]
     series(page, "**/api/v1/series?*labels=*", [{"service_name": name, "__profile_type__": CPU} for name in names])
     explore(page, query=CHECKOUT, type=CPU)
-    rows = page.locator("#services li")
-    expect(rows.first).to_have_attribute("aria-setsize", str(SERVICES + 1))
+    rows = page.locator("#services [role=row]")
+    expect(page.locator("#services")).to_have_attribute("aria-rowcount", str(SERVICES + 1))
     assert rows.count() < 60
     assert page.locator("#services").evaluate("list => list.clientHeight") <= WIDE[1]
-    page.locator("#services .pick").first.focus()
+    page.locator("#services").focus()
     page.keyboard.press("End")
-    last = page.locator("#services .pick", has_text="service-1999")
-    expect(last).to_be_focused()
+    last = rows.filter(has_text="service-1999")
+    expect(page.locator("#services")).to_have_attribute("aria-activedescendant", last.get_attribute("id") or "")
     expect(last).to_be_in_viewport(ratio=0.9)
     assert rows.count() < 60
     page.set_viewport_size(in_pixels(PHONE))

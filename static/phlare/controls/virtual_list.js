@@ -37,6 +37,7 @@ export class VirtualList {
       onpointerover: (event) => this.onpoint(this.indexOf(event.target)),
       onpointerleave: () => this.onpoint(-1),
     });
+    this.headerRows = scroller.childElementCount;
     scroller.append(this.body);
     scroller.tabIndex = 0;
     scroller.addEventListener('scroll', () => this.queue(), { passive: true });
@@ -48,10 +49,8 @@ export class VirtualList {
   show(count, preserveScroll = false) {
     this.count = Math.min(count, Math.floor(MAX_PIXELS / this.height));
     this.body.style.height = `${this.count * this.height}px`;
-    if (!preserveScroll) {
-      this.scroller.scrollTop = 0;
-      this.active = -1;
-    }
+    if (!preserveScroll) this.scroller.scrollTop = 0;
+    if (!preserveScroll || this.active >= this.count) this.active = -1;
     this.refresh();
   }
 
@@ -76,7 +75,7 @@ export class VirtualList {
       row.dataset.index = index;
       row.style.transform = `translateY(${index * height}px)`;
       row.classList.toggle('active', index === this.active);
-      row.ariaRowIndex = index + 2; // the header is row 1
+      row.ariaRowIndex = this.headerRows + index + 1;
       this.fill(row, index);
     }
     const shown = this.active >= first && this.active < first + wanted;

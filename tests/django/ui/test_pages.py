@@ -41,7 +41,13 @@ def test_a_script_has_only_relative_imports_and_no_external_urls_or_inner_html(s
 
 
 @pytest.mark.django_db
-@pytest.mark.parametrize("script", ["explore.js", "graph_panel.js", "ring.js", "ring_actions.js", "ring_lookup.js"])
+@pytest.mark.parametrize(
+    "script",
+    [
+        *("explore.js", "chart_panel.js", "graph_panel.js", "page_parts.js", "query_controls.js"),
+        *("ring.js", "ring_actions.js", "ring_lookup.js"),
+    ],
+)
 def test_every_element_that_a_script_looks_up_is_on_its_page(client: Client, admin_client: Client, script: str) -> None:
     browser_client = admin_client if script == "ring_actions.js" else client
     page = html_of(browser_client.get("/ring" if script.startswith("ring") else "/explore").content)

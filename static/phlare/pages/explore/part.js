@@ -7,7 +7,7 @@ export class Part extends CachedLoader {
   response = null;
   /** The error of the last request, or null if it succeeded. */
   error = null;
-  /** Counts the calls of `loadPart` in explore.js, so that an older call can see that it was overtaken. */
+  /** Counts the calls of `PageParts.load`, so that an older call can see that it was overtaken. */
   generation = 0;
 
   /**

@@ -1,11 +1,11 @@
 // The list of services, favourites first, each with a sparkline and its total for the selected profile type (the
-// average for gauges). Only visible rows are rendered. Narrow screens show a select instead.
-import { element, refill } from '../../lib/dom.js';
+// average for gauges). Narrow screens show a select instead.
+import { VirtualList } from '../../controls/virtual_list.js';
+import { $, element, refill } from '../../lib/dom.js';
 import { formatCount, quantity } from '../../lib/format.js';
 import { sortServices, readFavourites, writeFavourites } from '../../query/favourites.js';
 
 const ROW = 48; // pixels, as in explore.css
-const SPARE = 4;
 const GAP = 0.6; // gap between two bars, in percent of the sparkline
 const ADDS_UP = 0.95; // least ratio of a gauge's total to the sum of the services' averages
 
@@ -14,25 +14,33 @@ const titleOf = (name) => (name === null ? 'All services' : name || '(no service
 
 export class ServiceList {
   names = [];
+  /** The name in each row; null for all services. */
+  rows = [];
   types = new Map();
   lines = new Map();
   picked = null;
 
   /** `onpick(name)`: null means all services. */
-  constructor(list, filter, select, { onpick }) {
-    this.list = list;
+  constructor(grid, filter, select, { onpick }) {
     this.filter = filter;
     this.select = select;
-    this.onpick = onpick;
     this.favourites = readFavourites();
     select.addEventListener('change', () => onpick(JSON.parse(select.value)));
-    filter.addEventListener('input', () => {
-      list.scrollTop = 0;
-      this.draw();
+    filter.addEventListener('input', () => this.arrange());
+    this.grid = grid;
+    this.list = new VirtualList(grid, {
+      height: ROW,
+      make: () => element('div', { role: 'row' }),
+      fill: (row, index) => this.fill(row, this.rows[index]),
+      onchoose: (index, event) => {
+        const isStar = /** @type {Element} */ (event.target).matches('.star');
+        if (isStar) this.toggleFavourite(this.rows[index]);
+        else {
+          grid.focus({ preventScroll: true }); // the clicked button is replaced, and arrow keys should go on working
+          onpick(this.rows[index]);
+        }
+      },
     });
-    list.addEventListener('scroll', () => this.draw(), { passive: true });
-    new ResizeObserver(() => this.draw()).observe(list);
-    list.addEventListener('keydown', (event) => this.key(event));
   }
 
   /** `types`: Map of service -> set of its profile type ids. */
@@ -44,6 +52,7 @@ export class ServiceList {
     );
     this.select.replaceChildren(element('option', { value: '', hidden: true, disabled: true }, 'Service'), ...options);
     this.pick(picked);
+    this.arrange(true);
   }
 
   /** Lines of the timeline of the chosen type, grouped by service_name. */
@@ -57,7 +66,7 @@ export class ServiceList {
     this.until = until;
     this.step = step;
     this.unit = unit;
-    this.queue();
+    this.list.queue();
   }
 
   /** Mark a service as the one that is shown. */
@@ -65,45 +74,22 @@ export class ServiceList {
     this.picked = name;
     this.select.value = JSON.stringify(name);
     if (!this.select.value) this.select.selectedIndex = 0;
-    this.queue();
+    this.list.queue();
   }
 
-  /** Draw in the next animation frame, so that several changes cause one redraw. */
-  queue() {
-    this.queued ||= requestAnimationFrame(() => {
-      this.queued = 0;
-      this.draw();
-    });
+  /** Sort and filter the rows. */
+  arrange(preserveScroll = false) {
+    this.rows = sortServices(this.names, this.favourites, this.filter.value);
+    if (!this.filter.value && this.names.length > 1) this.rows.unshift(null);
+    this.grid.ariaRowCount = String(this.rows.length);
+    this.list.show(this.rows.length, preserveScroll);
+    $('no-services').hidden = this.rows.length > 0;
+    $('no-services').textContent = this.names.length
+      ? 'No services match this filter.'
+      : 'No services in this time range.';
   }
 
-  draw() {
-    const rows = sortServices(this.names, this.favourites, this.filter.value);
-    if (!this.filter.value && this.names.length > 1) rows.unshift(null);
-    this.rows = rows;
-    const { list } = this;
-    const first = Math.max(0, Math.floor(list.scrollTop / ROW) - SPARE);
-    const last = Math.min(rows.length, Math.ceil((list.scrollTop + list.clientHeight) / ROW) + SPARE);
-    const shown = rows.slice(first, last).map((name, at) => this.row(name, first + at));
-    if (shown.length) {
-      // spacers for the hidden rows; padding would make the list taller than its panel
-      shown[0].style.marginTop = `${first * ROW}px`;
-      shown.at(-1).style.marginBottom = `${(rows.length - last) * ROW}px`;
-    } else
-      shown.push(
-        element(
-          'li',
-          { class: 'dim none' },
-          this.names.length ? 'No services match this filter.' : 'No services in this time range.',
-        ),
-      );
-    refill(list, ...shown);
-  }
-
-  at(row) {
-    return this.list.querySelector(`li[data-row="${row}"]`);
-  }
-
-  row(name, at) {
+  fill(row, name) {
     const isAll = name === null;
     const line = isAll ? null : this.lines.get(name);
     const title = titleOf(name);
@@ -116,13 +102,7 @@ export class ServiceList {
     const isFavourite = this.favourites.has(name);
     const pick = element(
       'button',
-      {
-        class: 'pick',
-        'data-key': title,
-        'aria-pressed': this.picked === name,
-        onclick: () => this.onpick(name),
-        title,
-      },
+      { class: 'pick', tabindex: -1, 'data-key': title, 'aria-pressed': this.picked === name, title },
       element('span', { class: 'name' }, title),
       element(
         'span',
@@ -134,20 +114,12 @@ export class ServiceList {
       ),
       line ? this.spark(line) : '',
     );
-    const star = isAll
-      ? ''
-      : element(
-          'button',
-          {
-            class: 'star',
-            'data-key': `★${title}`,
-            'aria-pressed': isFavourite,
-            'aria-label': `Favourite ${title}`,
-            onclick: () => this.toggleFavourite(name),
-          },
-          isFavourite ? '★' : '☆',
-        );
-    return element('li', { 'data-row': at, 'aria-setsize': this.rows.length, 'aria-posinset': at + 1 }, pick, star);
+    const star = element(
+      'button',
+      { class: 'star', 'data-key': `★${title}`, 'aria-pressed': isFavourite, 'aria-label': `Favourite ${title}` },
+      isFavourite ? '★' : '☆',
+    );
+    refill(row, element('div', { role: 'gridcell' }, pick, isAll ? '' : star));
   }
 
   /** A sparkline as bars, scaled to its element. */
@@ -166,19 +138,6 @@ export class ServiceList {
   toggleFavourite(name) {
     if (!this.favourites.delete(name)) this.favourites.add(name);
     writeFavourites(this.favourites);
-    this.draw();
-  }
-
-  key(event) {
-    const step = { ArrowDown: 1, ArrowUp: -1, Home: -Infinity, End: Infinity }[event.key];
-    const row = event.target.closest('li')?.dataset.row;
-    if (!step || row === undefined) return;
-    event.preventDefault();
-    const next = Math.min(this.rows.length - 1, Math.max(0, Number(row) + step));
-    const { list } = this;
-    if (next * ROW < list.scrollTop) list.scrollTop = next * ROW;
-    if ((next + 1) * ROW > list.scrollTop + list.clientHeight) list.scrollTop = (next + 1) * ROW - list.clientHeight;
-    this.draw();
-    this.at(next)?.querySelector('.pick').focus({ preventScroll: true });
+    this.arrange(true);
   }
 }
