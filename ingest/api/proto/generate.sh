@@ -1,5 +1,5 @@
 #!/bin/sh
-# Regenerate the *_pb2.py files beside this script. The compiler lives in a throw-away virtual environment, because it is
+# Regenerate the *_pb2.py files of the source. The compiler lives in a throw-away virtual environment, because it is
 # needed only when a .proto file changes, and its version decides which protobuf runtimes the result runs with: the
 # generated code needs a runtime at least as new as its compiler, of the same major version.
 set -eu
@@ -8,4 +8,4 @@ venv=$(mktemp -d)
 trap 'rm -rf "$venv"' EXIT
 "${PYTHON:-python3}" -m venv "$venv"
 "$venv/bin/pip" install --quiet "grpcio-tools==1.85.1" "protobuf==7.36.2"
-"$venv/bin/python" -m grpc_tools.protoc -I . --python_out=. --pyi_out=. ingest/api/proto/*.proto
+"$venv/bin/python" -m grpc_tools.protoc -I . --python_out=. --pyi_out=. ingest/api/proto/*.proto ingest/profiles/formats/jfr/*.proto

@@ -6,7 +6,7 @@ import gzip
 
 import pytest
 
-from ingest.profiles.formats.jfr.labels_snapshot import MAX_ENTRIES
+from ingest.profiles.formats.jfr.labels_snapshot import MAX_BYTES
 from ingest.profiles.reasons import Reason, Rejection
 from tests.support.formats.jfr.folding import Labels, convert, sums_of
 from tests.support.formats.jfr.labels_writer import labels_snapshot
@@ -68,7 +68,6 @@ MESSAGES: dict[str, tuple[bytes, Labels]] = {
     "a label without a value": (labels_snapshot({7: {"route": "", "region": "eu"}}, {}), (("region", "eu"),)),
     "a label whose strings are missing": (message(1, number(1, 7) + message(2, message(1, number(1, 5)))), ()),
     "a context without labels": (message(1, number(1, 7)), ()),
-    "a value that is no text": (labels_snapshot({7: {"a": "b"}}, {}) + message(2, number(1, 1001) + number(2, 5)), ()),
     "fields to come": (number(9, 1) + b"\x51" + bytes(8) + b"\x55" + bytes(4) + LABELS, CART),
     "damaged characters": (
         message(1, number(1, 7) + message(2, message(1, number(1, 5) + number(2, 6))))
@@ -88,8 +87,7 @@ DAMAGES = {
     "a number that is cut off": b"\x80",
     "a number that does not end": b"\xff" * 11,
     "a length past the end": b"\x0a\x05\x08",
-    "a group": b"\x0b\x0c",
-    "a context that is a number": number(1, 5),
+    "a group that does not end": b"\x0b",
     "an entry that is cut off": message(2, b"\x08"),
 }
 
@@ -103,11 +101,11 @@ def test_another_message_is_rejected(snapshot: bytes) -> None:
     assert "not a LabelsSnapshot message" in result.message
 
 
-def test_entries_are_bounded() -> None:
-    result = convert(write_chunk([]), message(2, b"") * (MAX_ENTRIES + 1))
+def test_the_size_is_bounded() -> None:
+    result = convert(write_chunk([]), message(2, b"") * (MAX_BYTES // 2 + 1))
 
     assert isinstance(result, Rejection)
-    assert f"more than {MAX_ENTRIES} entries" in result.message
+    assert f"the limit is {MAX_BYTES}" in result.message
 
 
 def test_labels_of_many_spans_in_one_large_context_are_bounded() -> None:
