@@ -50,7 +50,7 @@ def read_upload(data: bytes, limits: Limits, now_ns: int) -> tuple[UploadedProfi
         limits, reject_older_than_ns=0, reject_newer_than_ns=0, max_label_groups_per_profile=_MAX_LABEL_SETS
     )
     try:
-        text = utf8_file(read_text(data, limits))
+        text = utf8_file(read_text(data, limits)).data
         if is_flamebearer(text):
             return (UploadedProfile(*read_flamebearer(text, limits)),)
     except ConversionError as error:

@@ -15,7 +15,7 @@ from ingest.profiles.formats.parameters import BodyFormat, IngestParameters
 from ingest.profiles.formats.pprof_upload import convert_pprof
 from ingest.profiles.formats.speedscope import convert_speedscope
 from ingest.profiles.formats.stack_tree import StackTree
-from ingest.profiles.formats.text import utf8_body
+from ingest.profiles.formats.text import utf8_text
 from ingest.profiles.labels.labels import LABEL_DELTA, LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
@@ -62,7 +62,7 @@ def _convert(
         case BodyFormat.JFR:
             return _convert_recording(parts, parameters, limits)
         case BodyFormat.SPEEDSCOPE:
-            text = utf8_body(read_text(body, limits))
+            text = utf8_text(read_text(body, limits)).data
             return convert_speedscope(text, parameters.app.app, parameters.sample_rate, parameters.from_ns, limits)
         case _:
             return [_convert_stacks(body_format, body, parameters, limits)]
@@ -99,9 +99,9 @@ def _convert_stacks(
         case BodyFormat.TREE:
             read_tree(text, tree, meaning.factor, limits)
         case BodyFormat.LINES:
-            read_lines(utf8_body(text), tree, meaning.factor)
+            read_lines(utf8_text(text).data, tree, meaning.factor)
         case _:
-            read_groups(utf8_body(text), tree, meaning.factor)
+            read_groups(utf8_text(text).data, tree, meaning.factor)
     labels = ((LABEL_NAME, meaning.metric_name), (LABEL_SERVICE_NAME, meaning.service))
     return ConvertedProfile(labels, tree.pprof(meaning.period_type, meaning.period, parameters.from_ns))
 

@@ -17,7 +17,7 @@ from ingest.profiles.formats.otlp.decode import decode_request
 from ingest.profiles.formats.perf_script import SAMPLE_LINE
 from ingest.profiles.formats.python_sampler import BYTE_ORDERS
 from ingest.profiles.formats.speedscope import SCHEMA
-from ingest.profiles.formats.text import SNIFF_BYTES, is_text
+from ingest.profiles.formats.text import SNIFF_BYTES, is_text, reject_wide_text
 from ingest.profiles.formats.unsupported import RECORD_PYTHON_STACKS, describe
 from ingest.profiles.pprof.decode import decode_pprof
 from ingest.profiles.reasons import Rejection
@@ -114,6 +114,7 @@ def detect(data: bytes) -> FileFormat:
         return FileFormat.PPROF
     if not isinstance(decode_request(data), Rejection):
         return FileFormat.OTLP
+    reject_wide_text(data)
     raise _unknown()
 
 

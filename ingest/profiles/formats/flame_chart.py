@@ -84,7 +84,7 @@ def flame_chart_of_file(data: bytes, limits: Limits, named: str, max_bars: int) 
     """
     tracks = Tracks()
     try:
-        plain = utf8_file(read_text(data, limits))
+        plain = utf8_file(read_text(data, limits)).data
         chosen = named_format(named) if named else detect(plain)
         check_text(chosen, plain)
         if (read := _READERS.get(chosen)) is not None:

@@ -23,7 +23,7 @@ from ingest.profiles.formats.pstats_file import convert_pstats
 from ingest.profiles.formats.pyinstrument import convert_pyinstrument
 from ingest.profiles.formats.python_sampler import convert_python_binary, convert_python_jsonl
 from ingest.profiles.formats.speedscope import convert_speedscope_file
-from ingest.profiles.formats.text import is_text, utf8_file
+from ingest.profiles.formats.text import is_text, reject_wide_text, utf8_file
 from ingest.profiles.formats.v8.chrome_trace import convert_chrome_trace
 from ingest.profiles.formats.v8.cpuprofile import convert_cpuprofile
 from ingest.profiles.formats.v8.heapprofile import convert_heapprofile
@@ -38,6 +38,7 @@ class ImportedFile:
 
     format: FileFormat
     profiles: list[ConvertedProfile]
+    text_notes: tuple[str, ...] = ()  #: about the file's encoding
 
     @property
     def dropped(self) -> dict[str, int]:
@@ -46,8 +47,8 @@ class ImportedFile:
 
     @property
     def notes(self) -> list[str]:
-        """The distinct notes of all profiles."""
-        return list(dict.fromkeys(note for profile in self.profiles for note in profile.notes))
+        """The distinct notes of the file and its profiles."""
+        return [*self.text_notes, *dict.fromkeys(note for profile in self.profiles for note in profile.notes)]
 
 
 def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = "") -> ImportedFile | Rejection:
@@ -58,11 +59,11 @@ def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = ""
     """
     detected = ""
     try:
-        plain = utf8_file(read_text(data, limits))
+        plain, text_notes = utf8_file(read_text(data, limits))
         chosen = named_format(named) if named else detect(plain)
         detected = "" if named else chosen.value
         check_text(chosen, plain)
-        return ImportedFile(chosen, _CONVERTERS[chosen](plain, hints, limits))
+        return ImportedFile(chosen, _CONVERTERS[chosen](plain, hints, limits), text_notes)
     except ConversionError as error:
         return _with_detected_format(error.rejection, detected)
 
@@ -70,6 +71,7 @@ def import_file(data: bytes, hints: ImportHints, limits: Limits, named: str = ""
 def check_text(chosen: FileFormat, plain: bytes) -> None:
     """Raise ConversionError if ``chosen`` is a text format but the data is binary."""
     if chosen not in _BINARY and not is_text(plain):
+        reject_wide_text(plain)
         raise malformed(f"{chosen.value} is a text format, but the file begins with binary data")
 
 

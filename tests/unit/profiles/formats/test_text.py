@@ -12,10 +12,11 @@ import re
 import pytest
 
 from ingest.profiles.formats.detect import FileFormat
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.speedscope import SCHEMA
-from ingest.profiles.formats.text import name_of
-from ingest.profiles.reasons import Reason
-from tests.support.formats.importing import only, rejection_of
+from ingest.profiles.formats.text import name_of, settings_text, utf8_text
+from ingest.profiles.reasons import Reason, Rejection
+from tests.support.formats.importing import imported, only, rejection_of
 from tests.support.formats.reading import folded
 
 TEXT = "main;größe 5\nmain;grüße 7\n"
@@ -30,9 +31,9 @@ SPEEDSCOPE = json.dumps(
 )
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
-def test_detectable_encoding_is_read(encoding: str, line_end: str) -> None:
+def test_utf_8_and_marked_utf_16_are_read(encoding: str, line_end: str) -> None:
     assert folded(only(TEXT.replace("\n", line_end).encode(encoding))) == STACKS
 
 
@@ -56,10 +57,27 @@ def test_documents_have_encodings_as_well(encoding: str) -> None:
         ("main;対源表サウクサ 5\n", "cp932"),
     ],
 )
-def test_text_in_a_legacy_encoding_is_rejected_as_not_utf_8(text: str, encoding: str) -> None:
-    rejection = rejection_of(text.encode(encoding))
-    assert rejection.reason is Reason.MALFORMED_PROFILE
-    assert "not UTF-8" in rejection.message
+def test_text_in_a_legacy_encoding_keeps_its_values_and_is_reported(text: str, encoding: str) -> None:
+    result = imported(text.encode(encoding))
+    assert sorted(folded(result.profiles[0]).values()) == sorted(folded(only(text.encode())).values())
+    assert "is not UTF-8 (line 1 has the byte" in result.notes[0]
+
+
+def test_utf_8_needs_no_note() -> None:
+    assert imported(TEXT.encode()).notes == []
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize("text", [TEXT, SPEEDSCOPE, "a 1\n", "размер 12\n"])
+def test_other_wide_encodings_are_rejected_by_name(text: str, encoding: str) -> None:
+    data, cause = text.encode(encoding), "UTF-32, or UTF-16 without a byte order mark"
+    assert cause in rejection_of(data).message
+    assert cause in rejection_of(data, named="collapsed").message
+    with pytest.raises(ConversionError, match=cause):
+        utf8_text(data)
+    settings = settings_text(data)
+    assert isinstance(settings, Rejection)
+    assert "save it as UTF-8" in settings.message or "UTF-16" in settings.message
 
 
 @pytest.mark.parametrize("named", FileFormat)
