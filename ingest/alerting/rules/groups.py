@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from datetime import timedelta
 from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
+import promql_parser
 import yaml
 
 from ingest.alerting.rules.template_syntax import TemplateSyntaxError
@@ -47,7 +49,6 @@ _RULE: Final = frozenset({"alert", "record", "expr", "labels"}) | _OF_ALERTS
 _NULL: Final = "tag:yaml.org,2002:null"
 _LABEL: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 _METRIC: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
-_UNITS_MS: Final = ((86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s"), (1, "ms"))
 
 
 class InvalidRulesError(ValueError):
@@ -330,21 +331,17 @@ def group_document(group: Group) -> dict[str, Any]:
 
 
 def _rule_document(rule: Rule) -> dict[str, Any]:
-    found: dict[str, Any] = {"alert" if rule.is_alert else "record": rule.name, "expr": rule.expr}
+    document: dict[str, Any] = {"alert" if rule.is_alert else "record": rule.name, "expr": rule.expr}
     durations = {"for": rule.for_ms, "keep_firing_for": rule.keep_firing_ms}
-    found |= {name: duration_text(value) for name, value in durations.items() if value}
-    return found | {
+    document |= {name: duration_text(value) for name, value in durations.items() if value}
+    return document | {
         name: dict(texts) for name, texts in (("labels", rule.labels), ("annotations", rule.annotations)) if texts
     }
 
 
 def duration_text(milliseconds: int) -> str:
     """Format a duration in Prometheus syntax, such as ``1h30m``."""
-    parts = []
-    for unit_ms, unit in _UNITS_MS:
-        count, milliseconds = divmod(milliseconds, unit_ms)
-        parts += [f"{count}{unit}"] if count else []
-    return "".join(parts) or "0s"
+    return promql_parser.display_duration(timedelta(milliseconds=milliseconds))
 
 
 class _Dumper(yaml.CSafeDumper):  # type: ignore[misc]

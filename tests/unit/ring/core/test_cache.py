@@ -16,10 +16,12 @@ def test_oldest_entry_is_evicted() -> None:
     assert held.bytes_held == 8
 
 
-def test_oversized_value_is_not_cached() -> None:
+def test_oversized_value_is_not_cached_and_evicts_only_its_predecessor() -> None:
     held = SizeBoundedCache[str, int](10)
-    held.put("a", 1, 11)
-    assert (len(held), held.bytes_held) == (0, 0)
+    held.put("a", 1, 4)
+    held.put("b", 2, 4)
+    held.put("a", 3, 11)
+    assert (held.get("a"), held.get("b"), held.bytes_held) == (None, 2, 4)
 
 
 def test_copy_is_independent() -> None:
