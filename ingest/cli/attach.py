@@ -22,8 +22,9 @@ from ingest.attach.windows import Window, windows
 from ingest.cli.attach_outbox import Outbox
 from ingest.cli.context import Context, server_options
 from ingest.cli.interrupts import stopped_by_ctrl_c
-from ingest.cli.output import amount, print_json, printable
+from ingest.cli.output import print_json, printable
 from ingest.cli.push import label
+from ingest.text.units import quantity
 from ingest.time_units import NS_PER_SECOND
 from phlareweb.agent.delivery.process_slots import host_label
 from phlareweb.agent.delivery.program_name import program_name
@@ -155,4 +156,4 @@ def _show(window: Window, time_type: str, waiting: str, as_json: bool) -> None:
     ended = time.strftime("%H:%M:%S", time.localtime((window.began_ns + window.elapsed_ns) / NS_PER_SECOND))
     where = f" in {window.processes} processes" if window.processes > 1 else ""
     kept = f"; uploads are delayed: {waiting}" if waiting else ""
-    click.echo(printable(f"{ended}  {amount(total_ns, 'nanoseconds')} of {time_type} time{where}{kept}"))
+    click.echo(printable(f"{ended}  {quantity(total_ns, 'nanoseconds')} of {time_type} time{where}{kept}"))

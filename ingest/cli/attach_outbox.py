@@ -7,9 +7,8 @@ from collections import deque
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import partial
 
-from ingest.cli.server import Server, ServerUnreachableError, send_with_retries
+from ingest.cli.server import WHILE_BUSY, Server, ServerUnreachableError
 
 #: Maximum number of queued profiles, which is ten minutes at the default interval. The oldest profiles are dropped
 #: first.
@@ -59,9 +58,7 @@ class Outbox:
         while self._waiting:
             pprof = self._waiting[0]
             try:
-                response = send_with_retries(
-                    partial(self._server.request, "POST", "/api/v1/profiles", self._labels, pprof)
-                )
+                response = self._server.request("POST", "/api/v1/profiles", self._labels, pprof, retries=WHILE_BUSY)
             except ServerUnreachableError as error:
                 return error.message
             if response.status == 429 or response.status >= 500:

@@ -11,7 +11,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable, table
-from ingest.cli.server import RejectedError, Server, ServerResponse, send_with_retries
+from ingest.cli.server import WHILE_BUSY, RejectedError, Server
 from ingest.debuginfo.types import STATE_HEADER, DebugState
 from ingest.profiles.elf import read_elf_head
 
@@ -89,26 +89,18 @@ def _upload_and_wait(server: Server, name: str, build_id: str, file: IO[bytes]) 
 
     Returns the file's state and, if it is unusable, the reason. Raises ``click.ClickException`` if a request fails.
     """
-
-    def post() -> ServerResponse:
-        file.seek(0)
-        return server.request(
-            "POST",
-            f"{_SERVICE}/Upload/{build_id}",
-            body=file,
-            headers={"Content-Length": str(os.fstat(file.fileno()).st_size)},
-        )
-
     # Upload even if the server does not request the file, because the user chose it explicitly.
     _offer(server, build_id, name)
-    response = send_with_retries(post)
+    file.seek(0)
+    headers = {"Content-Length": str(os.fstat(file.fileno()).st_size)}
+    response = server.request("POST", f"{_SERVICE}/Upload/{build_id}", body=file, headers=headers, retries=WHILE_BUSY)
     if response.status != 200:
         raise response.rejection
     server.call(f"{_SERVICE}/UploadFinished", {"gnuBuildId": build_id})
     until = time.monotonic() + WAIT_SECONDS
-    while (found := _offer(server, build_id, name))[0] == DebugState.UPLOADED and time.monotonic() < until:
+    while (state := _offer(server, build_id, name))[0] == DebugState.UPLOADED and time.monotonic() < until:
         time.sleep(_PAUSE_SECONDS)
-    return found
+    return state
 
 
 def _offer(server: Server, build_id: str, name: str) -> tuple[str, str]:

@@ -15,10 +15,11 @@ import click
 from ingest.api.proto import profile_pb2, push_pb2, types_pb2
 from ingest.cli import forks
 from ingest.cli.context import Context, TokenType, server_options
-from ingest.cli.output import counted, print_json, printable
+from ingest.cli.output import print_json, printable
 from ingest.cli.server import RejectedError, Server, ServerResponse, ServerUnreachableError
 from ingest.inbox.agents import IN_EACH_FORK
 from ingest.text.profiler_cost import COST_FRAMES, NOT_INCLUDED, describe_cost
+from ingest.text.units import counted
 from phlareweb.host import local_servers
 
 SERVICE = "phlare-doctor"

@@ -9,8 +9,8 @@ from typing import Any
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, print_json, printable, share, table
-from ingest.text.units import format_duration
+from ingest.cli.output import print_json, printable, table
+from ingest.text.units import format_duration, quantity, share
 from ingest.time_units import MS_PER_HOUR
 
 
@@ -47,9 +47,9 @@ def history(
             _format_time(point["timestamp_ms"], by_hour),
             *([line["labels"].get(by, "-")] if by else []),
             share(point["total_value"], point["whole"]),
-            amount(point["total_value"], unit),
+            quantity(point["total_value"], unit),
             share(point["self_value"], point["whole"]),
-            amount(point["self_value"], unit),
+            quantity(point["self_value"], unit),
             str(point["profiles"]),
         ]
         for line in result["series"]

@@ -9,7 +9,8 @@ from typing import Any
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, print_json, printable, table
+from ingest.cli.output import print_json, printable, table
+from ingest.text.units import quantity
 
 #: The polling interval. A row appears within a second of its push.
 PERIOD_SECONDS = 1.0
@@ -61,13 +62,15 @@ def limits(context: Context) -> None:
     click.echo(f"tenant {printable(result['tenant'])}")
     click.echo(table(["limit", "in force", "used", "from"], rows, right=(1, 2)))
     if services := result["largest_services"]:
-        sizes = [[usage["service_name"], amount(usage["series"], "count"), usage["label"] or "-"] for usage in services]
+        sizes = [
+            [usage["service_name"], quantity(usage["series"], "count"), usage["label"] or "-"] for usage in services
+        ]
         click.echo("\n" + table(["service", "active series", "label with the most values"], sizes, right=(1,)))
 
 
 def format_usage(row: dict[str, Any]) -> str:
     """Format the current usage of a limit, or return ``-`` if usage of that limit is not tracked."""
-    return "-" if row["used"] is None else amount(row["used"], row["unit"])
+    return "-" if row["used"] is None else quantity(row["used"], row["unit"])
 
 
 def row_line(row: dict[str, Any]) -> str:
@@ -77,7 +80,7 @@ def row_line(row: dict[str, Any]) -> str:
     source = " ".join(part for part in (row["client"], row["version"]) if part) or row["door"]
     what = ":".join(part for part in (row["service_name"], row["profile"]) if part) or "-"
     count = f" x{row['count']}" if row["count"] > 1 else ""
-    details = "; ".join(row["words"]) or (f"{row['samples']} samples, {amount(row['raw_bytes'], 'bytes')}")
+    details = "; ".join(row["words"]) or (f"{row['samples']} samples, {quantity(row['raw_bytes'], 'bytes')}")
     return f"{at} {verdict} {printable(what)} from {printable(source)}{count}: {printable(details)}"
 
 

@@ -11,11 +11,6 @@ import click
 
 #: Control and bidirectional characters that JSON leaves unescaped but terminals interpret.
 _ACTING = re.compile(r"[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
-_SCALES = {
-    "nanoseconds": ((1e9, "s"), (1e6, "ms"), (1e3, "µs"), (1, "ns")),
-    "bytes": ((1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"), (1, "B")),
-    "count": ((1e9, "G"), (1e6, "M"), (1e3, "k"), (1, "")),
-}
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[int] = ()) -> str:
@@ -43,26 +38,6 @@ def _escaped(code: int) -> str:
     """Return the escape sequence of a code point. Surrogate escapes (invalid UTF-8) are shown as the original byte."""
     byte = code - 0xDC00 if 0xDC80 <= code <= 0xDCFF else code
     return f"\\x{byte:02x}" if byte < 0x100 else f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
-
-
-def amount(value: float, unit: str) -> str:
-    """Format a value with its unit, to about three significant digits."""
-    scales = _SCALES.get(unit)
-    if scales is None:
-        return f"{value:g} {printable(unit)}".rstrip()
-    size, name = next((scale for scale in scales if abs(value) >= scale[0]), scales[-1])
-    number = value / size
-    return f"{number:.{0 if size == 1 else 2 if abs(number) < 10 else 1}f} {name}".rstrip()
-
-
-def counted(count: int, noun: str) -> str:
-    """Format a count with its noun in the singular or plural."""
-    return f"{amount(count, 'count')} {noun if count == 1 else noun + 's'}"
-
-
-def share(part: float, whole: float) -> str:
-    """Format ``part / whole`` as a percentage."""
-    return f"{100 * part / whole:.1f} %" if whole else "-"
 
 
 def print_json(document: Any, indent: int | None = 2) -> None:

@@ -6,9 +6,10 @@ from typing import Any
 
 import click
 
-from ingest.cli.output import amount, counted, print_json, printable, share, table
+from ingest.cli.output import print_json, printable, table
 from ingest.cli.server import Server
 from ingest.insights.calls.rows import MEAN_TITLES, ROUGH_NOTE, HandlerCost
+from ingest.text.units import counted, quantity, share
 
 
 def top_per_call(server: Server, parameters: dict[str, str], limit: int, as_json: bool) -> None:
@@ -49,7 +50,7 @@ def _handlers(handlers: list[HandlerCost], release: dict[str, Any] | None) -> st
 def _functions(top: dict[str, Any], basis: dict[str, Any]) -> str:
     def per_call(value: int) -> str:
         mean = value / basis["calls"]
-        return f"{mean:.3g}" if top["unit"] == "count" and mean < 100 else amount(mean, top["unit"])
+        return f"{mean:.3g}" if top["unit"] == "count" and mean < 100 else quantity(mean, top["unit"])
 
     whole = top["total"]
     rows = [

@@ -13,9 +13,10 @@ import click
 from tqdm import tqdm
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import counted, print_json, printable
-from ingest.cli.server import RejectedError, Server, ServerResponse, send_with_retries
+from ingest.cli.output import print_json, printable
+from ingest.cli.server import WHILE_BUSY, RejectedError, Server, ServerResponse
 from ingest.cli.typed_options import COUNT
+from ingest.text.units import counted
 
 _OUT_OF_WINDOW = "not_in_ingestion_window"
 _FILED_TODAY = "Use `--time now` to store the profile with the current time."
@@ -100,9 +101,7 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
         return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
     # The server re-evaluates a relative time for each request, unless an idempotency key marks the request as a retry.
     headers = {"Idempotency-Key": uuid.uuid4().hex} if "time" in dict(parameters) else {}
-    return verdict(
-        str(path), send_with_retries(lambda: server.request("POST", "/api/v1/upload", parameters, body, headers))
-    )
+    return verdict(str(path), server.request("POST", "/api/v1/upload", parameters, body, headers, WHILE_BUSY))
 
 
 def verdict(file: str, response: ServerResponse) -> FileResult:

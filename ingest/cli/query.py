@@ -12,13 +12,22 @@ from typing import Any
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, print_json, printable, share, table
+from ingest.cli.output import print_json, printable, table
 from ingest.cli.per_call import top_per_call
 from ingest.cli.selection import CPU_TYPE, QueryOptions, range_options, selection_options
 from ingest.cli.server import Server
 from ingest.cli.typed_options import COUNT, PERCENTAGE
 from ingest.profiles.notices import APPROXIMATE_NOTICE
-from ingest.text.units import counted, format_duration, no_duration, no_time, parse_period, parse_time_ns
+from ingest.text.units import (
+    counted,
+    format_duration,
+    no_duration,
+    no_time,
+    parse_period,
+    parse_time_ns,
+    quantity,
+    share,
+)
 
 FORMATS = ("pprof", "collapsed", "speedscope", "svg", "html", "otlp", "csv", "parquet", "dot", "tree")
 _SAMPLE_COUNT = re.compile(r"\b(process_cpu|wall):samples\b")
@@ -88,9 +97,9 @@ def top(context: Context, chosen: QueryOptions, limit: int, per_call: bool) -> N
     whole, unit = result["total"], result["unit"]
     rows = [
         [
-            amount(function["self"], unit),
+            quantity(function["self"], unit),
             share(function["self"], whole),
-            amount(function["total"], unit),
+            quantity(function["total"], unit),
             share(function["total"], whole),
             function["name"],
         ]
@@ -98,7 +107,7 @@ def top(context: Context, chosen: QueryOptions, limit: int, per_call: bool) -> N
     ]
     held = "in use on average, from" if result.get("in_use") else "in"
     profiles = counted(result["profiles"], "profile")
-    click.echo(f"{amount(whole, unit)} {held} {profiles}, {counted(result['count'], 'function')}")
+    click.echo(f"{quantity(whole, unit)} {held} {profiles}, {counted(result['count'], 'function')}")
     click.echo(table(["self", "", "total", "", "function"], rows, right=(0, 1, 2, 3)))
     _warn_if_empty(server, chosen, result["profiles"])
     _warn_if_incomplete(result)
@@ -171,9 +180,8 @@ def export(context: Context, chosen: QueryOptions, format_name: str, output: Pat
             }
         )
     else:
-        click.echo(
-            f"{path}: {amount(len(response.body), 'bytes')} of {response.headers.get('phlare-profiles', '?')} profiles"
-        )
+        profiles = response.headers.get("phlare-profiles", "?")
+        click.echo(f"{path}: {quantity(len(response.body), 'bytes')} of {profiles} profiles")
     if response.headers.get("phlare-complete") == "false":
         click.echo("The result is incomplete: a source did not respond.", err=True)
 
@@ -192,7 +200,7 @@ def call_tree(graph: dict[str, Any], depth: int, least: float) -> list[str]:
     waiting = [(0, node) for node in starts.get(0, [])]
     while waiting:
         level, (start, end, total, name) = waiting.pop()
-        lines.append(f"{amount(total, unit):>10} {share(total, whole):>8}  {'  ' * level}{printable(names[name])}")
+        lines.append(f"{quantity(total, unit):>10} {share(total, whole):>8}  {'  ' * level}{printable(names[name])}")
         below = [node for node in starts.get(level + 1, []) if start <= node[0] and node[1] <= end]
         visible = [node for node in below if whole and node[2] >= least * whole and level < depth]
         waiting.extend((level + 1, node) for node in sorted(visible, key=lambda node: node[2]))
@@ -264,7 +272,7 @@ def _show_diff(result: dict[str, Any]) -> None:
     rows = [
         [*shares(function, "total"), *shares(function, "self"), function["name"]] for function in result["functions"]
     ]
-    click.echo(f"baseline {amount(left, unit)}, compared {amount(right, unit)}, {result['profiles']} profiles")
+    click.echo(f"baseline {quantity(left, unit)}, compared {quantity(right, unit)}, {result['profiles']} profiles")
     head = ["total before", "after", "points", "self before", "after", "points", "function"]
     click.echo(table(head, rows, right=(0, 1, 2, 3, 4, 5)))
     _warn_if_incomplete(result)

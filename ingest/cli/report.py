@@ -7,7 +7,8 @@ from pathlib import Path
 import click
 
 from ingest.cli.context import Context, server_options
-from ingest.cli.output import amount, print_json, printable
+from ingest.cli.output import print_json, printable
+from ingest.text.units import quantity
 
 _HTML_ENDINGS = (".html", ".htm")
 
@@ -58,4 +59,4 @@ def report(context: Context, service: str, start: str, until: str, format_name: 
         output.write_bytes(body)
     except OSError as error:
         raise click.ClickException(f"{printable(str(output))} cannot be written: {error.strerror}.") from error
-    click.echo(f"{printable(str(output))}: {amount(len(body), 'bytes')}")
+    click.echo(f"{printable(str(output))}: {quantity(len(body), 'bytes')}")

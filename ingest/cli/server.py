@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import IO, Any
 from urllib.parse import urlencode
@@ -19,10 +18,19 @@ from ingest.text.urls import InvalidUrlError, parse_address
 TIMEOUT_SECONDS = 60.0
 CONNECT_SECONDS = 5.0
 
-#: Maximum attempts per request, including the first, and the cap on the server's Retry-After delay.
+#: Maximum attempts per request, including the first, and the cap on the delay between two, even with Retry-After.
 MAX_ATTEMPTS = 6
-MAX_PAUSE_SECONDS = 10.0
-_RETRYABLE = frozenset({429, 502, 503, 504})
+MAX_PAUSE_SECONDS = 10
+BUSY_RETRY_OPTIONS: dict[str, Any] = {
+    "allowed_methods": None,  # all
+    "status_forcelist": (429, 502, 503, 504),
+    "backoff_factor": 0.25,
+    "backoff_max": MAX_PAUSE_SECONDS,
+    "retry_after_max": MAX_PAUSE_SECONDS,
+    "raise_on_status": False,
+}
+#: Repeats a request while the server is busy, and returns the last response. An unreachable server is an error at once.
+WHILE_BUSY = urllib3.Retry(total=MAX_ATTEMPTS - 1, connect=0, read=0, other=0, **BUSY_RETRY_OPTIONS)
 
 Parameters = Iterable[tuple[str, str]]
 
@@ -50,6 +58,7 @@ class ServerResponse:
     status: int
     headers: Mapping[str, str]
     body: bytes
+    attempts: int = 1
 
     def document(self) -> dict[str, Any]:
         """Parse the body as a JSON object. Return an empty dict if the body is not a JSON object."""
@@ -70,12 +79,16 @@ class ServerResponse:
 class Server:
     """A client for one server, with a fixed token and tenant."""
 
-    def __init__(self, url: str, token: str = "", tenant: str = "", timeout_seconds: float = TIMEOUT_SECONDS) -> None:
-        """Create a client. Raises ``click.BadParameter`` if ``url`` is invalid."""
+    def __init__(
+        self, url: str, token: str = "", tenant: str = "", timeout_seconds: float = TIMEOUT_SECONDS, threads: int = 1
+    ) -> None:
+        """Create a client that ``threads`` threads may share. Raises ``click.BadParameter`` if ``url`` is invalid."""
         try:
             address = parse_address(url)
         except InvalidUrlError as error:
             raise click.BadParameter(f"{error}. Write http://host:4040.", param_hint="--url") from error
+        if "?" in address.url:
+            raise click.BadParameter("the URL has parameters. Write http://host:4040.", param_hint="--url")
         self.url = address.url.rstrip("/")
         self._headers = {
             "User-Agent": "phlare",
@@ -84,7 +97,11 @@ class Server:
             **({"X-Scope-OrgID": tenant} if tenant else {}),
         }
         timeout = urllib3.Timeout(connect=CONNECT_SECONDS, read=timeout_seconds)
-        self._pool = urllib3.PoolManager(timeout=timeout, retries=False)
+        self._pool = urllib3.PoolManager(timeout=timeout, maxsize=threads)
+
+    def close(self) -> None:
+        """Close the idle connections."""
+        self._pool.clear()
 
     def request(
         self,
@@ -93,8 +110,9 @@ class Server:
         parameters: Parameters = (),
         body: bytes | IO[bytes] | None = None,
         headers: Mapping[str, str] | None = None,
+        retries: urllib3.Retry | None = None,
     ) -> ServerResponse:
-        """Send one request and return the response, whatever its status.
+        """Send a request, and repeat it as ``retries`` allows. Return the last response, whatever its status.
 
         Raises :class:`ServerUnreachableError` if the server does not respond, and :class:`click.UsageError` if a
         parameter is not valid UTF-8.
@@ -110,16 +128,19 @@ class Server:
                 f"{address}?{query}" if query else address,
                 body=body,
                 headers={**self._headers, **(headers or {})},
+                retries=retries or False,
+                redirect=False,
             )
         except urllib3.exceptions.HTTPError as error:
             raise ServerUnreachableError(
-                f"No server responds at {self.url} ({_why(error)}). Start one with `phlareweb up`, or set its "
-                "address with --url."
+                f"No server responds at {self.url} ({why_unreachable(error)}). Start one with `phlareweb up`, or "
+                "set its address with --url."
             ) from error
         lowered = {name.lower(): value for name, value in response.headers.items()}
         if unread := lowered.get("phlare-unread-parameters"):
             click.echo(f"The server ignored unknown parameters: {printable(unread)}", err=True)
-        return ServerResponse(response.status, lowered, response.data)
+        repeats = len(response.retries.history) if response.retries else 0
+        return ServerResponse(response.status, lowered, response.data, 1 + repeats)
 
     def get(self, path: str, parameters: Parameters = ()) -> dict[str, Any]:
         """Return the JSON object at ``path``. Raises :class:`RejectedError` unless the status is 200."""
@@ -145,23 +166,8 @@ class Server:
         return response
 
 
-def send_with_retries(request: Callable[[], ServerResponse]) -> ServerResponse:
-    """Send a request, and retry if the status is retryable. Makes at most ``MAX_ATTEMPTS`` attempts."""
-    for _ in range(MAX_ATTEMPTS - 1):
-        response = request()
-        if response.status not in _RETRYABLE:
-            return response
-        time.sleep(min(pause_seconds(response), MAX_PAUSE_SECONDS))
-    return request()
-
-
-def pause_seconds(response: ServerResponse) -> float:
-    """Return the delay in a response's Retry-After header, or one second if the header is missing or invalid."""
-    retry_after = response.headers.get("retry-after", "")
-    return float(retry_after) if retry_after.isascii() and retry_after.isdigit() and len(retry_after) < 6 else 1.0
-
-
-def _why(error: Exception) -> str:
+def why_unreachable(error: Exception) -> str:
+    """Return the message of the innermost cause of a failed request, such as "Connection refused"."""
     cause: BaseException = error
     while cause.__cause__ is not None:
         cause = cause.__cause__

@@ -327,7 +327,7 @@ def format_duration(seconds: float) -> str:
     return f"{seconds * NS_PER_SECOND:.0f}ns"
 
 
-def quantity(value: int, unit: str) -> str:
+def quantity(value: float, unit: str) -> str:
     """Format a value in a pprof ``unit``, as in ``1.25 s`` or ``3.4 MiB``. Unknown units are formatted as counts."""
     scale = _SCALES.get(unit, _COUNTS)
     size, name = next((step for step in scale if abs(value) >= step[0]), scale[-1])
@@ -337,7 +337,7 @@ def quantity(value: int, unit: str) -> str:
     return f"{text} {name}".rstrip()
 
 
-def share(part: int, whole: int) -> str:
+def share(part: float, whole: float) -> str:
     """Format ``part / whole`` as a percentage. The result is 0 % if ``whole`` is 0."""
     fraction = part / whole if whole else 0.0
     return f"{100 * fraction:.3f} %" if 0 < abs(fraction) < 0.001 else f"{100 * fraction:.1f} %"

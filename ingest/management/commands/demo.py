@@ -18,6 +18,7 @@ from tqdm import tqdm
 
 from ingest.cli.context import WHICH_SERVER, found_url
 from ingest.cli.interrupts import stopped_by_ctrl_c
+from ingest.cli.server import Server
 from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.demo.client import DemoPushResult, PushClient
 from ingest.demo.library import load_recordings
@@ -26,7 +27,6 @@ from ingest.demo.schedule import INCIDENT_DELAY_SECONDS, STREAMS, Push, release_
 from ingest.demo.sender import PushTally, send_all
 from ingest.management.typed_options import hours, whole_number
 from ingest.text.token_text import clean_token, header_problem
-from ingest.text.urls import InvalidUrlError
 from ingest.time_units import NS_PER_SECOND
 
 #: Subtracted from the range, so that the oldest profiles do not exceed the server's maximum age during the run.
@@ -97,11 +97,10 @@ class Command(BaseCommand):
         if problem := header_problem(token, "token"):
             raise CommandError(f"--token: {problem}")
         try:
-            client = PushClient(options["url"] or found_url(), options["tenant"], stop.wait, token)
+            server = Server(options["url"] or found_url(), token, options["tenant"], threads=options["threads"])
         except click.UsageError as error:
-            raise CommandError(error.message) from error
-        except InvalidUrlError as error:
-            raise CommandError(str(error)) from error
+            raise CommandError(error.format_message()) from error
+        client = PushClient(server, stop)
         wait_while_it_starts(client.url)
         ready, why = client.is_ready()
         if not ready:

@@ -21,7 +21,7 @@ RESPONSE = {
 def test_each_day_has_its_share_by_version(monkeypatch: pytest.MonkeyPatch) -> None:
     served, result = run(monkeypatch, RESPONSE, "--service", 'a"b', "--by", "version")
     assert result.exit_code == 0, result.output
-    assert " ".join(result.stdout.splitlines()[1].split()) == "2024-10-04 1.5 75.0 % 3.00 s 25.0 % 1.00 s 7"
+    assert " ".join(result.stdout.splitlines()[1].split()) == "2024-10-04 1.5 75.0 % 3 s 25.0 % 1 s 7"
     assert result.stderr.splitlines() == [
         "Totals per 1d, 2024-10-04 00:00 to 2024-10-05 00:00 UTC.",
         "Incomplete: 2024-10-04 22:00 to 2024-10-05 00:00. "

@@ -1,4 +1,4 @@
-"""Formatting of tables and amounts, and of names that would move a terminal's cursor."""
+"""Formatting of tables, and of names that would move a terminal's cursor."""
 
 from __future__ import annotations
 
@@ -6,27 +6,8 @@ import json
 
 import pytest
 
-from ingest.cli.output import amount, print_json, printable, share, table
+from ingest.cli.output import print_json, printable, table
 from ingest.cli.server import ServerResponse
-
-
-@pytest.mark.parametrize(
-    ("value", "unit", "shown"),
-    [
-        (0, "nanoseconds", "0 ns"),
-        (1_500, "nanoseconds", "1.50 µs"),
-        (2_000_000_000, "nanoseconds", "2.00 s"),
-        (90_000_000_000, "nanoseconds", "90.0 s"),
-        (512, "bytes", "512 B"),
-        (3 << 20, "bytes", "3.00 MiB"),
-        (17, "count", "17"),
-        (1_234_567, "count", "1.23 M"),
-        (-1_500, "nanoseconds", "-1.50 µs"),
-        (4, "frogs", "4 frogs"),
-    ],
-)
-def test_amounts_have_a_unit_that_fits(value: float, unit: str, shown: str):
-    assert amount(value, unit) == shown
 
 
 def test_table_aligns_columns_and_right_aligns_numbers():
@@ -36,10 +17,6 @@ def test_table_aligns_columns_and_right_aligns_numbers():
 def test_name_cannot_inject_terminal_escape_sequences():
     assert printable("\x1b[2Jmain\nrun\u202e\U000e0001") == "\\x1b[2Jmain\\x0arun\\u202e\\U000e0001"
     assert "\x1b" not in table(["name"], [["\x1b]0;title\x07"]])
-
-
-def test_share_of_a_zero_total_is_a_dash():
-    assert (share(1, 4), share(0, 0)) == ("25.0 %", "-")
 
 
 HOSTILE = "\x1b[31m\x9b2J\r\u202eevil"

@@ -9,7 +9,7 @@ import pytest
 
 from ingest.cli.inbox import format_usage, row_line
 from ingest.cli.push import FileResult, verdict
-from ingest.cli.server import ServerResponse, pause_seconds
+from ingest.cli.server import ServerResponse
 
 STORED = {"profile_ids": ["a", "b"], "series": 2, "samples": 10}
 
@@ -52,13 +52,6 @@ def test_response_is_mapped_to_a_verdict(given: ServerResponse, expected: FileRe
         assert found == expected
 
 
-@pytest.mark.parametrize(
-    ("retry_after", "seconds"), [("3", 3.0), ("", 1.0), ("soon", 1.0), ("9999999", 1.0), ("-1", 1.0)]
-)
-def test_retry_delay_follows_retry_after_or_defaults_to_one_second(retry_after: str, seconds: float):
-    assert pause_seconds(ServerResponse(503, {"retry-after": retry_after}, b"")) == seconds
-
-
 def row(**more: Any) -> dict[str, Any]:
     plain = {
         "last_ms": 0, "verdict": "accepted", "client": "pyroscope-rs", "version": "2.1", "door": "push", "count": 1,
@@ -70,7 +63,7 @@ def row(**more: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        (row(), "shop:process_cpu from pyroscope-rs 2.1: 5 samples, 2.00 KiB"),
+        (row(), "shop:process_cpu from pyroscope-rs 2.1: 5 samples, 2 KiB"),
         (row(count=3), "from pyroscope-rs 2.1 x3:"),
         (row(client="", version="", service_name="", profile=""), "- from push:"),
         (row(verdict="rejected", words=["Too old."]), ": Too old."),
@@ -83,4 +76,4 @@ def test_inbox_row_is_formatted_as_a_line(given: dict[str, Any], said: str):
 
 def test_uncounted_usage_is_not_shown():
     assert format_usage({"used": None, "unit": "bytes"}) == "-"
-    assert format_usage({"used": 3 << 20, "unit": "bytes"}) == "3.00 MiB"
+    assert format_usage({"used": 3 << 20, "unit": "bytes"}) == "3 MiB"

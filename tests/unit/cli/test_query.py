@@ -163,7 +163,7 @@ def test_small_or_deep_nodes_are_omitted():
 def test_a_graph_without_values_is_its_root():
     empty = {"unit": "count", "names": ["total"], "total": 0, "levels": [[0, 0, 0, 0]]}
 
-    assert call_tree(empty, depth=10, least=0.0) == ["         0        -  total"]
+    assert call_tree(empty, depth=10, least=0.0) == ["         0    0.0 %  total"]
 
 
 @pytest.mark.parametrize(

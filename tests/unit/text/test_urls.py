@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import io
+import threading
 from collections.abc import Callable
 from contextlib import closing
 
@@ -68,7 +69,7 @@ def request_with_the_command(url: str) -> object:
 
 
 def request_with_the_demo(url: str) -> object:
-    with closing(PushClient(url, "", lambda _: True)) as client:
+    with closing(PushClient(Server(url), threading.Event())) as client:
         return client.is_ready()
 
 
