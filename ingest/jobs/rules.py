@@ -34,7 +34,7 @@ from ingest.alerting.rules.notifier import (
 from ingest.alerting.rules.resend import RESEND_CHECK_SECONDS, START_PAUSES, repeat
 from ingest.alerting.rules.shared_reads import Families, SharedReads
 from ingest.alerting.rules.silences import Silence
-from ingest.alerting.rules.worker import MAX_LANES, Claims, RuleWorker
+from ingest.alerting.rules.worker import LANES, Claims, RuleWorker
 from ingest.application import receivers, silences
 from ingest.application.rule_groups import evaluate_expression, shown_tenant
 from ingest.clock import unix_ms
@@ -134,7 +134,7 @@ def _get_rewind_runner() -> PeriodicRunner:
 
 @singleton
 def _get_rule_lanes() -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(MAX_LANES, "rules")
+    return ThreadPoolExecutor(LANES.max_running, "rules")
 
 
 @singleton

@@ -35,6 +35,12 @@ class Capacity:
     def max_running(self) -> int:
         return self.slots + self.client_reserve + self.tenant_reserve
 
+    def has_slot(self, running: int, *, is_tenant_idle: bool, is_client_idle: bool = False) -> bool:
+        """Return whether more work may start while ``running`` slots are taken. Idle means that nothing is running."""
+        if is_tenant_idle:
+            return running < self.max_running
+        return running < self.slots + (self.client_reserve if is_client_idle else 0)
+
 
 class TicketState(StrEnum):
     NEW = "new"
@@ -127,11 +133,11 @@ class FairScheduler:
         return by_client[client][0]
 
     def _has_slot_for(self, ticket: Ticket) -> bool:
-        if not self._running_by_tenant[ticket.tenant]:
-            return self._running < self.capacity.max_running
-        if not self._running_by_client[ticket.tenant, ticket.client]:
-            return self._running < self.capacity.slots + self.capacity.client_reserve
-        return self._running < self.capacity.slots
+        return self.capacity.has_slot(
+            self._running,
+            is_tenant_idle=not self._running_by_tenant[ticket.tenant],
+            is_client_idle=not self._running_by_client[ticket.tenant, ticket.client],
+        )
 
     def _start(self, ticket: Ticket) -> Ticket:
         ticket.state = TicketState.RUNNING

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Callable
+from concurrent.futures import Future
 from functools import partial
-from queue import SimpleQueue
 from typing import Any, Final
 
 import structlog
@@ -13,6 +11,7 @@ from celery.concurrency import thread
 from celery.concurrency.base import BasePool, apply_target
 
 from ingest.adapters.redis.celery_internals import pooled_task
+from ingest.scheduling.daemon_threads import DaemonThreads
 
 log = structlog.get_logger(__name__)
 
@@ -29,31 +28,20 @@ class DaemonPool(BasePool):
     """Starts each task at once, on an idle thread or a new one.
 
     A shutdown does not wait for these tasks. They may be waiting for reads that this worker no longer executes, and
-    their next run continues their work. Threads are reused because they hold connections.
+    their next run continues their work.
     """
 
     def __init__(self) -> None:
         super().__init__(_MAX_THREADS)
-        self._tasks: SimpleQueue[Callable[[], None]] = SimpleQueue()
-        self._lock = threading.Lock()
-        self._threads = self._unfinished_tasks = 0
+        self._threads = DaemonThreads("periodic", _MAX_THREADS)
 
     def on_apply(self, *args: Any, **options: Any) -> None:
-        with self._lock:
-            self._unfinished_tasks += 1
-            if self._threads < min(self._unfinished_tasks, _MAX_THREADS):
-                threading.Thread(target=self._work, name=f"periodic-{self._threads}", daemon=True).start()
-                self._threads += 1
-        self._tasks.put(partial(apply_target, *args, **options))
+        self._threads.submit(partial(apply_target, *args, **options)).add_done_callback(_log_failure)
 
-    def _work(self) -> None:
-        while True:
-            try:
-                self._tasks.get()()
-            except Exception:  # Celery handles a task's own errors, so this one is from sending an event
-                log.exception("task_failed")
-            with self._lock:
-                self._unfinished_tasks -= 1
+
+def _log_failure(done: Future[None]) -> None:
+    if error := done.exception():  # Celery handles a task's own errors, so this one is from sending an event
+        log.error("task_failed", exc_info=error)
 
 
 class GeneralWorkerPool(thread.TaskPool):

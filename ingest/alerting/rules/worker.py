@@ -20,14 +20,14 @@ from ingest.alerting.rules.groups import METRICS_OFFSET_MS, Group
 from ingest.alerting.rules.notifier import AlertOrigin, Notifier, PendingNotifications, is_fully_notified
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import Series
+from ingest.scheduling.fair_scheduler import Capacity
 
 log = structlog.get_logger(__name__)
 
-#: Number of groups that one worker evaluates concurrently. A rule spends most of its time waiting for ingesters.
-LANES: Final = 4
-#: The lanes including the reserved ones, which are for tenants that have no group running. An evaluation cannot be
-#: interrupted, so without them one tenant's slow groups could stop all other tenants' alerts.
-MAX_LANES: Final = 8
+#: The groups that one worker evaluates concurrently. A rule spends most of its time waiting for ingesters. An
+#: evaluation cannot be interrupted, so without the reserve one tenant's slow groups could stop all other tenants'
+#: alerts. The groups wait in the store, which all workers share, and not in a scheduler.
+LANES: Final = Capacity(slots=4, client_reserve=0, tenant_reserve=4)
 #: After this time a cycle leaves its slow groups running, so that the next cycle starts with an empty read cache.
 _CYCLE_SECONDS: Final = 10.0
 #: While groups are running, the store is checked for due groups at least this often.
@@ -123,10 +123,11 @@ class Claims:
     def claim(self, records: RuleGroupStore, now_seconds: float) -> StoredRuleGroup | None:
         """Claim the next due group. Return None if none is due, no lane is free or the process is shutting down."""
         with self._lock:  # otherwise two threads could claim one tenant's groups while other tenants wait
-            if self._is_ending or len(self._claimed) >= MAX_LANES:
+            running = len(self._claimed)
+            if self._is_ending or not LANES.has_slot(running, is_tenant_idle=True):
                 return None
             busy = {stored.tenant for stored, _ in self._claimed}
-            stored = records.claim_due_group(busy, is_reserved_lane=len(self._claimed) >= LANES)
+            stored = records.claim_due_group(busy, is_reserved_lane=not LANES.has_slot(running, is_tenant_idle=False))
             if stored is not None:
                 self._claimed.append((stored, now_seconds))
             return stored
@@ -167,7 +168,7 @@ class RuleWorker:
     write: Callable[[str, Sequence[Series]], None]
     operator_notifiers: Sequence[Notifier]
     alert_origin: Callable[[str, int], AlertOrigin]  #: takes the tenant and the evaluation interval
-    lanes: Executor  #: has ``MAX_LANES`` threads
+    lanes: Executor  #: has ``LANES.max_running`` threads
     report_delay: Callable[[float], None]  #: takes the seconds for which the oldest unfinished group has been due
     record_evaluation: Callable[[bool], None]  #: takes whether a group is complete, and not left for a retry
     seconds: Callable[[], float] = time.monotonic

@@ -17,7 +17,7 @@ from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.alerting.rules.groups import parse_group
 from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications, Receiver
-from ingest.alerting.rules.worker import LANES, MAX_LANES, Claims, RuleWorker, StoredRuleGroup
+from ingest.alerting.rules.worker import LANES, Claims, RuleWorker, StoredRuleGroup
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import QueryError
 from tests.support.cluster.cluster import wait_for
@@ -119,7 +119,7 @@ class Scene:
         def about(tenant: str, every_ms: int) -> AlertOrigin:
             return AlertOrigin("", tenant, every_ms)
 
-        with ThreadPoolExecutor(MAX_LANES) as lanes:
+        with ThreadPoolExecutor(LANES.max_running) as lanes:
             return RuleWorker(
                 self.records,
                 self.ask,
@@ -208,7 +208,7 @@ def test_groups_are_evaluated_concurrently_and_fairly_across_tenants() -> None:
     many = [group(f"a{number}", "vector(2)", "large") for number in range(5)]
     scene = SlowScene(Records([*many, *(group(name, "vector(2)", name) for name in ("b", "c", "d"))]))
     with scene.running():
-        assert scene.next_started(LANES) == ["b", "c", "d", "large"]
+        assert scene.next_started(LANES.slots) == ["b", "c", "d", "large"]
     assert len(scene.records.stored) == 8
 
 
@@ -217,7 +217,7 @@ def test_a_group_that_becomes_due_does_not_wait_for_slow_ones(slow_groups: int, 
     scene = SlowScene(Records([group(f"slow{number}", "vector(2)", "analytics") for number in range(slow_groups)]))
     scene.records.due_ms["soon"] = NOW_MS
     with scene.running():
-        scene.next_started(min(slow_groups, LANES))
+        scene.next_started(min(slow_groups, LANES.slots))
         scene.records.due.append(group("urgent", tenant=tenant))
         assert scene.next_started(1) == [tenant]
 
@@ -239,7 +239,7 @@ def test_stopping_worker_hands_over_its_groups_and_claims_no_more() -> None:
 def test_the_delay_is_that_of_the_oldest_group_that_is_running_or_waiting(
     running_ms: int, waiting_ms: int, delay_seconds: int
 ) -> None:
-    running = [replace(group(f"slow{number}", "vector(2)"), waited_ms=running_ms) for number in range(LANES)]
+    running = [replace(group(f"slow{number}", "vector(2)"), waited_ms=running_ms) for number in range(LANES.slots)]
     scene = SlowScene(Records([*running, replace(group("next"), waited_ms=waiting_ms)]))
     with scene.running():
         wait_for(lambda: bool(scene.delays), 60, "the delay is reported")
