@@ -21,8 +21,10 @@ _BEYOND_MS: Final = 365 * MS_PER_DAY
 
 def periods_request(sel: Selection, bounds: tuple[int, int], group_by: tuple[str, ...]) -> ReadRequest:
     """Build the request for the whole durations of the profiles that begin within ``bounds``."""
-    last_ms = min(MAX_MS, bounds[1] + _BEYOND_MS)
-    request = over_time(sel, ReadOp.POINTS, (last_ms, last_ms), last_ms - bounds[0] + 1, group_by)
+    # A single step, which begins with the range and ends a year after it, contains every such profile completely.
+    step_end_ms = min(MAX_MS, bounds[1] + _BEYOND_MS)
+    step_ms = step_end_ms - bounds[0] + 1
+    request = over_time(sel, ReadOp.POINTS, (step_end_ms, step_end_ms), step_ms, group_by)
     # Without the current time, the newest profile is not prolonged until the next one is due.
     weighting = TimeWeighting(False, request.matchers, request.start_ns, (bounds[1] + 1) * NS_PER_MS)
     return msgspec.structs.replace(request, weighting=weighting)

@@ -61,13 +61,12 @@ class ProblemId(StrEnum):
     UNKNOWN_VARIABLE = "phlare.W001"
     OPEN_TO_OTHERS = "phlare.W002"
     PLACEHOLDER_TOKEN = "phlare.W003"
+    DOUBTFUL_VALUE = "phlare.W004"
 
     @property
     def is_warning(self) -> bool:
         """Whether a server may start despite the problem."""
         return self.startswith("phlare.W")
-
-    DOUBTFUL_VALUE = "phlare.W003"
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,32 +63,34 @@ def open_sources(
     """Check and open the blocks and number their series. Raises BlockDamagedError and CompactionTooLargeError."""
     for block in blocks:
         check_size(block, block.row_groups(), bounds)
-    known = _DistinctSeries(bounds.series)
+    distinct_series = _DistinctSeries(bounds.series)
     sources = []
     for block in blocks:
         groups: RowGroups | RegroupedRows = block.row_groups()
-        deleted, dropped = PartDeletions(deletions, block), NO_ROWS if block.is_compacted else duplicates
-        series = known.add(block, block.series.labels, block.series.fingerprints())
+        block_deletions = PartDeletions(deletions, block)
+        dropped_rows = NO_ROWS if block.is_compacted else duplicates
+        series = distinct_series.add(block, block.series.labels, block.series.fingerprints())
         has_rules = rules.divides(block)
-        if has_rules or len(deleted.undecided):
-            replicas = _replicas(block, blocks, dropped) if has_rules and not block.is_compacted else dropped
-            groups = RegroupedRows(block, deleted, rules, replicas)
+        if has_rules or len(block_deletions.undecided):
+            replicas = _replicas(block, blocks, dropped_rows) if has_rules and not block.is_compacted else dropped_rows
+            groups = RegroupedRows(block, block_deletions, rules, replicas)
             detached = groups.detached_series()
             fingerprints = np.array(list(map(fingerprint, detached)), np.uint64)
-            series = np.concatenate((series, known.add(block, detached.__getitem__, fingerprints)))
+            series = np.concatenate((series, distinct_series.add(block, detached.__getitem__, fingerprints)))
         block.forget()
-        sources.append(Source(block, groups, deleted, series, dropped))
-    keys = [(rules.of_series(labels), *service_first(labels)) for labels in known.labels]
-    order = sorted(range(len(keys)), key=keys.__getitem__)
-    names = [keys[at][:2] for at in order]
-    every = AllSeries(
-        tuple(known.labels[at] for at in order),
-        known.fingerprints[order],
-        np.cumsum([at > 0 and name != names[at - 1] for at, name in enumerate(names)], dtype=np.int64),
-        tuple(rule for rule, _ in dict.fromkeys(names)),
+        sources.append(Source(block, groups, block_deletions, series, dropped_rows))
+    # Series are renumbered in the order of their retention rule, their service and their other labels.
+    sort_keys = [(rules.of_series(labels), *service_first(labels)) for labels in distinct_series.labels]
+    order = sorted(range(len(sort_keys)), key=sort_keys.__getitem__)
+    services = [sort_keys[at][:2] for at in order]
+    all_series = AllSeries(
+        tuple(distinct_series.labels[at] for at in order),
+        distinct_series.fingerprints[order],
+        np.cumsum([at > 0 and service != services[at - 1] for at, service in enumerate(services)], dtype=np.int64),
+        tuple(rule for rule, _ in dict.fromkeys(services)),
     )
-    numbers = np.argsort(order)
-    return tuple(replace(source, series=numbers[source.series]) for source in sources), every
+    new_numbers = np.argsort(order)
+    return tuple(replace(source, series=new_numbers[source.series]) for source in sources), all_series
 
 
 def _replicas(block: Block, sources: Sequence[Block], outside: RowKeys) -> RowKeys:

@@ -82,26 +82,39 @@ def _grown(
     certain: Collection[str],
     smallest_change: float,
 ) -> set[str]:
-    """Return the functions that caused growth, excluding functions that grew only because a caller or callee grew."""
+    """Return the functions that caused growth, excluding functions that grew only because a caller or callee grew.
+
+    Functions are tried in the order of their growth. In this tree ``render`` is a cause, and so is ``audit``. ``escape``
+    grew only inside ``render``, which explains it, and ``view`` only passes on the growth of its callees::
+
+        view +10
+            render +8
+                escape +2
+            audit +2
+    """
     before, after = totals
     growth = after - before
-    of_function = tree.of_functions(growth)
-    found = [
-        at for at in np.argsort(-of_function, kind="stable").tolist()
-        if of_function[at] >= smallest_change and tree.names[at] in certain
+    function_growth = tree.of_functions(growth)
+    candidates = [
+        function for function in np.argsort(-function_growth, kind="stable").tolist()
+        if function_growth[function] >= smallest_change and tree.names[function] in certain
     ]  # fmt: skip
-    chosen: set[str] = set()
+    causes: set[str] = set()
     is_cause = np.zeros(len(growth), np.bool_)  # outermost frames of causes
-    explained = is_cause.copy()  # those frames and their descendants
-    for at in found:
-        mine = tree.functions == at
-        below = tree.below(mine)
-        left = growth[mine & tree.is_outermost & ~explained].sum() - growth[below & is_cause & ~mine].sum()
-        if left >= MIN_CAUSE_FRACTION * of_function[at] and (is_new[at] or _grew_itself(tree, at, before, after)):
-            chosen.add(tree.names[at])
-            is_cause |= mine & tree.is_outermost
-            explained |= below
-    return chosen
+    is_explained = is_cause.copy()  # those frames and their descendants
+    for function in candidates:
+        is_own_frame = tree.functions == function
+        is_in_subtree = tree.below(is_own_frame)
+        growth_outside_causes = growth[is_own_frame & tree.is_outermost & ~is_explained].sum()
+        growth_of_called_causes = growth[is_in_subtree & is_cause & ~is_own_frame].sum()
+        unexplained_growth = growth_outside_causes - growth_of_called_causes
+        if unexplained_growth < MIN_CAUSE_FRACTION * function_growth[function]:
+            continue
+        if is_new[function] or _grew_itself(tree, function, before, after):
+            causes.add(tree.names[function])
+            is_cause |= is_own_frame & tree.is_outermost
+            is_explained |= is_in_subtree
+    return causes
 
 
 def _grew_itself(tree: SharedTree, function: int, before: F64, after: F64) -> bool:
@@ -109,9 +122,12 @@ def _grew_itself(tree: SharedTree, function: int, before: F64, after: F64) -> bo
 
     This is the case if most of the growth is in its own code, or if its own code and its callees grew evenly.
     """
-    mine = tree.functions == function
-    inside = np.flatnonzero(mine[tree.parents] & ~mine)
-    parts = [np.append(tree.by_function(inside, values), tree.own(values)[mine].sum()) for values in (before, after)]
+    is_own_frame = tree.functions == function
+    callee_frames = np.flatnonzero(is_own_frame[tree.parents] & ~is_own_frame)
+    parts = [
+        np.append(tree.by_function(callee_frames, values), tree.own(values)[is_own_frame].sum())
+        for values in (before, after)
+    ]
     growth = parts[1] - parts[0]
     whole = growth.sum()
     if growth[-1] >= MIN_CAUSE_FRACTION * whole:

@@ -14,6 +14,10 @@ from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.thresholds import CONTROL_ERRORS, CONTROL_SPREAD, MAX_HOST_FACTOR, MIN_CALLS
 from ingest.profiles.durations import DurationHistogram
 
+#: The mean of these quantiles is a weighted median without a jump at one half. Two controls that disagree give their
+#: mean, unless one has over 60 % of the weight. At 0.5, the slightest difference in weight would decide for one.
+_MEDIAN_QUANTILES = (0.4, 0.6)
+
 
 class DurationControls:
     """The changes in the mean durations of some handlers, as differences of logarithms."""
@@ -26,7 +30,7 @@ class DurationControls:
         variances = _variances(left) + _variances(right)
         self._weights = self._is_known / (variances + CONTROL_SPREAD**2)
         #: The changes that exceed their uncertainty, and 0 for the others.
-        self.proven: F64 = self._changes * (np.abs(self._changes) >= CONTROL_ERRORS * np.sqrt(variances))
+        self.significant_changes: F64 = self._changes * (np.abs(self._changes) >= CONTROL_ERRORS * np.sqrt(variances))
 
     @property
     def median_factor(self) -> float:
@@ -39,9 +43,10 @@ class DurationControls:
         weights[at] = 0
         if not weights.any():
             return 1.0
-        # Two controls that disagree give their mean, unless one of them is much more certain.
-        middle = np.quantile(self.proven, (0.4, 0.6), weights=weights, method="inverted_cdf").mean()
-        return float(np.clip(np.exp(middle), 1 / MAX_HOST_FACTOR, MAX_HOST_FACTOR))
+        weighted_median = np.quantile(
+            self.significant_changes, _MEDIAN_QUANTILES, weights=weights, method="inverted_cdf"
+        ).mean()
+        return float(np.clip(np.exp(weighted_median), 1 / MAX_HOST_FACTOR, MAX_HOST_FACTOR))
 
 
 def _variances(side: CallSide) -> F64:

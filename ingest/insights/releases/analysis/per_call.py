@@ -318,7 +318,7 @@ def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
     """
     before, after = (float(side.mean(Measure.DURATION) @ right.calls) for side in (left, right))
     sign = int(np.sign(after - before)) if abs(after - before) >= MIN_CHANGE * min(before, after) else 0
-    has_changed = (signs == sign) | (sign * DurationControls(left, right).proven >= np.log1p(MIN_CHANGE))
+    has_changed = (signs == sign) | (sign * DurationControls(left, right).significant_changes >= np.log1p(MIN_CHANGE))
     is_common = (signs == sign).any() and has_changed.sum() >= max(2, MAJORITY * len(signs))
     return np.full_like(signs, sign * is_common)
 
