@@ -15,7 +15,7 @@ CACHE_BYTES: Final = 64 << 20
 #: A reply may take this share of the cache, so that it cannot evict all others.
 _MAX_SHARE: Final = 1 / 16
 #: Approximate memory use of an entry, apart from its reply.
-_ENTRY_BYTES: Final = 300
+_ENTRY_BYTES: Final = 500
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
 
 

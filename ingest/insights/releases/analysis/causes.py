@@ -84,8 +84,8 @@ def _grown(
 ) -> set[str]:
     """Return the functions that caused growth, excluding functions that grew only because a caller or callee grew.
 
-    Functions are tried in the order of their growth. In this tree ``render`` is a cause, and so is ``audit``. ``escape``
-    grew only inside ``render``, which explains it, and ``view`` only passes on the growth of its callees::
+    Functions are tried in the order of their growth. In this tree ``render`` is a cause, and so is ``audit``.
+    ``escape`` grew only inside ``render``, and ``view`` only passes on the growth of its callees::
 
         view +10
             render +8
