@@ -12,9 +12,12 @@ from __future__ import annotations
 
 import gc
 import os
+import shutil
 import signal
+import tempfile
 from collections import Counter
 from collections.abc import Iterator
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -42,6 +45,10 @@ os.environ |= {
     "AWS_CONFIG_FILE": os.devnull,
     "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
 }
+
+# The profiler's spool is below XDG_STATE_HOME. A test that shared it would receive the undelivered profiles of others.
+_STATE_FOLDER = Path(tempfile.gettempdir(), f"phlareweb-tests-state-{os.urandom(8).hex()}")
+_TEST_NUMBERS = count()
 
 # Use the same examples in every run, so that a failure is caused by the change. `make fuzz` looks for new examples.
 settings.register_profile(
@@ -119,6 +126,13 @@ def pytest_collection() -> Iterator[None]:
 def pytest_unconfigure() -> None:
     """Unfreeze all objects, so that the interpreter finalizes them at exit as libraries expect."""
     gc.unfreeze()
+    shutil.rmtree(_STATE_FOLDER, ignore_errors=True)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup() -> None:
+    """Give each test its own spool, before fixtures of any scope start programs. The profiler creates the folder."""
+    os.environ["XDG_STATE_HOME"] = str(_STATE_FOLDER / str(next(_TEST_NUMBERS)))
 
 
 def pytest_make_parametrize_id(val: object) -> str | None:

@@ -45,13 +45,14 @@ class PushOrigin(NamedTuple):
     endpoint: Endpoint
     user_agent: str = ""  #: as sent, unchecked
     body_bytes: int = 0  #: request size on the wire; 0 if unknown
+    waited_ns: int = 0  #: how long the client says that it could not deliver the request
 
 
 def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
     """Store a push. Blocks until every profile is stored on a quorum of ingesters or rejected, or until the
     deadline.
     """
-    result = processes.get_distributor().push(origin.tenant, series, _new_push_id())
+    result = processes.get_distributor().push(origin.tenant, series, _new_push_id(), origin.waited_ns)
     observe_push(origin.tenant, result)
     if result.request_rejection is not None:
         raw = [len(profile) for raw_series in series for profile in raw_series.profiles]

@@ -9,12 +9,12 @@ from typing import Any
 
 import click
 
-from ingest.cli.server import Server
+from ingest.cli.server import Server, ServerUnreachableError
 from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.text.token_text import clean_token, header_problem
-from phlareweb.host.local_servers import DEFAULT_URL, AmbiguousServerError, server_url
+from phlareweb.host.local_servers import DEFAULT_URL, AmbiguousServerError, is_own, server_url
 
-WHICH_SERVER = f"URL of the server. Default: the server running on this machine, otherwise {DEFAULT_URL}."
+WHICH_SERVER = "URL of the server. Default: the server that you run on this machine."
 
 
 class TokenType(click.ParamType):
@@ -61,11 +61,19 @@ class Context:
 
 
 def found_url() -> str:
-    """Return the default server URL. If a local server is found at a non-standard URL, print that URL."""
+    """Return the URL of the server that this user runs, and print it if it is not the standard one.
+
+    Raises :class:`ServerUnreachableError` if there is none. Another user's listener must not get a token or data.
+    """
     try:
         url = server_url()
     except AmbiguousServerError as error:
         raise click.UsageError(str(error)) from error
+    if not is_own(url):
+        raise ServerUnreachableError(
+            f"No server of yours runs at {url}. Start one with `phlareweb up`. To use another server, also that of a "
+            "container or of another user on this machine, set its address with --url or PHLARE_URL."
+        )
     if url != DEFAULT_URL:
         click.echo(f"On {url}", err=True)
     return url

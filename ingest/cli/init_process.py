@@ -1,4 +1,4 @@
-"""``phlare run --init``: a minimal init that stays the parent of the program, as ``tini`` does.
+"""``phlare run`` as process 1 or with ``--init``: a minimal init that stays the program's parent, as ``tini`` does.
 
 The kernel kills all processes of a container when its process 1 ends. This one ends only after the last upload.
 

@@ -48,14 +48,14 @@ def run(arguments: Sequence[str]) -> NoReturn:
     service = options.service or _default_service(command)
     try:
         url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL")
-        url, has_server = (url, True) if url else _local_url()
         settings = _settings(options, service, url)
         files = {name: _writable_path(path) for name in ("output", "html") if (path := getattr(options, name))}
     except ValueError as error:
         parser.error(str(error))
     if (executable := _find_executable(command[0])) is None:
         sys.exit(f"Error: {command[0]}: No such file or directory")
-    ends_container, init = os.getpid() == 1, fork_program() if options.init else None
+    ends_container = os.getpid() == 1
+    init = fork_program() if options.init or ends_container else None
     if flag := isolating_flag(command, _shebang(executable)):
         _warn(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
     else:
@@ -67,7 +67,6 @@ def run(arguments: Sequence[str]) -> NoReturn:
             "service": service,
             "output": "",
             **files,
-            "has_server": has_server,
             "is_wrapper": unwrap(command) != command,
         }
         tenant = settings.get("PHLARE_AGENT_TENANT", "")
@@ -111,9 +110,9 @@ def _parser() -> argparse.ArgumentParser:
         "--init",
         action="store_true",
         help="Stay as the program's parent, like tini: forward signals, reap orphans, and exit after the last upload. "
-        "For a container's main process.",
+        "The default for a container's process 1.",
     )
-    add("--url", help="URL of the server (PHLARE_URL). Default: the server running on this machine.")
+    add("--url", help="URL of the server (PHLARE_URL). Default: the server that you run on this machine.")
     add("--token", help="API token, if access control is on (PHLARE_TOKEN).")
     add("--tenant", help="Tenant id, if multi-tenancy is on (PHLARE_TENANT).")
     add("--json", action="store_true", help=argparse.SUPPRESS)  # every command accepts it; the output is the program's
@@ -133,7 +132,7 @@ def _settings(options: argparse.Namespace, service: str, url: str) -> dict[str, 
     """Return the environment variables that configure the profiler. Raises ValueError, whose message contains no
     secrets.
     """
-    if not is_server_url(url):
+    if url and not is_server_url(url):
         raise ValueError("--url is not valid. Write http://host:4040, and percent-encode / ? # in a password.")
     token = clean_token(options.token or _variable("PHLARE_TOKEN"))
     tenant = (options.tenant or _variable("PHLARE_TENANT")).strip()
@@ -141,6 +140,7 @@ def _settings(options: argparse.Namespace, service: str, url: str) -> dict[str, 
         raise ValueError(problem)
     settings = {
         "PHLARE_AGENT_URL": url.rstrip("/"),
+        protocol.LOCAL_URL_VARIABLE: "" if url else _local_url(),
         "PHLARE_AGENT_APPLICATION": service,
         "PHLARE_AGENT_TOKEN": token,
         "PHLARE_AGENT_TENANT": tenant,
@@ -165,12 +165,12 @@ def _labels(options: argparse.Namespace) -> dict[str, str]:
     return labels
 
 
-def _local_url() -> tuple[str, bool]:
-    """Return the default URL, and whether this user runs a server. Raises ValueError."""
+def _local_url() -> str:
+    """Return the URL at which this user's server runs, or would run. Raises ValueError."""
     from phlareweb.host import local_servers  # its imports are slow, and not needed with a URL
 
     try:
-        return local_servers.server_url(), bool(local_servers.running())
+        return local_servers.server_url()
     except local_servers.AmbiguousServerError as error:
         raise ValueError(str(error)) from error
 

@@ -31,6 +31,7 @@ from ingest.distributor.rates import RateLimiter
 from ingest.distributor.samples import SampleDistributor
 from ingest.distributor.series import GroupSeries, SeriesLimiter, series_of
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
+from ingest.profiles.backlog import limits_after_wait
 from ingest.profiles.budget import CURRENT_BUDGET, MAX_ITEMS, RequestBudget, too_many_items
 from ingest.profiles.fast_path import FastPathDecoder, FastPathGroup, FastPathProfile
 from ingest.profiles.labels.labels import (
@@ -181,15 +182,15 @@ class Distributor:
             totals,
         )
 
-    def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
-        """Store every profile of ``series``.
+    def push(self, tenant: str, series: Sequence[RawSeries], push_id: str, waited_ns: int = 0) -> PushResult:
+        """Store every profile of ``series``, which have waited for ``waited_ns`` at their sender.
 
         Returns when every profile has either reached a quorum or been rejected, or when the deadline passes.
         """
         closed = self._admission()
         if closed is not None:
             return PushResult(push_id, (), closed, RETRY_AFTER_SECONDS)
-        limits = self._limits_of(tenant)
+        limits = limits_after_wait(self._limits_of(tenant), waited_ns)
         profiles = list(chain.from_iterable(map(_PROFILES, series)))
         if not profiles:
             return PushResult(push_id, (), Rejection(Reason.NO_PROFILES, "The request contains no profile."))

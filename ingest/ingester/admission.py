@@ -5,7 +5,7 @@ This is Mimir's rule for out-of-order samples, applied to a tenant's profiles in
 * H: the tenant's newest time on this ingester;
 * V: the earliest in-order time: the end of the tenant's last sealed in-order head, or H minus half the maximum age of a
   head, whichever is later;
-* W: the tenant's out-of-order window.
+* W: the tenant's out-of-order window, plus the margin for backlogs.
 
 ======================================  ==========
 time T                                  admission

@@ -90,10 +90,12 @@ class IngesterStore:
         *,
         is_uploaded: Callable[[str], bool],
         on_samples: Callable[[Mapping[str, int]], None],
+        backlog_ns_of: Callable[[str], int] = lambda _tenant: 0,
     ) -> None:
         """Create the store. ``hash_seed`` must be unpredictable, so that a sender cannot choose colliding symbols.
 
-        ``window_ns_of`` returns a tenant's out-of-order window and is called once per commit.
+        ``window_ns_of`` returns a tenant's out-of-order window and is called once per commit. For profiles,
+        ``backlog_ns_of`` is added to it.
 
         ``is_uploaded`` returns whether the bucket has the block with a ULID. A restored disk has an earlier state of
         such a head, which would hide the block from queries, and whose new rows would never be uploaded.
@@ -102,7 +104,7 @@ class IngesterStore:
         """
         self._config = config
         self._hash_seed = hash_seed
-        self._window_ns_of = window_ns_of
+        self._window_ns_of, self._backlog_ns_of = window_ns_of, backlog_ns_of
         self._files = files
         self._now_ns = now_ns
         self._lock = threading.Lock()
@@ -177,7 +179,7 @@ class IngesterStore:
         tenants, now_ns = tenants_of(received), self._now_ns()
         for tenant in self._times.keys() & tenants:
             self._times[tenant] = rewound(self._times[tenant], now_ns)
-        times = admit_all(received, self._times, self._config.head_max_age_ns // 2, self._window_ns_of)
+        times = admit_all(received, self._times, self._config.head_max_age_ns // 2, self._profile_window_ns)
         met = {admission for payload in received for admission in payload.admissions}
         logged = {admission: self._log(admission, received) for admission in self._head_logs if admission in met}
         if not logged.get(Admission.IN_ORDER):
@@ -353,6 +355,9 @@ class IngesterStore:
 
     def _new_sample_head(self, tenant: str, ulid: str, created_at_ns: int) -> SampleHead:
         return SampleHead(ulid, tenant, self._config.instance, created_at_ns, self._hash_seed)
+
+    def _profile_window_ns(self, tenant: str) -> int:
+        return self._window_ns_of(tenant) + self._backlog_ns_of(tenant)
 
     def _oldest_sample_ms(self, tenant: str) -> int:
         """Return the oldest timestamp that is accepted for a tenant's metric samples.

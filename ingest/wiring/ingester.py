@@ -36,6 +36,7 @@ from ingest.ingester.service import Ingester
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
 from ingest.ingester.store import IngesterStore, StoreConfig
 from ingest.operations.types import EVICTS_REMOVED_TENANTS
+from ingest.profiles.backlog import backlog_margin_ns
 from ingest.storage.files.fs import escape_component
 from ingest.wiring.processes import (
     REDIS_TIMEOUT_SECONDS,
@@ -142,6 +143,7 @@ def build_ingester(instance: str, directory: Path) -> Ingester:
         window_ns_of=lambda tenant: get_limits(tenant).out_of_order_window_ns,
         is_uploaded=UploadedBlocks(blocks_bucket()).has,
         on_samples=get_write_times().note,
+        backlog_ns_of=lambda tenant: backlog_margin_ns(get_limits(tenant)),
     )
     return Ingester(
         instance,

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 def start(application: str = "", url: str = "") -> bool:
     """Profile this program and the processes that it forks from now on. Return whether the profiler is running.
 
-    ``url`` is the server's URL. It defaults to ``PHLARE_AGENT_URL``, or else to the URL of the server on this machine.
+    ``url`` is the server's URL. It defaults to ``PHLARE_AGENT_URL``, or else to the server that this user runs.
     """
     from phlareweb.agent.process import profile_program
 

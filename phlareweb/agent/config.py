@@ -51,6 +51,7 @@ class AgentConfig:
     """The profiler's settings. An empty ``url`` disables profiling."""
 
     url: str = ""
+    is_url_discovered: bool = False  #: no URL is configured, so ``url`` is used only while this user listens there
     application: str = ""
     token: str = field(default="", repr=False)
     tenant: str = ""

@@ -10,7 +10,7 @@ from phlareweb.agent import otel, spans
 from phlareweb.agent.config import AgentConfig, Naming, agent_config, doubtful_labels, naming
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.program_name import application_package, program_name, project_folder
-from phlareweb.agent.delivery.protocol import PROJECT_VARIABLE
+from phlareweb.agent.delivery.protocol import LOCAL_URL_VARIABLE, PROJECT_VARIABLE
 from phlareweb.agent.delivery.validation import is_server_url
 from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.integrations.registry import register_integrations
@@ -80,7 +80,9 @@ def profile_program(application: str = "", url: str = "", is_injected: bool = Fa
         config, problems = configuration(application or _default_service())
         for problem in problems:
             report_once(f"{problem.message} {problem.hint}")
-        url = url or config.url or ("" if os.environ.get("PHLARE_AGENT_URL") else _local_server())
+        if not (url or os.environ.get("PHLARE_AGENT_URL")):
+            config = replace(config, url=os.environ.get(LOCAL_URL_VARIABLE) or _local_server(), is_url_discovered=True)
+        url = url or config.url
         if not is_server_url(url):
             raise ValueError("the server's URL is invalid; write http://host:4040")
         install(replace(config, url=url, application=application or config.application, is_injected=is_injected))

@@ -18,6 +18,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from phlareweb.host.home import HOME
+from phlareweb.host.listeners import tcp_listeners
 from phlareweb.host.user_folders import user_cache_folder
 
 #: The URL of a server with default settings.
@@ -42,11 +43,29 @@ class LocalServer:
 def server_url() -> str:
     """Return the URL of the local server, which may still be starting.
 
-    If no server is registered, returns :data:`DEFAULT_URL`, where another user's server may listen. Raises
-    ``AmbiguousServerError`` if several servers match.
+    If no server is registered, returns :data:`DEFAULT_URL`, where any user may listen: check :func:`is_own` before
+    sending anything. Raises ``AmbiguousServerError`` if several servers match.
     """
     server = meant(running(), str(HOME))
     return DEFAULT_URL if server is None else server.url
+
+
+def is_own(url: str) -> bool:
+    """Return whether this user runs the server at a URL from :func:`server_url`.
+
+    The owner of the listening socket decides, so a forwarded port counts too. If the kernel shows none, as while a
+    server starts or on macOS, the server must be registered.
+    """
+    port = urlsplit(url).port
+    if owners := {listener.uid for listener in tcp_listeners() if listener.port == port}:
+        return owners <= _own_uids()
+    return at(url, running()) is not None
+
+
+def _own_uids() -> set[int]:
+    """Under ``sudo``, which ``phlare attach`` often needs, root acts for the user who called it."""
+    caller = os.environ.get("SUDO_UID", "")
+    return {0, int(caller)} if os.geteuid() == 0 and caller.isdecimal() else {os.geteuid()}
 
 
 def meant(servers: Sequence[LocalServer], home: str) -> LocalServer | None:

@@ -1,4 +1,4 @@
-"""The current user's platform-specific data and cache folders."""
+"""The current user's platform-specific data, state and cache folders."""
 
 from __future__ import annotations
 
@@ -14,6 +14,11 @@ _NO_HOME = "/var/lib/phlareweb"
 def user_data_folder() -> Path:
     """Return the folder for persistent data."""
     return _folder("XDG_DATA_HOME", ".local/share", "Library/Application Support")
+
+
+def user_state_folder() -> Path:
+    """Return the folder for data that must outlast a process, but not a machine."""
+    return _folder("XDG_STATE_HOME", ".local/state", "Library/Application Support")
 
 
 def user_cache_folder() -> Path:

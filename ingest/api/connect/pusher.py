@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from functools import lru_cache
 from operator import attrgetter
 
@@ -18,6 +19,7 @@ from ingest.profiles.budget import MAX_ITEMS, too_many_items
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError, TooManyFieldsError
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
 from ingest.profiles.stacks.columns import Labels
+from ingest.time_units import NS_PER_SECOND
 
 #: ``Retry-After`` value used when the distributor does not provide one.
 _DEFAULT_RETRY_AFTER_SECONDS = 2
@@ -36,6 +38,7 @@ _SERIES_FIELD = 1
 #: each, which is the default label limit.
 _MAX_SERIES_FIELDS = 32 * MAX_ITEMS
 
+_SECONDS = re.compile(r"[0-9]{1,10}")
 _RAW_PROFILE = attrgetter("raw_profile")
 
 
@@ -110,7 +113,8 @@ _known_labels = lru_cache(_MAX_SERIES)(_read_labels)
 
 
 def _origin(call: RpcCall) -> PushOrigin:
-    return PushOrigin(call.tenant, Endpoint.PUSH, call.user_agent, call.body_bytes)
+    waited_seconds = int(call.waited_seconds) if _SECONDS.fullmatch(call.waited_seconds) else 0
+    return PushOrigin(call.tenant, Endpoint.PUSH, call.user_agent, call.body_bytes, waited_seconds * NS_PER_SECOND)
 
 
 def push_error(result: PushResult) -> ConnectError:

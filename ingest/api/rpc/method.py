@@ -36,6 +36,7 @@ class RpcCall(NamedTuple):
     accept: str = ""  #: the Accept header as sent
     user_agent: str = ""  #: as sent
     body_bytes: int = 0  #: request size on the wire; 0 if unknown
+    waited_seconds: str = ""  #: the Phlare-Waited-Seconds header as sent
 
     @property
     def tenant(self) -> str:
@@ -98,7 +99,13 @@ def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
     if isinstance(tenants, Rejection):
         raise rejection_error(tenants)
     headers = request.META
-    call = RpcCall(tenants, headers.get("HTTP_ACCEPT", ""), headers.get("HTTP_USER_AGENT", ""), incoming.body_bytes)
+    call = RpcCall(
+        tenants,
+        headers.get("HTTP_ACCEPT", ""),
+        headers.get("HTTP_USER_AGENT", ""),
+        incoming.body_bytes,
+        headers.get("HTTP_PHLARE_WAITED_SECONDS", ""),
+    )
     limits = processes.get_tenant_settings().strictest(tenants or (DEFAULT_TENANT,))
     body = incoming.read(rpc.max_body_bytes(limits), limits.max_decompression_ratio)
     if isinstance(body, Rejection):

@@ -13,10 +13,11 @@ from urllib.parse import urlencode
 from ingest.cli.run_summary.report import RunReport
 from ingest.time_units import NS_PER_MS
 from phlareweb.agent.delivery.profiles import ProcessProfile
-from phlareweb.agent.delivery.push_client import PushError, ServerStartingError
+from phlareweb.agent.delivery.push_client import NoOwnServerError, PushError
 from phlareweb.agent.delivery.reporter import Reporter, RunOptions, say
 from phlareweb.agent.delivery.run_profile import RunProfile, cache_path, prune_cache
 from phlareweb.agent.delivery.source_files import SourceRequest
+from phlareweb.agent.delivery.spool import spool_folder
 
 _NOT_LOADED = (
     "not profiled: no Python process loaded the profiler. The program must use Python 3.11 or later, must "
@@ -27,7 +28,7 @@ _WHAT_A_SERVER_ADDS = "A server (phlareweb up) keeps every run, and finds what a
 
 
 class RunReporter(Reporter):
-    """A reporter that also prints a link and a summary, and saves the profile locally if it could not be uploaded."""
+    """A reporter that also prints a link and a summary, and saves a profile that no server will get."""
 
     def __init__(self, options: RunOptions) -> None:
         super().__init__(options)
@@ -39,7 +40,6 @@ class RunReporter(Reporter):
         self._has_recorded = False
         self._url = ""  #: of the server, once it has stored a profile
         self._has_ended = False
-        self._backups: list[Path] = []  #: saved in case a server that is starting never gets ready
 
     def record(self, labels: Mapping[str, str], profiles: Sequence[ProcessProfile], source: SourceRequest) -> None:
         """Merge the profiles into the profile of the whole run."""
@@ -62,7 +62,7 @@ class RunReporter(Reporter):
             with self._guard(), suppress(OSError):
                 self._write_page()
 
-    def finish(self, is_complete: bool) -> None:
+    def finish(self, is_complete: bool, is_spooled: bool) -> None:
         """Save the profile if necessary, and print the summary if stderr is a terminal."""
         with self._lock:
             self._has_ended = True
@@ -70,18 +70,12 @@ class RunReporter(Reporter):
                 if not self._notices:
                     self.notice(_NOT_LOADED)
                 return
-            paths = self._save() if self.options.output or not self._url else []
-            if isinstance(self._error, ServerStartingError) and not self.options.output:
-                self._backups = paths
+            # Pushing a saved copy of what the spool delivers would count the run twice.
+            paths = self._save() if self.options.output or not (self._url or is_spooled) else []
             with self._guard():
                 pages = self._save_page() if self.options.html else []
                 if self._has_terminal:
-                    say(*self._summary(paths, pages, is_complete))
-
-    def on_delivered(self) -> None:
-        """Delete the backup, because pushing it would count the run twice."""
-        for path in self._backups:
-            path.unlink(missing_ok=True)
+                    say(*self._summary(paths, pages, is_complete, is_spooled))
 
     @contextmanager
     def _guard(self) -> Iterator[None]:
@@ -98,13 +92,12 @@ class RunReporter(Reporter):
 
     def _is_expected(self, error: PushError | None) -> bool:
         """A process without a terminal may be a deployment that lacks its URL, so it is always warned."""
-        is_absent = (
-            error is not None and isinstance(error.__cause__, ConnectionRefusedError) and type(error) is PushError
-        )
-        return is_absent and self._has_terminal and not (self.options.has_server or self._url)
+        return isinstance(error, NoOwnServerError) and self._has_terminal and not self._url
 
-    def _fallback(self) -> str:
-        return "" if self._url else f" The profile is saved at exit; push it later with: {self._push_command()}"
+    def _fallback(self, error: PushError) -> str:
+        if (sentence := super()._fallback(error)) or self._url:
+            return sentence
+        return f" The profile is saved at exit; push it later with: {self._push_command()}"
 
     def _push_command(self) -> str:
         return shlex.join(["phlare", "push", str(self._path), "--service", self.options.service])
@@ -133,7 +126,7 @@ class RunReporter(Reporter):
         page = self._report.page(self.options.service, self._profile.time_profile(), time.time_ns())
         Path(self.options.html).write_text(page, encoding="utf-8")
 
-    def _summary(self, paths: list[Path], pages: list[str], is_complete: bool) -> list[str]:
+    def _summary(self, paths: list[Path], pages: list[str], is_complete: bool, is_spooled: bool) -> list[str]:
         if not (tables := self._report.lines()):
             return [f"phlare: {self.options.service} ended before the first sample."]
         lines = ["", *tables]  # the program's last line may be unfinished, as after Ctrl-C
@@ -142,10 +135,12 @@ class RunReporter(Reporter):
             missing = "" if is_complete else " (the server did not receive the whole profile)"
             time_range = {"from": self.options.start_ns // NS_PER_MS, "until": time.time_ns() // NS_PER_MS + 1}
             lines.append(f"This run{missing}: {self._service_link(**time_range)}")
-        lines += [f"{'Saved until the server is ready' if self._backups else 'Saved'}: {path}" for path in paths]
-        if self._is_expected(self._error):
+        lines += [f"Saved: {path}" for path in paths]
+        if is_spooled:
+            lines.append(f"Undelivered profiles wait in {spool_folder()}, and are sent with the next ones.")
+        elif self._is_expected(self._error):
             lines.append(_WHAT_A_SERVER_ADDS if self.options.html else _PAGE_HINT + _WHAT_A_SERVER_ADDS)
-        elif paths and not self._url and not isinstance(self._error, ServerStartingError):
+        elif paths and not self._url:
             lines.append(f"Open it on the Upload page of a server (phlareweb up), or push it: {self._push_command()}")
         return lines
 

@@ -98,7 +98,7 @@ class Command(BaseCommand):
             raise CommandError(f"--token: {problem}")
         try:
             server = Server(options["url"] or found_url(), token, options["tenant"], threads=options["threads"])
-        except click.UsageError as error:
+        except click.ClickException as error:
             raise CommandError(error.format_message()) from error
         client = PushClient(server, stop)
         wait_while_it_starts(client.url)

@@ -233,7 +233,7 @@ class Channel:
         return ProcessMessage(
             _getpid(),
             self._origin_pid,
-            Destination(config.url, config.token, config.tenant, config.upload_seconds),
+            Destination(config.url, config.token, config.tenant, config.upload_seconds, config.is_url_discovered),
             config.application,
             (*config.labels, ("__clock__", "wall")) if config.clock is Clock.WALL else config.labels,
             [],

@@ -31,6 +31,7 @@ from phlareweb.agent.delivery.push_client import PushClient
 from phlareweb.agent.delivery.reporter import Reporter
 from phlareweb.agent.delivery.running_calls import RunningCall, cut_off_calls, running_samples
 from phlareweb.agent.delivery.source_text import SourceReader, SystemNames
+from phlareweb.agent.delivery.spool import Spool, spool_folder
 from phlareweb.agent.delivery.upload_queue import UploadQueue
 from phlareweb.agent.delivery.worker_groups import WorkerGroup, group_key
 from phlareweb.agent.delivery.worker_time import worker_profile
@@ -260,7 +261,8 @@ class Outbox:
         """Return the window to which the caller adds ``profiles``, and pass them to the reporter."""
         if (destination := process.message.destination) not in self._windows:
             on_result = partial(self._reporter.upload_ended, destination.url)
-            self.queues[destination] = UploadQueue(PushClient(destination).push, on_result)
+            push, spool = PushClient(destination).push, Spool(spool_folder(), destination)
+            self.queues[destination] = UploadQueue(push, spool, on_result, self._reporter.notice)
             self._windows[destination] = _Window()
         window, labels = self._windows[destination], process.labels
         self._reporter.record(dict(labels), profiles, process.source)

@@ -7,12 +7,12 @@ import re
 import signal
 import time
 from contextlib import suppress
-from itertools import islice, takewhile
 from typing import NamedTuple
+
+from phlareweb.host.listeners import tcp_listeners
 
 #: The kernel's flag for a process that was forked and has not called exec since.
 _FORKED_WITHOUT_EXEC = 0x40
-_LISTENING = "0A"
 
 
 class ProcessState(NamedTuple):
@@ -77,13 +77,7 @@ def listens_on_tcp(pid: int) -> bool:
                 targets.add(os.readlink(f"/proc/{pid}/fd/{descriptor}"))
     if not any(target.startswith("socket:") for target in targets):
         return False
-    for table in ("tcp", "tcp6"):
-        with suppress(OSError), open(f"/proc/{pid}/net/{table}", encoding="ascii") as file:
-            # The listening sockets come first. A busy host has very many others.
-            rows = takewhile(lambda row: row[3] == _LISTENING, map(str.split, islice(file, 1, None)))
-            if any(f"socket:[{row[9]}]" in targets for row in rows):
-                return True
-    return False
+    return any(f"socket:[{listener.inode}]" in targets for listener in tcp_listeners(pid))
 
 
 def parent_pid(pid: int) -> int | None:

@@ -26,11 +26,13 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, Stack
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-8-"
+ADDRESS_PREFIX = "phlare-uploader-9-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
 #: ``phlare run`` passes the project's folder in this variable, so that all processes find the same git commit.
 PROJECT_VARIABLE = "_PHLARE_PROJECT"
+#: Without a configured URL, ``phlare run`` passes the one at which it looks for the user's own server.
+LOCAL_URL_VARIABLE = "_PHLARE_LOCAL_URL"
 #: How long ``agent.flush`` and ``agent.stop`` wait for the server.
 FLUSH_WAIT_SECONDS = 10.0
 #: The uploader sends this before it closes a connection, unless the request has failed.
@@ -68,6 +70,7 @@ class Destination(NamedTuple):
     token: str
     tenant: str
     upload_seconds: int
+    is_discovered: bool = False  #: see ``AgentConfig.is_url_discovered``
 
 
 class SamplingSettings(NamedTuple):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import base64
 import json
 import ssl
+import time
+from collections.abc import Callable
 from contextlib import suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from urllib.parse import unquote, unquote_to_bytes, urlsplit
@@ -18,6 +20,9 @@ _MAX_REASON_LENGTH = 300
 #: These reasons have the status 429, but the same request would be rejected again.
 _FINAL_REASONS = ("series_limit", "body_too_large")
 _STARTING = "The server is starting"
+
+#: Sends a request's body, given the seconds that it has waited. Raises PushError.
+Push = Callable[[bytes, int], None]
 
 
 class PushError(Exception):
@@ -41,6 +46,19 @@ class ServerStartingError(PushError):
     """The server is starting, and will accept the push afterwards."""
 
 
+class NoOwnServerError(PushError):
+    """No URL is configured, and this user runs no server. Nothing was sent."""
+
+
+def attempt_push(push: Push, body: bytes, queued_ns: int) -> PushError | None:
+    """Send a request that was queued at the Unix time ``queued_ns``, and return the error, if any."""
+    try:
+        push(body, max(time.time_ns() - queued_ns, 0) // 10**9)
+    except PushError as error:
+        return error
+    return None
+
+
 def public_url(url: str) -> str:
     """Return ``url`` without user, password, query and trailing slash."""
     parts = urlsplit(url)
@@ -52,6 +70,7 @@ class PushClient:
 
     def __init__(self, destination: Destination) -> None:
         self._url = url = urlsplit(destination.url)
+        self._is_discovered = destination.is_discovered
         self._tls = ssl.create_default_context() if url.scheme == "https" else None
         self._headers: dict[str, str | bytes] = {"Content-Type": "application/proto", "User-Agent": "phlare-agent"}
         self._secrets = [destination.token, unquote(url.password or url.username or "")]
@@ -64,10 +83,15 @@ class PushClient:
         if destination.tenant:
             self._headers["X-Scope-OrgID"] = destination.tenant.encode()
 
-    def push(self, body: bytes) -> None:
-        """Send the profiles in ``body``, and return once the server has stored them. Raises PushError."""
+    def push(self, body: bytes, waited_seconds: int = 0) -> None:
+        """Send the profiles in ``body``, and return once the server has stored them. Raises PushError.
+
+        With ``waited_seconds``, the server can tell a backlog, which it accepts, from a wrong clock.
+        """
+        if self._is_discovered and not self._is_own_server():
+            raise NoOwnServerError("you run no server there, and PHLARE_URL names no other")
         try:
-            response, content = self._post(body)
+            response, content = self._post(body, {**self._headers, "Phlare-Waited-Seconds": str(waited_seconds)})
         except ssl.SSLCertVerificationError as error:
             hint = "set SSL_CERT_FILE to trust a private CA"
             raise PushError(f"TLS certificate verification failed: {error.verify_message} ({hint})") from error
@@ -85,6 +109,14 @@ class PushClient:
             raise PushRejectedError("the URL or the tenant contains characters that HTTP does not allow") from error
         self._check(response, content)
 
+    def _is_own_server(self) -> bool:
+        """Checked before each request, because any user can take the port of a server that has stopped."""
+        from phlareweb.host import local_servers  # slow to import
+
+        with suppress(OSError, RuntimeError):  # the user has no readable home folder
+            return local_servers.is_own(self._url.geturl())
+        return False
+
     def _is_local_server_running(self) -> bool:
         """Return whether this user has started ``phlareweb up`` for the URL. It is registered before it listens."""
         from phlareweb.host import local_servers  # slow to import
@@ -93,14 +125,14 @@ class PushClient:
             return local_servers.at(self._url.geturl(), local_servers.running()) is not None
         return False
 
-    def _post(self, body: bytes) -> tuple[HTTPResponse, bytes]:
+    def _post(self, body: bytes, headers: dict[str, str | bytes]) -> tuple[HTTPResponse, bytes]:
         host, port = self._url.hostname or "", self._url.port
         if self._tls is None:
             connection = HTTPConnection(host, port or 80, timeout=TIMEOUT_SECONDS)
         else:
             connection = HTTPSConnection(host, port or 443, timeout=TIMEOUT_SECONDS, context=self._tls)
         try:
-            connection.request("POST", self._url.path.rstrip("/") + _PATH, body, self._headers)
+            connection.request("POST", self._url.path.rstrip("/") + _PATH, body, headers)
             response = connection.getresponse()
             return response, response.read(_MAX_RESPONSE_BYTES)
         finally:

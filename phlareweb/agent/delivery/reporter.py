@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from phlareweb.agent.delivery.profiles import ProcessProfile
 from phlareweb.agent.delivery.push_client import (
+    NoOwnServerError,
     PushError,
     PushRejectedError,
     ServerBusyError,
@@ -17,8 +18,10 @@ from phlareweb.agent.delivery.push_client import (
     public_url,
 )
 from phlareweb.agent.delivery.source_files import SourceRequest
+from phlareweb.agent.delivery.spool import MAX_AGE_DAYS
 
 _MAX_NOTICES = 100
+_OUTAGE_ERRORS = (PushError, ServerBusyError, NoOwnServerError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +36,6 @@ class RunOptions:
     ends_container: bool = False  #: the command is process 1, or the child of a process 1 that exits with it
     tenant: str = ""
     html: str = ""  #: the absolute path given with ``--html``, or empty
-    has_server: bool = True  #: False if no URL is configured, and no server of this user runs here
 
 
 def say(*lines: str) -> None:
@@ -74,7 +76,7 @@ class Reporter:
         """Called after each upload attempt, from any thread."""
         with self._lock:
             # One outage has many symptoms, but each kind of rejection loses data.
-            is_news = type(self._error) not in (PushError, ServerBusyError) or isinstance(error, PushRejectedError)
+            is_news = type(self._error) not in _OUTAGE_ERRORS or isinstance(error, PushRejectedError)
             self._error = error
             if error is None:
                 self._on_success(public_url(url))
@@ -82,16 +84,16 @@ class Reporter:
                 self.notice(f"{public_url(url)} is starting. Profiles are sent when it is ready, even after exit.")
             elif is_news and (url, error.kind) not in self._causes and not self._is_expected(error):
                 self._causes.add((url, error.kind))
-                say(f"phlare: cannot upload profiles to {public_url(url)}: {error}.{self._fallback()}")
+                say(f"phlare: cannot upload profiles to {public_url(url)}: {error}.{self._fallback(error)}")
 
     def checkpoint(self) -> None:
         """Called when the program may be about to exit."""
 
-    def finish(self, is_complete: bool) -> None:
-        """Called when the program has exited. ``is_complete`` is true if the server stored all its profiles."""
+    def finish(self, is_complete: bool, is_spooled: bool) -> None:
+        """Called when the program has exited.
 
-    def on_delivered(self) -> None:
-        """Called after :meth:`finish`, once the server has stored all profiles."""
+        ``is_complete`` is true if the server stored all its profiles, and ``is_spooled`` if some wait on disk.
+        """
 
     def _on_success(self, url: str) -> None:
         """Called when the server at ``url`` has stored a profile."""
@@ -100,5 +102,8 @@ class Reporter:
         """Return whether a failed upload is normal, and needs no warning."""
         return False
 
-    def _fallback(self) -> str:
-        return ""
+    def _fallback(self, error: PushError) -> str:
+        """Return the sentence that says what becomes of the profiles."""
+        if isinstance(error, PushRejectedError | NoOwnServerError):
+            return ""
+        return f" They wait on disk for up to {MAX_AGE_DAYS} days, until this or a later program can send them."

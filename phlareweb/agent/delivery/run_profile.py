@@ -96,7 +96,7 @@ def _without_spans(profile: ProcessProfile) -> ProcessProfile:
 
 
 def cache_path(service: str, start_ns: int) -> Path:
-    """Return the path at which a run's profile is saved if it could not be uploaded."""
+    """Return the path at which a run's profile is saved if no server will get it."""
     name = re.sub(r"[^\w-]+", "_", service, flags=re.ASCII)[:64]
     started = time.strftime("%Y%m%d-%H%M%S", time.localtime(start_ns // 1_000_000_000))
     return user_cache_folder() / "profiles" / f"{name}-{started}-{os.getpid()}{_SUFFIX}"

@@ -9,9 +9,18 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from phlareweb.agent.delivery.pacing import UploadPacer
-from phlareweb.agent.delivery.push_client import PushError, PushRejectedError, ServerBusyError, ServerStartingError
+from phlareweb.agent.delivery.push_client import (
+    NoOwnServerError,
+    Push,
+    PushError,
+    PushRejectedError,
+    ServerBusyError,
+    attempt_push,
+)
+from phlareweb.agent.delivery.spool import Spool, SpooledRequest
+from phlareweb.agent.delivery.spool_sender import SpoolSender
 
-#: While the server is unavailable, the oldest requests beyond either limit are dropped.
+#: The oldest requests beyond either limit leave the memory. They are lost unless they are in the spool.
 MAX_REQUESTS = 60
 MAX_BYTES = 32 << 20
 #: A busy server is reported only after this many attempts in a row: it is normal during a restart.
@@ -21,22 +30,30 @@ _QUIET_ATTEMPTS = 5
 @dataclass(slots=True, eq=False)
 class _Request:
     body: bytes
+    queued_ns: int  #: Unix time
     failures: int = 0  #: error responses to this request
+    spooled: SpooledRequest | None = None  #: its copy on disk
 
 
 class UploadQueue:
     """Sends requests in order. A retry is safe because the server identifies a profile by its content.
 
-    Later requests overtake one that keeps getting error responses, in case its content is the cause.
+    Later requests overtake one that keeps getting error responses, in case its content is the cause. Requests are
+    copied to the spool when an attempt or a flush fails, so a healthy server causes no writes to disk.
     """
 
-    def __init__(self, push: Callable[[bytes], None], on_result: Callable[[PushError | None], None]) -> None:
+    def __init__(
+        self, push: Push, spool: Spool, on_result: Callable[[PushError | None], None], notice: Callable[[str], None]
+    ) -> None:
         """Create the queue.
 
         The sender thread calls ``on_result`` with None after each success, and with the error after each failure that
-        is worth reporting.
+        is worth reporting. ``notice`` gets a message if profiles may be lost for another reason.
         """
-        self._push, self._on_result = push, on_result
+        self._push, self._spool, self._on_result, self._notice = push, spool, on_result, notice
+        self.spool_sender = SpoolSender(push, spool, lambda error: notice(f"earlier profiles were rejected: {error}"))
+        #: Without any server, no later uploader can be expected to deliver, and ``phlare run`` saves a file instead.
+        self._has_server = not spool.destination.is_discovered
         self._requests: deque[_Request] = deque()
         self._changed = threading.Condition()
         self._attempt_start: float | None = None  #: monotonic time; None between attempts
@@ -47,22 +64,32 @@ class UploadQueue:
         threading.Thread(target=self._run, daemon=True).start()
 
     def put(self, body: bytes) -> bool:
-        """Queue a request, and wake the sender thread if it is waiting to retry. Return False if any was dropped."""
+        """Queue a request, and wake the sender thread if it is waiting to retry. Return False if any was lost."""
         with self._changed:
-            dropped_before = self.dropped
-            self._requests.append(_Request(body))
+            is_lossless = True
+            self._requests.append(_Request(body, time.time_ns()))
             self._pacer.add_request()
             while len(self._requests) > MAX_REQUESTS or sum(len(queued.body) for queued in self._requests) > MAX_BYTES:
-                self._requests.popleft()
+                self._spool_requests()
                 self.dropped += 1
+                if (spooled := self._requests.popleft().spooled) is None:
+                    is_lossless = False
+                else:
+                    spooled.release()
             self._changed.notify_all()
-            return self.dropped == dropped_before
+            return is_lossless
 
     @property
     def is_complete(self) -> bool:
-        """Whether the server has stored every request so far."""
+        """Whether the server is known to have stored every request so far."""
         with self._changed:
             return not self._requests and not self.dropped
+
+    @property
+    def has_spooled_requests(self) -> bool:
+        """Whether an undelivered request of this queue is on disk."""
+        with self._changed:
+            return any(request.spooled for request in self._requests)
 
     def flush(self, seconds: float) -> PushError | None:
         """Retry immediately, and wait up to ``seconds`` for the queue to empty. If requests remain, return the reason.
@@ -79,11 +106,28 @@ class UploadQueue:
             self._flushes += 1
             self._changed.wait_for(self._is_settled, self._attempt_start + seconds - time.monotonic())
             self._flushes -= 1
+            self._spool_requests()
             return (self._error or PushError(f"no response within {seconds:g} s")) if self._requests else None
 
     def _is_settled(self) -> bool:
-        is_unreachable = self._attempt_start is None and type(self._error) in (PushError, ServerStartingError)
-        return not self._requests or is_unreachable
+        has_response = self._error is None or isinstance(self._error, ServerBusyError | PushRejectedError)
+        return not self._requests or (self._attempt_start is None and not has_response)
+
+    def _spool_requests(self) -> None:
+        """Copy the requests to disk that are not there yet. The caller holds the lock."""
+        if not self._has_server:
+            return
+        unspooled = [request for request in self._requests if request.spooled is None]
+        try:
+            for request in unspooled:
+                request.spooled = self._spool.store(request.body, request.queued_ns)
+        except OSError as error:
+            self._notice(
+                f"cannot keep undelivered profiles in {self._spool.folder}: {error.strerror}. They are lost if the "
+                "program exits first. Set XDG_STATE_HOME to a writable folder."
+            )
+        if unspooled and self._spool.prune(time.time_ns()):
+            self._notice(f"the oldest undelivered profiles in {self._spool.folder} are dropped")
 
     def _run(self) -> None:
         while True:
@@ -92,26 +136,26 @@ class UploadQueue:
                 request = min(self._requests, key=lambda queued: max(queued.failures, _QUIET_ATTEMPTS - 1))
                 self._attempt_start = started = time.monotonic()
                 self._pacer.start_attempt()
-            error = self._attempt(request.body)
+            error = attempt_push(self._push, request.body, request.queued_ns)
             request.failures += isinstance(error, ServerBusyError)
             is_final = error is None or isinstance(error, PushRejectedError)
             if not isinstance(error, ServerBusyError) or self._pacer.failures + 1 >= _QUIET_ATTEMPTS:
                 self._on_result(error)
+            if error is None:
+                self.spool_sender.resume()
             with self._changed:
                 self._error, self._attempt_start = error, None
-                if is_final and request in self._requests:
+                self._has_server |= not isinstance(error, NoOwnServerError)
+                if not is_final:
+                    self._spool_requests()
+                elif request in self._requests:
                     self._requests.remove(request)
                     self.dropped += error is not None
+                    if request.spooled is not None:
+                        request.spooled.delete()
                 self._changed.notify_all()
                 # An exiting program waits for a flush, which therefore is not paced.
                 response_seconds = 0.0 if self._flushes else time.monotonic() - started
                 pause_seconds = self._pacer.end_attempt(not is_final, response_seconds)
                 if pause_seconds and self._requests:
                     self._changed.wait(pause_seconds)
-
-    def _attempt(self, body: bytes) -> PushError | None:
-        try:
-            self._push(body)
-        except PushError as error:
-            return error
-        return None

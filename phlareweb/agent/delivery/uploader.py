@@ -42,6 +42,8 @@ _POLL_SECONDS = 0.5
 _FIRST_MESSAGE_SECONDS = 10.0
 #: How long an uploader outlives its program for a server that is starting. A first start compiles for minutes.
 _SERVER_START_SECONDS = 30 * 60.0
+#: How long it does so to empty the spool. A service manager may be waiting, and systemd gives up after 90 s.
+_SPOOL_SECONDS = 30.0
 #: The search for unprofiled processes slows down to this interval, because launchers act early.
 _MAX_ESCAPE_SEARCH_SECONDS = 30.0
 #: For the youngest generation. Decoded events live for a second or two, so most are freed before a collection.
@@ -80,14 +82,12 @@ class Uploader:
             while not self._outbox.queues and time.monotonic() < self._started + _FIRST_MESSAGE_SECONDS:
                 self._receive(_POLL_SECONDS)
         self._serve_owners()
-        reporter = self._reporter
         while daemons := self._finish():
             self._run, self._reporter = None, Reporter()
             for pid in daemons:
                 self._add_owner(pid)
             self._serve_owners()
-        if self._wait_for_server():
-            reporter.on_delivered()
+        self._wait_for_server()
 
     def _daemons(self) -> list[int]:
         return [process.message.pid for process in self._processes.running() if process.log is not None]
@@ -229,21 +229,23 @@ class Uploader:
             daemons = self._daemons()
         self._flush()
         queues = self._outbox.queues.values()
-        self._reporter.finish(is_complete=all(queue.is_complete for queue in queues))
+        self._reporter.finish(
+            is_complete=all(queue.is_complete for queue in queues),
+            is_spooled=any(queue.has_spooled_requests for queue in queues),
+        )
         if not daemons:
             self._slots.release_all()
         os.dup2(1, 2)  # /dev/null: a caller may be reading the program's stderr until its end
         self._release_waiters()
         return daemons
 
-    def _wait_for_server(self) -> bool:
-        """Return whether everything was uploaded in the end."""
-        queues = self._outbox.queues.values()
+    def _wait_for_server(self) -> None:
+        """Give a slow or starting server the rest, and then the requests that earlier uploaders have left."""
         deadline = time.monotonic() + _SERVER_START_SECONDS
-        for queue in queues:  # a slow or starting server still gets the rest
+        for queue in self._outbox.queues.values():
             while isinstance(queue.flush(TIMEOUT_SECONDS), ServerStartingError) and time.monotonic() < deadline:
                 time.sleep(2 * _POLL_SECONDS)
-        return all(queue.is_complete for queue in queues)
+            queue.spool_sender.wait(_SPOOL_SECONDS)
 
     def _release_waiters(self) -> None:
         while self._waiters:

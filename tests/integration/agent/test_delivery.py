@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import os
 import sys
 import time
 from collections import Counter
@@ -11,6 +12,8 @@ from pathlib import Path
 import pytest
 
 from ingest.api.proto import push_pb2
+from phlareweb.agent.delivery.protocol import LOCAL_URL_VARIABLE
+from phlareweb.agent.delivery.spool import spool_folder
 from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import wait_for
@@ -171,15 +174,28 @@ def test_a_launcher_that_escapes_is_reported(
     assert cause in line
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a socket to another user")
+def test_without_a_configured_url_only_the_users_own_listener_gets_anything(receiver: ProfileReceiver) -> None:
+    program = python("agent.start(); work('one'); print(agent.flush())")
+    os.fchown(receiver.fileno(), 65534, 65534)
+    done = run(program, **{LOCAL_URL_VARIABLE: receiver.url})
+    assert (done.stdout, "you run no server there" in done.stderr, receiver.bodies) == ("False\n", True, [])
+
+    assert run(program, PHLARE_AGENT_URL=receiver.url).stdout == "True\n"
+    os.fchown(receiver.fileno(), 0, 0)
+    assert run(program, **{LOCAL_URL_VARIABLE: receiver.url}).stdout == "True\n"
+
+
 def test_a_profile_arrives_after_exit_once_the_server_has_started(tmp_path: Path) -> None:
     with serving(ScriptedResponse(503, {"message": "The server is starting: 3 of 9 parts are compiled."})) as server:
         phlare_run = [sys.executable, "-m", "ingest.cli", "run", "--url", server.url, "--"]
         done = run([*phlare_run, *python("work('one')")], XDG_CACHE_HOME=str(tmp_path))
-        [line], [backup] = done.stderr.splitlines(), tmp_path.rglob("*.pb.gz")
+        [line], [spooled, *_] = done.stderr.splitlines(), sorted(spool_folder().iterdir())
         attempts, server.answers = len(server.requests), [ScriptedResponse(200)]
 
-        wait_for(lambda: not backup.exists(), 60, "the backup is deleted")
+        wait_for(lambda: not spooled.exists(), 60, "the copy on disk is deleted")
 
+    assert list(tmp_path.rglob("*.pb.gz")) == [], "pushing a saved profile would count the run twice"
     assert "is starting" in line
     assert server.requests[0][2] in [body for _, _, body in server.requests[attempts:]]
 

@@ -359,27 +359,30 @@ def test_the_fallback_reports_a_call_that_hangs_and_is_killed(receiver: ProfileR
 
 
 @pytest.mark.parametrize(
-    ("options", "end", "status", "deaths"),
+    ("is_launched", "end", "status", "deaths"),
     [
-        ((), "crash()", -signal.SIGSEGV, ["signal SIGSEGV"]),
-        (("--init",), "os.kill(os.getpid(), signal.SIGKILL)", 137, ["signal SIGKILL"]),
-        (("--init",), "os.kill(1, signal.SIGTERM); signal.pause()", 143, []),
-        (("--init",), "sys.exit(0)", 0, []),
+        (False, "crash()", -signal.SIGSEGV, ["signal SIGSEGV"]),
+        (True, "crash()", 139, ["signal SIGSEGV"]),
+        (True, "os.kill(os.getpid(), signal.SIGKILL)", 137, ["signal SIGKILL"]),
+        (True, "os.kill(1, signal.SIGTERM); signal.pause()", 143, []),
+        (True, "sys.exit(0)", 0, []),
     ],
 )
 @pytest.mark.external
 def test_the_end_of_a_container_loses_no_call(
-    receiver: ProfileReceiver, options: tuple[str, ...], end: str, status: int, deaths: list[str]
+    receiver: ProfileReceiver, is_launched: bool, end: str, status: int, deaths: list[str]
 ) -> None:
     code = f"""
-assert (os.getpid() == 1) == {not options}
+assert (os.getpid() == 1) == {not is_launched}
+agent.start(url={receiver.url!r})
 agent.flush(); ready, notify = os.pipe()
 if os.fork() == 0:
     serve(); os.write(notify, b"x"); signal.pause()
 os.read(ready, 1); serve()
 {end}
 """
-    done = run([*CONTAINER, *receiver.phlare_run(*options), *python(code)], PHLARE_AGENT_UPLOAD_SECONDS="300")
+    launcher = receiver.phlare_run() if is_launched else []
+    done = run([*CONTAINER, *launcher, *python(code)], PHLARE_AGENT_UPLOAD_SECONDS="300")
 
     assert (done.returncode, receiver.total("calls"), leaves(receiver, "deaths")) == (status, 40, deaths), done.stderr
 
@@ -390,4 +393,4 @@ def test_the_init_reaps_orphans(receiver: ProfileReceiver) -> None:
 orphan = int(subprocess.check_output(["sh", "-c", "sleep 0.1 >/dev/null & echo $!"]))
 while os.path.exists(f"/proc/{orphan}"): time.sleep(0.02)
 """
-    assert run([*CONTAINER, *receiver.phlare_run("--init"), *python(code)]).returncode == 0
+    assert run([*CONTAINER, *receiver.phlare_run(), *python(code)]).returncode == 0

@@ -11,7 +11,6 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
@@ -63,13 +62,6 @@ def saved_seconds(path: Path, function: str) -> float:
 def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     return tmp_path / "cache" / "phlareweb" / "profiles"
-
-
-@pytest.fixture
-def dead_url() -> Iterator[str]:
-    with socket.socket() as unused:
-        unused.bind(("127.0.0.1", 0))
-        yield f"http://127.0.0.1:{unused.getsockname()[1]}"
 
 
 @pytest.mark.quick
@@ -256,16 +248,17 @@ def test_a_terminal_shows_the_summary_and_the_link_to_the_run(receiver: ProfileR
 
 
 @pytest.mark.quick
-def test_without_a_server_the_profile_is_saved_and_old_ones_are_deleted(dead_url: str, cache: Path) -> None:
+def test_a_rejected_profile_is_saved_and_old_ones_are_deleted(cache: Path) -> None:
     cache.mkdir(parents=True)
     for number in range(MAX_CACHED_FILES):
         (old := cache / f"old-{number}.pb.gz").touch()
         os.utime(old, (number, number))
 
-    done = run([*phlare_run(dead_url, "--service", "my shop"), *python("fork_job(0.3)")])
+    with serving(ScriptedResponse(401, {"message": "No token."})) as server:
+        done = run([*phlare_run(server.url, "--service", "my shop"), *python("fork_job(0.3)")])
 
     [line] = done.stderr.splitlines()
-    assert line.startswith(f"phlare: cannot upload profiles to {dead_url}: Connection refused.")
+    assert line.startswith(f"phlare: cannot upload profiles to {server.url}: HTTP 401: No token.")
     _, _, path, _, service = shlex.split(line.rpartition("with: ")[2])
     assert (saved_seconds(Path(path), "job"), service) == (pytest.approx(0.3, abs=0.1), "my shop")
     assert len(list(cache.iterdir())) == MAX_CACHED_FILES

@@ -157,7 +157,7 @@ def test_a_configured_server_that_is_missing_gets_a_warning(launcher: Launcher) 
     lines = launcher.run(PRELUDE + "busy(0.1)", "--url", launcher.closed_url).lines
 
     assert lines[0].startswith(f"phlare: cannot upload profiles to {launcher.closed_url}: Connection refused.")
-    assert "phlare push" in lines[-1]
+    assert lines[-1].startswith("Undelivered profiles wait in")
 
 
 def test_without_a_terminal_there_is_only_the_warning_and_the_page(launcher: Launcher) -> None:

@@ -92,7 +92,7 @@ class MemoryDistributor:
     pushes: list[tuple[str, tuple[RawSeries, ...]]] = field(default_factory=list)
     samples: SampleSink = field(default_factory=SampleSink)
 
-    def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
+    def push(self, tenant: str, series: Sequence[RawSeries], push_id: str, waited_ns: int = 0) -> PushResult:
         self.pushes.append((tenant, tuple(series)))
         if not any(one.profiles for one in series):
             return PushResult(push_id, request_rejection=Rejection(Reason.NO_PROFILES, "no profiles received"))

@@ -119,14 +119,14 @@ def ingester_acks(code: AckCode | None) -> Callable[[Scene], Responses]:
 class ReasonlessDistributor:
     """A distributor that gives no reason."""
 
-    def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
+    def push(self, tenant: str, series: Sequence[RawSeries], push_id: str, waited_ns: int = 0) -> PushResult:
         return PushResult(push_id, (ItemResult(0, 0, Outcome.REJECTED, None, "Nobody knows why.", raw_bytes=7),))
 
 
 class FailingDistributor:
     """A distributor with a defect."""
 
-    def push(self, tenant: str, series: Sequence[RawSeries], push_id: str) -> PushResult:
+    def push(self, tenant: str, series: Sequence[RawSeries], push_id: str, waited_ns: int = 0) -> PushResult:
         raise RuntimeError("a defect")
 
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from ingest.cli.context import found_url
+from ingest.cli.server import ServerUnreachableError
 from phlareweb.host import local_servers
 from phlareweb.host.local_servers import AmbiguousServerError, LocalServer, meant, recorded, running
 
@@ -76,3 +79,26 @@ def test_the_admin_token_is_that_of_the_server_at_the_address(tmp_path: Path) ->
         assert local_servers.admin_token("http://localhost:4041/") == "secret"
         assert local_servers.admin_token("http://localhost:4040") == ""
         assert local_servers.admin_token("http://profiles.example:4041") == ""
+
+
+def test_a_server_is_the_users_own_if_the_user_listens_or_has_registered_it() -> None:
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        assert not local_servers.is_own(url)
+        with recorded(LocalServer(url, "/data", "/checkout")):
+            assert local_servers.is_own(url), "it is starting"
+        listener.listen()
+        assert local_servers.is_own(url)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a socket to another user")
+def test_commands_do_not_use_the_listener_of_another_user(monkeypatch: pytest.MonkeyPatch) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        os.fchown(listener.fileno(), 65534, 65534)
+        with recorded(LocalServer(url, "/data", "/checkout")):
+            with pytest.raises(ServerUnreachableError, match="PHLARE_URL"):
+                found_url()
+            monkeypatch.setenv("SUDO_UID", "65534")
+            assert found_url() == url

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import base64
+import os
 import socket
 import ssl
 import subprocess
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from phlareweb.agent.delivery.protocol import Destination
-from phlareweb.agent.delivery.push_client import PushClient, PushError, PushRejectedError, ServerBusyError
+from phlareweb.agent.delivery.push_client import Push, PushClient, PushError, PushRejectedError, ServerBusyError
+from phlareweb.agent.delivery.spool import Spool
 from phlareweb.agent.delivery.upload_queue import MAX_BYTES, MAX_REQUESTS, UploadQueue
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import wait_for
@@ -21,6 +24,11 @@ from tests.support.cluster.cluster import wait_for
 
 def client(url: str, token: str = "", tenant: str = "") -> PushClient:
     return PushClient(Destination(url, token, tenant, 10))
+
+
+def new_queue(push: Push, on_result: Callable[[PushError | None], None] = lambda _: None) -> UploadQueue:
+    """Return a queue whose spool cannot be written."""
+    return UploadQueue(push, Spool(Path(os.devnull), Destination("", "", "", 10)), on_result, lambda _: None)
 
 
 def test_token_tenant_and_base_path_are_sent() -> None:
@@ -97,7 +105,7 @@ def test_an_untrusted_certificate_is_named(tmp_path: Path) -> None:
 def test_a_busy_server_gets_the_same_bytes_again_in_order_without_a_report() -> None:
     results: list[PushError | None] = []
     with serving(ScriptedResponse(503), ScriptedResponse(429), ScriptedResponse(200)) as server:
-        queue = UploadQueue(client(server.url).push, results.append)
+        queue = new_queue(client(server.url).push, results.append)
         queue.put(b"first")
         queue.put(b"second")
         assert queue.flush(60) is None
@@ -109,7 +117,7 @@ def test_a_busy_server_gets_the_same_bytes_again_in_order_without_a_report() -> 
 def test_a_rejected_request_is_reported_and_not_retried() -> None:
     results: list[PushError | None] = []
     with serving(ScriptedResponse(400, {"message": "Too old."}), ScriptedResponse(200)) as server:
-        queue = UploadQueue(client(server.url).push, results.append)
+        queue = new_queue(client(server.url).push, results.append)
         queue.put(b"first")
         queue.put(b"second")
         queue.flush(60)
@@ -118,15 +126,15 @@ def test_a_rejected_request_is_reported_and_not_retried() -> None:
     assert ([str(one) for one in results], queue.is_complete) == (["HTTP 400: Too old", "None"], False)
 
 
-def test_the_oldest_requests_are_dropped_while_the_server_is_unavailable() -> None:
+def test_the_oldest_requests_are_dropped_without_a_server_and_a_writable_spool() -> None:
     is_up, stored = threading.Event(), []
 
-    def push(body: bytes) -> None:
+    def push(body: bytes, _waited_seconds: int) -> None:
         if not is_up.is_set():
             raise PushError("Connection refused")
         stored.append(int(body))
 
-    queue = UploadQueue(push, lambda _: None)
+    queue = new_queue(push)
     fitted = [queue.put(str(number).encode()) for number in range(MAX_REQUESTS + 5)]
     assert fitted == [True] * MAX_REQUESTS + [False] * 5
     assert str(queue.flush(60)) == "Connection refused"
@@ -139,7 +147,7 @@ def test_the_oldest_requests_are_dropped_while_the_server_is_unavailable() -> No
 @pytest.mark.parametrize(("reason", "attempts"), [("series_limit", 1), ("body_too_large", 1), ("rate_limited", 2)])
 def test_only_a_limit_that_passes_is_retried(reason: str, attempts: int) -> None:
     with serving(ScriptedResponse(429, headers=(("Phlare-Reason", reason),)), ScriptedResponse(200)) as server:
-        queue = UploadQueue(client(server.url).push, lambda _: None)
+        queue = new_queue(client(server.url).push)
         queue.put(b"body")
         assert queue.flush(60) is None
 
@@ -149,13 +157,13 @@ def test_only_a_limit_that_passes_is_retried(reason: str, attempts: int) -> None
 def test_a_request_that_always_fails_does_not_block_later_ones() -> None:
     stored = []
 
-    def push(body: bytes) -> None:
+    def push(body: bytes, _waited_seconds: int) -> None:
         if body == b"bad":
             raise ServerBusyError("HTTP 500")
         stored.append(body)
         queue.put(b"x" * (MAX_BYTES + 1))  # evicts everything, so that the retries end
 
-    queue = UploadQueue(push, lambda _: None)
+    queue = new_queue(push)
     queue.put(b"bad")
     queue.put(b"good")
 
