@@ -28,7 +28,7 @@ from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.application import installation
 from ingest.application.ring import COMMAND_TIMEOUT_SECONDS, FLUSH_SECONDS, flush_all
 from ingest.models import ProfileDeletion
-from ingest.operations.types import EVICTS_REMOVED_TENANTS, Actor, IngesterCommand, ServiceUnreachableError
+from ingest.operations.types import Actor, IngesterCommand, ServiceUnreachableError
 from ingest.time_units import NS_PER_MS
 from ingest.wiring.processes import get_redis, get_ring
 from ring.errors import NotReadyError
@@ -91,8 +91,6 @@ def _require_ingesters() -> None:
     for instance in snapshot.instances:
         if not instance.is_fresh(now_ms, snapshot.rules.heartbeat_timeout_ms):
             raise RemovalError(f"The ingester {instance.id} is not running. Start it; see `phlareweb ring status`.")
-        if EVICTS_REMOVED_TENANTS not in instance.versions:
-            raise RemovalError(f"The ingester {instance.id} runs an earlier version. Upgrade all processes first.")
 
 
 def _delete_everywhere(tombstone: ProfileDeletion, actor: Actor, report: Callable[[str], None]) -> None:

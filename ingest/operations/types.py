@@ -55,8 +55,6 @@ class IngesterCommand(StrEnum):
     EVICT_REMOVED_TENANTS = "evict-removed-tenants"
 
 
-#: In the ring entry of an ingester that knows EVICT_REMOVED_TENANTS. An ingester never responds to an unknown command.
-EVICTS_REMOVED_TENANTS = ("tenant_removal", 1)
 #: Commands that wait for uploads to finish. All other commands return immediately.
 SLOW_COMMANDS = frozenset(
     {IngesterCommand.FLUSH_AND_WAIT, IngesterCommand.SHUTDOWN, IngesterCommand.EVICT_REMOVED_TENANTS}

@@ -46,8 +46,8 @@ class SampleFilter:
     function: str = ""  #: stacks without this function are collapsed into the root, which preserves totals
     #: When merging by name, preserve the build ids of unnamed frames so that they can be symbolized later.
     keep_places: bool = False
-    band: Band | None = None  #: merge only profiles or spans whose total is in this band; older versions ignore it
-    frame_filter: FrameFilter | None = None  #: older versions ignore it
+    band: Band | None = None  #: merge only profiles or spans whose total is in this band
+    frame_filter: FrameFilter | None = None
 
     @property
     def picks_stacks(self) -> bool:

@@ -266,8 +266,6 @@ class QueryFanout:
         _check_not_restarted(reading, plan, remaining)
 
         replies = (*speculated.values(), *fetched, *rolled_up.replies)
-        if layout is not None:
-            replies = tuple(layout.upgraded(request, reply) for reply in replies)
         return FanoutResult(replies, rolled_up.report(reading.report()), sum(reply.rows for reply in replies))
 
     def _rolled_up(
@@ -538,8 +536,6 @@ def _is_read_ahead(request: ReadRequest, blocks: Sequence[BlockRef]) -> bool:
 def _not_in(replies: Mapping[str, ReadReply], blocks: Iterable[BlockRef]) -> list[BlockRef]:
     """Return the blocks that none of the replies covers."""
     covered = {part_id for reply in replies.values() for part_id in reply.whole}
-    # Older ingesters name a part only in its digest.
-    covered.update(digest.part_id for reply in replies.values() for digest in reply.digests)
     return [block for block in blocks if block.part_id not in covered]
 
 

@@ -13,7 +13,6 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Final, Protocol
 
-import msgspec
 import numpy as np
 import structlog
 from pyarrow import ArrowException
@@ -192,7 +191,7 @@ class RollupQuerier:
                 there = Coverage.union(covered).to_bytes()
                 profile = encode_stack_profile(merged)
                 reply = ReadReply(found.rows, profile=profile, weight=weight, coverage=there, sampled=found.sampled)
-                found.replies = (msgspec.structs.replace(reply, is_estimable=request.estimates),)
+                found.replies = (reply,)
         return found
 
     def totals(self, request: ReadRequest, blocks: Collection[str]) -> dict[str, BlockTotalsResult]:

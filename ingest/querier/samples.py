@@ -108,10 +108,8 @@ class StoredSamples(PagedSource):
             pages = [
                 msgspec.structs.replace(first, series_range=series_range, most=0) for series_range in series_ranges
             ]
-            for series_range, replies in zip(
-                series_ranges, _read_ahead(partial(self._fetch, *arguments), pages), strict=True
-            ):
-                yield self._series(tenant, [_within(samples, series_range) for samples in _merged(replies)])
+            for replies in _read_ahead(partial(self._fetch, *arguments), pages):
+                yield self._series(tenant, _merged(replies))
 
     def label_sets(
         self, alternatives: Alternatives, start_ms: int, end_ms: int, names: Sequence[str] = ()
@@ -248,15 +246,6 @@ def _series_ranges(replies: Sequence[ReadReply]) -> list[SeriesRange]:
         weights += zip(found.series, np.diff(found.weights).tolist(), strict=True)
     lasts = [last for last, _ in in_runs(weights, PAGE_SAMPLES)]
     return [SeriesRange(*ends) for ends in pairwise([b"", *lasts[:-1], b""])]
-
-
-def _within(samples: Samples[Any], series_range: SeriesRange) -> Samples[Any]:
-    """Return only the samples of the series in the given range.
-
-    This is needed because sources of older versions ignore the range and return all series.
-    """
-    rows = series_range.rows(samples.series)
-    return samples if len(rows) == len(samples.series) else samples.of(rows)
 
 
 class AllMetrics(PagedSource):

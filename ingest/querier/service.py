@@ -64,7 +64,6 @@ from ingest.querier.types import (
     QueryResult,
     Selection,
     TimeSeries,
-    UnavailableError,
 )
 from ingest.query_executor.messages import (
     ALL_AT_ONCE,
@@ -198,8 +197,7 @@ class Querier:
         self, sel: Selection, op: ReadOp, label_names: Sequence[str] = (), page: Page = ALL_AT_ONCE
     ) -> QueryResult[tuple[ReadReply, ...]]:
         """Return the sources' replies to a metrics request, see :mod:`ingest.querier.samples`."""
-        accepted = {"takes_packed": True, "takes_histograms": op is ReadOp.SAMPLES}
-        read = self._metadata(sel, op, labels=list(label_names), page=page, **accepted)
+        read = self._metadata(sel, op, labels=list(label_names), page=page)
         return QueryResult(read.replies, read.sources, 0)
 
     def extent(self, tenant: str) -> QueryResult[Extent | None]:
@@ -317,10 +315,6 @@ class Querier:
         request = ReadRequest(ReadOp.MERGE, "", matchers_to_json(sel.conditions), *range_ns, costs=choice)
         read = self._rows(sel, request, from_rollups=True)
         costs = tuple(table for reply in read.replies for table in reply.costs)
-        if sum(table.rows for table in costs) < read.rows:
-            raise UnavailableError(
-                "An ingester or a worker runs an earlier version, which cannot report the costs of libraries."
-            )
         return QueryResult(costs, read.sources, read.rows)
 
     def select_series(
@@ -374,7 +368,7 @@ class Querier:
         whole = replace(sel, adds_up=True, choice=EVERY_SAMPLE)
         request = over_time(whole, ReadOp.POINTS, (start_ms + step_ms - 1, end_ms), step_ms, tuple(group_by))
         read = self._rows(sel, msgspec.structs.replace(request, totals=True, by_leaf=by_leaf))
-        return QueryResult(merge_totals(read.replies, by_leaf), read.sources, read.rows)
+        return QueryResult(merge_totals(read.replies), read.sources, read.rows)
 
     def periods(self, sel: Selection, group_by: tuple[str, ...]) -> QueryResult[dict[Labels, tuple[int, int]]]:
         """Return when each label group's first profile begins and its last one ends, which may be after the range.
@@ -476,10 +470,6 @@ class Querier:
         if observe_ms:
             request = observing(request, observe_ms)
         request, read = self._estimable_rows(sel, request, may_use_rollups)
-        if sel.choice.band is not None and any(reply.rows and not reply.in_band for reply in read.replies):
-            raise UnavailableError(
-                "A server process runs an older version that cannot filter by value. Try again after the upgrade."
-            )
         profile, weight, observations = merge_replies(request, read.replies)
         if profile is None or not (read.rows or sel.over_duration):
             return _MergedProfile(empty_stack_profile(), read)
@@ -490,14 +480,8 @@ class Querier:
     def _estimable_rows(
         self, sel: Selection, request: ReadRequest, from_rollups: bool = False
     ) -> tuple[ReadRequest, FanoutResult]:
-        """Like :meth:`_rows`, with what :mod:`ingest.querier.estimates` needs. Also return the request that was sent.
-
-        While a source runs an older version, the result has the stored values.
-        """
-        if (extended := estimating(sel, request)) is not None:
-            read = self._rows(sel, extended, from_rollups)
-            if not any(reply.prevents_estimate for reply in read.replies):
-                return extended, read
+        """Like :meth:`_rows`, with what :mod:`ingest.querier.estimates` needs. Also return the request sent."""
+        request = estimating(sel, request) or request
         return request, self._rows(sel, request, from_rollups)
 
     def _weighted(self, sel: Selection, request: ReadRequest) -> ReadRequest:
@@ -535,14 +519,7 @@ class Querier:
 
         # Unlike sums, roll-ups also cover the profiles that retention has deleted.
         has_rollups = from_rollups and self._fanout.has_rollups_for(request)
-        read = self._read(sel, request, read_rows, may_use_sums=not has_rollups)
-        if request.choice.frame_filter is not None and any(
-            reply.rows and not reply.is_filtered for reply in read.replies
-        ):
-            raise UnavailableError(
-                "A server process runs an older version that cannot apply frame_filter. Try again after the upgrade."
-            )
-        return read
+        return self._read(sel, request, read_rows, may_use_sums=not has_rollups)
 
     def _limits(self, sel: Selection) -> Limits:
         return strictest([self._limits_of(tenant) for tenant in sel.tenants])

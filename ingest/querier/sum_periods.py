@@ -132,8 +132,8 @@ class PeriodReader:
             reply = read_sums(request)
         except TooManySeriesError:
             reply = _TOO_LARGE
-        if reply is None or _has_ignored_options(request, reply):
-            return reply
+        if reply is None:
+            return None
         if len(reply.totals) > 1:  # one per slice
             table = Totals.together(totals.decoded() for totals in reply.totals)
             reply = msgspec.structs.replace(reply, totals=[TotalsReply.of(table)])
@@ -146,12 +146,6 @@ def _key_of(request: ReadRequest) -> bytes:
     """The request names the sum blocks. Their integrals are final, so the current time is left out."""
     weighting = request.weighting and msgspec.structs.replace(request.weighting, now_ns=0)
     return hashlib.blake2b(encode_request(msgspec.structs.replace(request, weighting=weighting))).digest()
-
-
-def _has_ignored_options(request: ReadRequest, reply: ReadReply) -> bool:
-    """Return whether a reply comes from an older worker, and so must not outlast the upgrade."""
-    is_unfiltered = request.choice.frame_filter is not None and bool(reply.rows) and not reply.is_filtered
-    return is_unfiltered or (request.estimates and reply.prevents_estimate)
 
 
 def _in_steps(reply: ReadReply, steps: I64) -> ReadReply:

@@ -144,7 +144,7 @@ class SumQuerier:
         return None if lacks_leaves else reply
 
     def _read_sums(self, request: ReadRequest, day_of: Mapping[str, int]) -> ReadReply | None:
-        """Return None if a block is unreadable, or if the worker is of a release without sums."""
+        """Return None unless the worker has read every block."""
         reply = self._fanout.read_bucket(request)
         if reply is not None and reply.damaged:
             with suppress(UnavailableError):

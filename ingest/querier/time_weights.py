@@ -30,13 +30,10 @@ from ingest.profiles.gauges import (
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.querier.plan import PartDigest, PartRead
 from ingest.query_executor.messages import (
-    IntegralReply,
     PartSelection,
-    PointsReply,
     ReadReply,
     ReadRequest,
     TimeWeighting,
-    f64_bytes,
     i64_bytes,
     i64_column,
     u64_bytes,
@@ -56,9 +53,8 @@ def time_weighted(request: ReadRequest, is_gauge: bool, now_ns: int, look_back_n
     """
     back_ns, ahead_ns = (look_back_ns or LOOK_BACK_NS, LOOK_AHEAD_NS) if is_gauge else (MAX_GAP_NS, MAX_GAP_NS)
     start_ns, end_ns = max(request.start_ns - back_ns, -_MAX_NS), min(request.end_ns + ahead_ns, _MAX_NS)
-    whole = Coverage.from_pairs([request.start_ns, request.end_ns]).to_bytes()
     weighting = TimeWeighting(is_gauge, request.matchers, start_ns, end_ns, now_ns)
-    return msgspec.structs.replace(request, weighting=weighting, legacy_coverage=whole if is_gauge else None)
+    return msgspec.structs.replace(request, weighting=weighting)
 
 
 def covered_ns(replies: Sequence[ReadReply]) -> int:
@@ -146,28 +142,11 @@ class ProcessLayout:
             completed.append(
                 msgspec.structs.replace(
                     selection,
-                    legacy_interval=self._legacy_intervals(selection.part_id, selection.whole),
-                    legacy_row_interval=self._legacy_intervals(selection.part_id, selection.row_fingerprint),
                     neighbour_process=u64_bytes(process[near]),
                     neighbour_time_ns=i64_bytes(time_ns[near]),
                 )
             )
         return completed
-
-    def upgraded(self, request: ReadRequest, reply: ReadReply) -> ReadReply:
-        """Add approximate time weights to a reply from an older version, which has only plain sums.
-
-        Replies that already have weights are returned unchanged.
-        """
-        if reply.profile and not reply.coverage:
-            whole = request.legacy_coverage or b""
-            return msgspec.structs.replace(reply, weight=reply.weight or self._legacy_weight(request), coverage=whole)
-        if reply.points and not reply.integrals:
-            weight = self._legacy_weight(request)
-            return msgspec.structs.replace(
-                reply, integrals=[_integral(request, points, weight) for points in reply.points]
-            )
-        return reply
 
     @property
     def usual_interval_ns(self) -> int:
@@ -178,21 +157,7 @@ class ProcessLayout:
         intervals = np.concatenate([_NO_TIMES, *map(_mean_intervals, self._digests.values())])
         return int(np.median(intervals)) if len(intervals) else 0
 
-    def _legacy_weight(self, request: ReadRequest) -> int:
-        return 1 if request.legacy_coverage is None else self.usual_interval_ns
-
-    def _legacy_intervals(self, part_id: str, fingerprints: bytes) -> bytes:
-        digest = self._digests[part_id]
-        return i64_bytes(_mean_intervals(digest)[np.searchsorted(digest.fingerprint, u64_column(fingerprints))])
-
 
 def _mean_intervals(digest: PartDigest) -> I64:
     mean_ns = (digest.max_time_ns - digest.min_time_ns) // np.maximum(digest.count - 1, 1)
     return np.where(mean_ns > 0, mean_ns, DEFAULT_HOLD_NS)
-
-
-def _integral(request: ReadRequest, points: PointsReply, weight: int) -> IntegralReply:
-    start_ns = request.origin_ns + (i64_column(points.step) - 1) * request.step_ns
-    coverage = Coverage.of(start_ns, start_ns + request.step_ns).to_bytes()
-    value = i64_column(points.total).astype(np.float64) * weight
-    return IntegralReply(points.labels, points.step, f64_bytes(value), coverage)

@@ -112,7 +112,7 @@ def _execute_cached(block: Block, request: ReadRequest) -> ReadReply:
 
 def _is_cacheable(block: Block, request: ReadRequest) -> bool:
     """Return whether the reply for a block is independent of both the request's time range and the current time."""
-    weighting = request.time_weighting
+    weighting = request.weighting
     if weighting is None or request.op is not ReadOp.MERGE:
         start_ns, end_ns = request.scan_range
         return start_ns <= block.min_time_ns and block.max_time_ns < end_ns
@@ -126,7 +126,7 @@ def _cache_key(block: Block, request: ReadRequest) -> bytes:
     The range and the timeline steps are left out, because they shift with the current time.
     """
     deleted = [deletion for deletion in request.deleted if deletion.overlaps(block.min_time_ns, block.max_time_ns)]
-    weighting = request.time_weighting
+    weighting = request.weighting
     canonical = ReadRequest(
         request.op,
         request.tenant,

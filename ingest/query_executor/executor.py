@@ -125,7 +125,7 @@ class _Reader:
         self._selections = {selection.part_id: selection for selection in request.parts}
         self._gone = set(self._selections)  # requested parts that have not been seen yet
         self._damaged = damaged
-        self._weighting = request.time_weighting
+        self._weighting = request.weighting
         self._matchers: tuple[Matcher, ...] = matchers_from_json((self._weighting or request).matchers)
         self._start_ns, self._end_ns = request.scan_range
         self._sample_labels: set[str] = set()
@@ -133,10 +133,9 @@ class _Reader:
 
     def execute(self) -> ReadReply:
         try:
-            reply = msgspec.structs.replace(self._operation(), whole=self._whole, is_estimable=self._request.estimates)
+            return msgspec.structs.replace(self._operation(), whole=self._whole)
         except TooManySeriesError as error:
             return ReadReply(excess=error.excess)
-        return reply if self._request.choice.frame_filter is None else msgspec.structs.replace(reply, is_filtered=True)
 
     def _operation(self) -> ReadReply:
         match self._request.op:
@@ -299,13 +298,12 @@ class _Reader:
                     return _MergedBatch(None)
             return merge(request, part, rows)
 
-        has_band = request.choice.band is not None
-        with_totals = has_band or self._weighting is not None
+        with_totals = request.choice.band is not None or self._weighting is not None
         reply = _merged_reply(request, self._over_profiles(read, self._merged_labels(), with_totals))
         if sampled:
             nested = _merged_reply(unfiltered, sampled, has_uncounted_rows=True)
             reply = msgspec.structs.replace(reply, rows=reply.rows + nested.rows, sampled=[nested])
-        return msgspec.structs.replace(reply, damaged=self._damaged, gone=sorted(self._gone), in_band=has_band)
+        return msgspec.structs.replace(reply, damaged=self._damaged, gone=sorted(self._gone))
 
     def _costs(self, choice: CostFilter) -> ReadReply:
         def read(part: RowSource, rows: Rows) -> list[CostsReply]:
@@ -495,7 +493,7 @@ def _merged_reply(request: ReadRequest, batches: Iterable[_MergedBatch], has_unc
             if batch.profile is not None:
                 yield batch.profile, batch.unit
 
-    if request.time_weighting is None:
+    if request.weighting is None:
         merged = merge_profiles(profile for profile, _ in profiles())
         encoded = encode_stack_profile(merged) if counted or has_uncounted_rows else b""
         return ReadReply(counted, profile=encoded, functions=functions)

@@ -2,9 +2,12 @@
 
 A request goes to an ingester (for its heads and local blocks) or to a block worker (for named blocks in the bucket).
 
-Each message is a MessagePack array with the fields in the order declared here. During an upgrade, the two ends may run
-different versions: new fields go last and have a default, and a reader skips unknown fields. Columns are raw
-little-endian bytes, with 8 bytes per fingerprint, count, identity or timestamp.
+Each message is a MessagePack array with the fields in the order declared here. Columns are raw little-endian bytes,
+with 8 bytes per fingerprint, count, identity or timestamp.
+
+During an upgrade, the two ends may differ by one :data:`PROTOCOL_VERSION`. New fields go last and have a default, and a
+reader skips unknown fields. A field is never removed, because its neighbours would then be misread without an error.
+It becomes a *reserved* slot, which this version does not read. A slot is sent as the preceding version needs it.
 """
 
 from __future__ import annotations
@@ -25,6 +28,9 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.parts.totals import Totals
 
 T = TypeVar("T")
+
+#: Raise this in a release that changes the messages. Processes whose versions differ by more than 1 cannot be mixed.
+PROTOCOL_VERSION = 2
 
 
 class ReadOp(StrEnum):
@@ -71,10 +77,8 @@ class PartSelection(msgspec.Struct, array_like=True, frozen=True):
     row_fingerprint: bytes = b""  #: uint64[m]
     row_hi: bytes = b""  #: uint64[m]
     row_lo: bytes = b""  #: uint64[m]
-    #: int64[n] and int64[m], the mean interval of each series. Only sources that run an earlier version read these
-    #: fields.
-    legacy_interval: bytes = b""
-    legacy_row_interval: bytes = b""
+    reserved_1: bytes = b""
+    reserved_2: bytes = b""
     #: Only with a time weighting: uint64[k] process ids and int64[k] timestamps of the profiles that come before, after
     #: and between the selected rows.
     neighbour_process: bytes = b""
@@ -133,39 +137,25 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     deleted: list[Deletion] = []  #: rows to skip
     #: MERGE: also return function totals per step and instance; ``labels`` identify an instance
     functions: bool = False
-    ahead: ReadOp | None = None  #: DIGESTS: also run this operation on all digested rows; older versions ignore it
-    takes_packed: bool = False  #: SAMPLES: the caller can read compressed timestamps; older versions cannot
-    #: For MERGE and POINTS on a gauge: the range, encoded as a coverage. Earlier versions use this field instead of
-    #: ``weighting``.
-    legacy_coverage: bytes | None = None
-    takes_histograms: bool = False  #: SAMPLES: the caller supports native histograms; older versions do not
-    costs: CostFilter | None = None  #: MERGE: return costs instead of stacks; older versions return stacks
-    page: Page = ALL_AT_ONCE  #: SAMPLES; older versions return all samples
+    ahead: ReadOp | None = None  #: DIGESTS: also run this operation on all digested rows
+    reserved_1: bool = True  #: otherwise, version 1 does not compress the timestamps of metric samples
+    reserved_2: bytes | None = None
+    reserved_3: bool = True  #: otherwise, version 1 fails instead of sending native histograms
+    costs: CostFilter | None = None  #: MERGE: return costs instead of stacks
+    page: Page = ALL_AT_ONCE  #: SAMPLES
     weighting: TimeWeighting | None = None  #: MERGE, POINTS
-    #: IDENTITIES: return timestamps instead. This is a flag because older versions would reject a new operation.
-    timestamps: bool = False
-    totals: bool = False  #: POINTS: return one table of totals; older versions return points
+    timestamps: bool = False  #: IDENTITIES: return timestamps instead
+    totals: bool = False  #: POINTS: return one table of totals instead
     by_leaf: bool = False  #: divide the totals by leaf function
     superseded: list[str] = []  #: DIGESTS: blocks that compaction has replaced, which an ingester need not read
-    max_series: int = 0  #: see :mod:`ingest.query_executor.series_limit`; 0 = unlimited. Older versions ignore it
+    max_series: int = 0  #: see :mod:`ingest.query_executor.series_limit`; 0 = unlimited
     #: PROJECT, LABEL_VALUES: stop after this many entries. POINTS on ``sums``: report an excess beyond this many cells
-    #: per block. 0 = all. Older versions return all.
+    #: per block. 0 = all.
     limit: int = 0
-    min_values: int = 0  #: LABEL_NAMES: if set, return ``cardinalities`` instead; older versions return names
-    #: For a block worker: read these sum blocks instead of ``blocks``. Older versions list none of them as ``whole``.
-    sums: list[BlockRef] = []
-    #: MERGE, POINTS: the matchers select CPU time and its surplus, see ``ReadReply.sampled``. Older versions ignore it.
+    min_values: int = 0  #: LABEL_NAMES: if set, return ``cardinalities`` instead
+    sums: list[BlockRef] = []  #: for a block worker: read these sum blocks instead of ``blocks``
+    #: MERGE, POINTS: the matchers select CPU time and its surplus, see ``ReadReply.sampled``.
     estimates: bool = False
-
-    @property
-    def time_weighting(self) -> TimeWeighting | None:
-        """The requested time weighting, which is normally the ``weighting`` field.
-
-        Older queriers do not send that field. For their requests, an equivalent value is derived.
-        """
-        if self.weighting is None and self.legacy_coverage is not None:
-            return TimeWeighting(True, self.matchers, self.start_ns, self.end_ns)
-        return self.weighting
 
     @property
     def scan_range(self) -> tuple[int, int]:
@@ -299,9 +289,9 @@ class SamplesReply(msgspec.Struct, array_like=True, frozen=True):
 
     series: list[bytes]  #: identity of each, see :mod:`ingest.storage.metrics.samples`
     count: bytes  #: int64[series]
-    time_ms: bytes  #: int64[n]; zstd-compressed if ``is_packed``, because most series share their timestamps
+    time_ms: bytes  #: int64[n], zstd-compressed because most series share their timestamps
     value: bytes  #: float64[n]
-    is_packed: bool = False
+    reserved_1: bool = True  #: otherwise, version 1 does not decompress ``time_ms``
     #: Replaces ``value`` for histograms: a zstd frame of ``Histograms.to_bytes``, and its uncompressed size.
     histograms: tuple[bytes, int] | None = None
 
@@ -346,33 +336,28 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     strings: list[str] = []  #: label names or values; with gauge digests, the names of the sample labels
     held: list[PartHeldReply] = []
     values: tuple[int, int] | None = None  #: smallest and largest
-    functions: list[FunctionSumsReply] = []  #: MERGE, if requested; older versions send none
+    functions: list[FunctionSumsReply] = []  #: MERGE, if requested
     samples: list[SamplesReply] = []
-    whole: list[str] = []  #: digests, metadata, metrics: the parts that were read; older versions may send none
+    whole: list[str] = []  #: digests, metadata, metrics: the parts that were read
     #: MERGE with a time weighting: the weight of a value of 1 in ``profile``, for gauges in nanoseconds. Otherwise 0.
     weight: float = 0.0
     coverage: bytes = b""  #: MERGE with a time weighting: the time that the rows cover
     integrals: list[IntegralReply] = []  #: POINTS with a time weighting; a gauge also has ``points``
-    costs: list[CostsReply] = []  #: MERGE, if requested; older versions send none
-    in_band: bool = False  #: MERGE: the sample filter's value band was applied; older versions ignore it
+    costs: list[CostsReply] = []  #: MERGE, if requested
+    reserved_1: bool = True  #: otherwise, version 1 fails a query with a value band
     #: SAMPLES, if the page limit is exceeded: (last series, estimated weight) for each run of series.
     weights: list[tuple[bytes, int]] = []
     timestamps: list[TimestampsReply] = []
-    is_filtered: bool = False  #: the frame filter was applied; older versions ignore it
+    reserved_2: bool = True  #: otherwise, version 1 fails a query with a frame filter
     totals: list[TotalsReply] = []
     excess: Excess | None = None  #: if set, the reply has no result
     cardinalities: list[LabelCardinality] = []
     #: If the request ``estimates``: the sums of the Python profiler's rows. For MERGE, they are unfiltered, and not in
     #: ``profile`` and ``functions``. For POINTS, they are ``totals``; see :mod:`ingest.query_executor.sampled_rows`.
     sampled: list[ReadReply] = []
-    is_estimable: bool = False  #: the source has understood ``estimates``
-    #: From an ingester, about profiles: see :func:`parts_version`. Older versions send 0.
+    reserved_3: bool = True  #: otherwise, version 1 repeats the query without ``estimates``
+    #: From an ingester, about profiles: see :func:`parts_version`. Otherwise 0.
     parts_version: int = 0
-
-    @property
-    def prevents_estimate(self) -> bool:
-        """Whether this is a result of an older version, which has added the surplus to the CPU time."""
-        return bool(self.rows or self.profile) and not self.is_estimable
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

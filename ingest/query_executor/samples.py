@@ -42,10 +42,6 @@ _RUN_WEIGHT: Final = 20_000
 _ZSTD: Final = pa.Codec("zstd", compression_level=1)
 
 
-class CallerTooOldError(Exception):
-    """The result contains native histograms, but the caller runs an older version that would drop or misread them."""
-
-
 class SamplePart(Protocol):
     """Readable samples of one tenant: a head or a block."""
 
@@ -78,7 +74,7 @@ class SamplePart(Protocol):
 
 
 def execute_sample_read(request: ReadRequest, parts: Iterable[SamplePart], damaged: list[str]) -> ReadReply:
-    """Run one request on ``parts``. Raises CallerTooOldError.
+    """Run one request on ``parts``.
 
     ``damaged`` lists the parts that could not be opened. The list may grow while ``parts`` is being iterated.
     """
@@ -109,12 +105,8 @@ def _samples(request: ReadRequest, parts: Iterator[SamplePart], damaged: list[st
         except StorageError as error:
             damaged.append(f"{part.part_id} {error}")
     kinds = merged_by_kind(found)
-    if kinds[-1].are_histograms and not request.takes_histograms:
-        raise CallerTooOldError(
-            "the query selects native histograms, which require every process to run version 0.7.0 or later"
-        )
     is_small = sum(kind.weight for kind in kinds) <= MAX_SAMPLES
-    samples = [_encode_sample_reply(kind, request.takes_packed) for kind in kinds] if is_small else []
+    samples = list(map(_encode_sample_reply, kinds)) if is_small else []
     whole = [part.part_id for part in read]
     return ReadReply(rows=sum(map(len, kinds)), damaged=damaged, samples=samples, whole=whole)
 
@@ -177,20 +169,20 @@ def _range_ms(request: ReadRequest) -> tuple[int, int]:
     return -(-request.start_ns // NS_PER_MS), (request.end_ns - 1) // NS_PER_MS
 
 
-def _encode_sample_reply(samples: Samples[Any], is_packed: bool) -> SamplesReply:
+def _encode_sample_reply(samples: Samples[Any]) -> SamplesReply:
     """Encode samples for a reply."""
     series, counts = list(samples.series), i64_bytes(samples.counts)
-    times = _ZSTD.compress(samples.times_ms, asbytes=True) if is_packed else i64_bytes(samples.times_ms)
+    times = _ZSTD.compress(samples.times_ms, asbytes=True)
     if not samples.are_histograms:
-        return SamplesReply(series, counts, times, samples.values.tobytes(), is_packed)
+        return SamplesReply(series, counts, times, samples.values.tobytes())
     written = samples.values.to_bytes()
-    return SamplesReply(series, counts, times, b"", is_packed, (_ZSTD.compress(written, asbytes=True), len(written)))
+    return SamplesReply(series, counts, times, b"", histograms=(_ZSTD.compress(written, asbytes=True), len(written)))
 
 
 def decode_sample_reply(reply: SamplesReply) -> Samples[Any]:
     """Decode the samples of a reply."""
     offsets = np.concatenate(([0], np.cumsum(i64_column(reply.count))))
-    times = _ZSTD.decompress(reply.time_ms, 8 * int(offsets[-1])) if reply.is_packed else reply.time_ms
+    times = _ZSTD.decompress(reply.time_ms, 8 * int(offsets[-1]))
     if reply.histograms is None:
         return Samples(reply.series, offsets, i64_column(times), np.frombuffer(reply.value, np.float64).copy())
     histograms = Histograms.from_bytes(_ZSTD.decompress(*reply.histograms, asbytes=True))

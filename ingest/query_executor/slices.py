@@ -14,7 +14,6 @@ import msgspec
 import numpy as np
 
 from ingest.profiles.coverage import Coverage
-from ingest.profiles.gauges import DEFAULT_HOLD_NS
 from ingest.profiles.record.record import decode_stack_profile, encode_stack_profile
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
@@ -81,10 +80,6 @@ def join_replies(replies: Sequence[ReadReply]) -> ReadReply:
         values=_value_range(replies),
         sampled=_joined_sampled(replies),
         excess=next((reply.excess for reply in replies if reply.excess), None),
-        # A worker of an earlier version ignores options that it does not know, so each slice must confirm them.
-        in_band=all(reply.in_band for reply in replies),
-        is_filtered=_is_filtered(replies),
-        is_estimable=_is_estimable(replies),
     )
 
 
@@ -97,8 +92,7 @@ def merged_profiles(replies: Sequence[ReadReply]) -> tuple[StackProfile | None, 
     profiles = (decode_stack_profile(reply.profile) for reply in with_profile)
     if not any(reply.weight for reply in with_profile):
         return merge_profiles(profiles) if with_profile else None, 0.0
-    # A worker of an earlier version returns plain sums.
-    return merge_weighted(zip(profiles, (reply.weight or DEFAULT_HOLD_NS for reply in with_profile), strict=True))
+    return merge_weighted(zip(profiles, (reply.weight for reply in with_profile), strict=True))
 
 
 def _distinct_series(replies: Sequence[ReadReply]) -> list[msgspec.Raw]:
@@ -118,26 +112,10 @@ def _joined_sampled(replies: Sequence[ReadReply]) -> list[ReadReply]:
     return [join_replies(sampled)] if sampled else []
 
 
-def _is_filtered(replies: Sequence[ReadReply]) -> bool:
-    """A slice without rows has nothing to filter, so it need not confirm the filter."""
-    has_unfiltered_rows = any(reply.rows and not reply.is_filtered for reply in replies)
-    return any(reply.is_filtered for reply in replies) and not has_unfiltered_rows
-
-
-def _is_estimable(replies: Sequence[ReadReply]) -> bool:
-    is_prevented = any(reply.prevents_estimate for reply in replies)
-    return any(reply.is_estimable for reply in replies) and not is_prevented
-
-
 def _coverage(replies: Sequence[ReadReply]) -> bytes:
-    """Return the union of the time ranges that the replies cover.
-
-    Returns empty bytes if any reply has a profile but does not report its coverage.
-    """
-    with_profile = [reply for reply in replies if reply.profile]
-    if not all(reply.coverage for reply in with_profile):
-        return b""
-    return Coverage.union(Coverage.from_bytes(reply.coverage) for reply in with_profile).to_bytes()
+    """Return the union of the time ranges that the replies cover."""
+    covered = [Coverage.from_bytes(reply.coverage) for reply in replies if reply.coverage]
+    return Coverage.union(covered).to_bytes() if covered else b""
 
 
 def _runs(

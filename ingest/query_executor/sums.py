@@ -36,9 +36,7 @@ def _cells(reply: ReadReply) -> int:
 
 
 def _execute(request: ReadRequest, blocks: Iterable[Block], damaged: list[str]) -> ReadReply:
-    plain = msgspec.structs.replace(
-        request, matchers=matchers_to_json(_matchers(request, "=")), weighting=None, legacy_coverage=None
-    )
+    plain = msgspec.structs.replace(request, matchers=matchers_to_json(_matchers(request, "=")), weighting=None)
     if request.op in (ReadOp.MERGE, ReadOp.POINTS) and request.weighting is None:
         return execute_on_all_rows(plain, blocks, damaged)
     replies = []

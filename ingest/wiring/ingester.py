@@ -23,7 +23,6 @@ from ingest.adapters.cluster.ingester_consumers import IngesterConsumers
 from ingest.adapters.cluster.ingester_process import IngesterProcess
 from ingest.adapters.cluster.roster_records import OrmRosterArchive
 from ingest.adapters.read_path.workers import IngesterWorker
-from ingest.adapters.read_path.write_times import NOTES_WRITES
 from ingest.adapters.redis.keys import write_queue
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.adapters.write_path.batch_writer import BatchWriter
@@ -35,8 +34,8 @@ from ingest.ingester.replica_files import ReplicaFiles
 from ingest.ingester.service import Ingester
 from ingest.ingester.shutdown import ShutdownMarker, ShutdownPlan
 from ingest.ingester.store import IngesterStore, StoreConfig
-from ingest.operations.types import EVICTS_REMOVED_TENANTS
 from ingest.profiles.backlog import backlog_margin_ns
+from ingest.query_executor.messages import PROTOCOL_VERSION
 from ingest.storage.files.fs import escape_component
 from ingest.wiring.processes import (
     REDIS_TIMEOUT_SECONDS,
@@ -69,7 +68,8 @@ def build_ingester_process(worker: Any) -> IngesterProcess:
         config.instance_id,
         write_queue(config.instance_id),
         config.zone,
-        versions=(EVICTS_REMOVED_TENANTS, NOTES_WRITES),
+        # Without the last two, processes of protocol version 1 neither remove tenants nor cache PromQL results.
+        versions=(("read_protocol", PROTOCOL_VERSION), ("tenant_removal", 1), ("write_times", 1)),
         queue_redis=settings.QUEUE_REDIS,
         before_change=replica.sync,
     )

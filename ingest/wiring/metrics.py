@@ -7,7 +7,6 @@ import uuid
 from functools import partial
 
 from ingest.adapters.catalogue.orm_metrics import OrmMetrics
-from ingest.adapters.read_path.write_times import NOTES_WRITES
 from ingest.distributor.types import PushResult
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.process_state.history import DurationHistory
@@ -82,10 +81,7 @@ def get_results_cache() -> ResultsCache:
 def _state(tenant: str, start_ms: int, end_ms: int, mark: int) -> DataVersion | None:
     if start_ms <= 0 or not _get_metrics_querier().reads_all_of(Selection((tenant,), (), None, start_ms, end_ms)):
         return None
-    ring = processes.get_ring()
-    revision = ring.revision
-    if not all(NOTES_WRITES in instance.versions for instance in ring.snapshot.instances):
-        return None
+    revision = processes.get_ring().revision
     stored: set[Stored] = set()
     written = processes.get_write_times().since(
         tenant, mark, meanwhile=lambda: stored.update(OrmMetrics().blocks_and_deletions(tenant, start_ms, end_ms))

@@ -28,7 +28,14 @@ from ingest.adapters.redis.redis_pipeline import Command, PinnedConnection
 from ingest.querier.ports import BUCKET, CanDoWithout, QuorumSources, Sources
 from ingest.querier.quorum_read import QuorumReadTracker
 from ingest.querier.types import UnavailableError
-from ingest.query_executor.messages import ReadReply, ReadRequest, decode_reply, encode_reply, encode_request
+from ingest.query_executor.messages import (
+    PROTOCOL_VERSION,
+    ReadReply,
+    ReadRequest,
+    decode_reply,
+    encode_reply,
+    encode_request,
+)
 from ingest.query_executor.progress import current
 from ingest.query_executor.series_limit import SeriesCounter, TooManySeriesError
 from ingest.query_executor.slices import LIGHT, join_replies, split_request
@@ -40,13 +47,24 @@ READ_BLOCKS_TASK = "ingest.read_blocks"
 
 
 class WireReply(msgspec.Struct, array_like=True):
-    """The wire format of a reply: a MessagePack array, whose later fields older versions omit and ignore."""
+    """The wire format of a reply: a MessagePack array. Every protocol version can decode it."""
 
     source: str  #: copied from the request
     error: str  #: empty on success
     body: bytes
     responder: str = ""  #: the id of the ingester that has executed the request
-    cpu_seconds: float = 0.0  #: of the thread that has executed the request
+    cpu_seconds: float | None = None  #: of the thread that has executed the request; sent from version 1 on
+    protocol_version: int = 1  #: sent from version 2 on
+
+    def why_incompatible(self) -> str:
+        """Return why this process may misread the body, or "" if the sender is at most one version away."""
+        version = 0 if self.cpu_seconds is None else self.protocol_version
+        if abs(version - PROTOCOL_VERSION) <= 1:
+            return ""
+        return (
+            f"it uses version {version} of the read protocol, and this process version {PROTOCOL_VERSION}. Upgrade a "
+            "running cluster one release at a time, or stop all processes and start them with the same release"
+        )
 
 
 #: How long a query waits for optional sources. This is long enough for a busy ingester to reply, but short enough that
@@ -55,7 +73,7 @@ GRACE_SECONDS = 1.0
 #: Interval between checks whether the query's client is still connected.
 CANCEL_POLL_SECONDS = 0.5
 
-#: Separates the client from the rest of a request's name. Older versions treat the whole name as opaque.
+#: Separates the client from the rest of a request's name.
 _CLIENT_SEPARATOR = "~"
 
 _decoder = msgspec.msgpack.Decoder(WireReply)
@@ -207,10 +225,12 @@ class RedisSources(Sources, QuorumSources):
             if found is not None:
                 reply = _decoder.decode(found[1])
                 fanout.reply_bytes += len(reply.body)
-                charge_cpu(reply.cpu_seconds)
+                charge_cpu(reply.cpu_seconds or 0.0)
                 if reply.source in fanout.stopped:
                     continue
                 fanout.unanswered.pop(reply.source, None)
+                if problem := reply.why_incompatible():
+                    return WireReply(reply.source, problem, b"")
                 if reply.responder not in ("", reply.source):
                     return WireReply(reply.source, f"its queue is consumed by {reply.responder}", b"")
                 return reply
@@ -278,18 +298,14 @@ class RedisSources(Sources, QuorumSources):
 
 
 def slice_message(query_slice: Slice) -> bytes:
-    """Return the Celery message for a slice of a query.
-
-    A worker of the current version takes whichever slice is next in the fair queue. A worker of an older version
-    executes the slice that the message names.
-    """
+    """Return the Celery message for a slice of a query. A worker takes whichever slice is next in the fair queue."""
     return read_message(
         READ_BLOCKS_TASK, [query_slice.source, query_slice.request_name, query_slice.reply_to], BLOCKS_QUEUE
     )
 
 
 def client_of(request_name: str) -> str:
-    """Return the client whose query a request belongs to. It is empty for background work, and for older queriers."""
+    """Return the client whose query a request belongs to. It is empty for background work."""
     return request_name.partition(_CLIENT_SEPARATOR)[2]
 
 
@@ -324,7 +340,7 @@ def send_reply(
 ) -> None:
     """Send a reply and delete its request. The reply expires if the querier does not read it."""
     error, body = (reply, b"") if isinstance(reply, str) else ("", encode_reply(reply))
-    wire = WireReply(source, error, body, responder, cpu_seconds)
+    wire = WireReply(source, error, body, responder, cpu_seconds, PROTOCOL_VERSION)
     connection.execute(
         ("RPUSH", reply_to, msgspec.msgpack.encode(wire)),
         ("EXPIRE", reply_to, REPLY_TTL_SECONDS),

@@ -18,7 +18,6 @@ from ingest.adapters.read_path.redis_sources import client_of, send_reply, slice
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.ingester.service import Ingester
-from ingest.querier.ports import BUCKET
 from ingest.query_executor.blocks import execute_on_blocks
 from ingest.query_executor.messages import ReadReply, ReadRequest, decode_request
 from ingest.scheduling.cancellation import CancellationCheck, reading_while
@@ -72,17 +71,12 @@ class BlockWorker:
         For fairness between tenants, the executed request may differ from the request that ``request_name`` refers to.
         """
         called = Slice(source, request_name, reply_to)
-        if source == BUCKET:  # sent by an older version without fair scheduling
-            request = _fetch_request(self._connection, request_name)
-            if request is not None:
-                self._execute(called, request)
-            return
         while (chosen := dequeue_slice(self._connection)) is not None:
             request = _fetch_request(self._connection, chosen.request_name)
             if request is not None:
                 if chosen != called and self._client.exists(payload_key(request_name)):
-                    # Resend this slice's message, because the remaining messages may go to older workers that lack fair
-                    # scheduling.
+                    # Resend this slice's message, because the chosen slice may have lost its own in a worker's crash.
+                    # The last slice of each later query would then wait for another query's message.
                     self._client.lpush(BLOCKS_QUEUE, slice_message(called))
                 self._execute(chosen, request)
                 return

@@ -23,8 +23,6 @@ from ingest.querier.types import UnavailableError
 
 log = structlog.get_logger(__name__)
 
-#: The feature flag in the ring entry of an ingester that records its write times.
-NOTES_WRITES = ("write_times", 1)
 _ROUNDED_MS = 5000
 #: Maximum number of timestamps per tenant, which is enough for twenty minutes.
 _MAX_TIMES = 256

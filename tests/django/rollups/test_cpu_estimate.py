@@ -10,7 +10,6 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-import msgspec
 import pytest
 from django.test import Client
 
@@ -253,15 +252,6 @@ def test_time_stays_not_sampled_if_the_selection_has_no_sample(site: Site) -> No
     site.push("idle", schemas.CPU, 0, {}, {schemas.BETWEEN_SAMPLES: 5000}, process="0")
 
     assert site.top("idle")[UNSEEN] == site.timeline("idle")[UNSEEN] == 5000
-
-
-def test_an_older_source_causes_the_stored_values_to_be_shown(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    network, reply = site.deployment.network, site.deployment.network._reply
-    monkeypatch.setattr(
-        network, "_reply", lambda to, request: reply(to, msgspec.structs.replace(request, estimates=False))
-    )
-
-    assert +Counter(site.flame_graph("shop")) == site.stored + Counter({UNSEEN: site.between})
 
 
 def test_deleted_cpu_time_does_not_return_through_its_surplus(site: Site) -> None:

@@ -228,7 +228,7 @@ def test_an_interrupted_update_is_repeated_and_leaves_no_files(site: Site, monke
 
 
 @pytest.mark.slow
-def test_sums_are_no_blocks_to_a_rebuilt_catalogue_or_an_older_worker(site: Site, monkeypatch) -> None:
+def test_sums_are_no_blocks_to_a_rebuilt_catalogue_and_profiles_replace_those_not_read(site: Site, monkeypatch) -> None:
     site.settle()
     blocks, network = BlockRecord.objects.count(), site.deployment.network
     assert rebuild_catalogue(blocks_bucket(), processes.get_catalogue(), iter).left_out == ()
@@ -310,15 +310,12 @@ def test_a_day_with_too_many_cells_is_read_in_the_steps_of_the_query(site: Site,
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("daily_periods")
-def test_the_replies_of_damaged_sums_and_of_older_workers_are_not_cached(site: Site, monkeypatch) -> None:
+def test_the_replies_of_damaged_sums_are_not_cached(site: Site) -> None:
     site.finish_days()
-    network, file = site.deployment.network, site.files("profiles.parquet")[0]
-    read, content = network._read_blocks, file.read_bytes()
+    file = site.files("profiles.parquet")[0]
+    content = file.read_bytes()
     file.write_bytes(bytes(200) + content[200:])
     assert site.check(margins_ms=WHOLE_DAYS)["profiles"]
     file.write_bytes(content)
-    with monkeypatch.context() as patch:
-        patch.setattr(network, "_read_blocks", lambda request: read(msgspec.structs.replace(request, estimates=False)))
-        site.check(margins_ms=WHOLE_DAYS)
     assert site.check(margins_ms=WHOLE_DAYS).keys() == {"sums"}
     assert not site.check(margins_ms=WHOLE_DAYS)

@@ -13,12 +13,11 @@ from ingest.adapters.catalogue.tenant_purge import delete_data
 from ingest.adapters.catalogue.tenant_tombstones import TombstoneWatch, create_tombstone, recently_removed
 from ingest.application.tenant_removal import RemovalError, remove_tenant
 from ingest.models import BlockRecord, ProfileDeletion
-from ingest.operations.types import EVICTS_REMOVED_TENANTS, Actor
+from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import parse_selector
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.errors import AccessDeniedError
 from ingest.storage.files.fs import TMP_SUFFIX
-from ring.core.desc import Instance
 from ring.core.hashring import Snapshot
 from tests.support.catalogue.block_metas import meta
 from tests.support.ring.rings import NOW_MS, instance, snapshot
@@ -28,7 +27,6 @@ from tests.support.storage.permissions import unreadable
 pytestmark = pytest.mark.django_db
 
 OPERATOR = Actor("operator", "test")
-CURRENT = (EVICTS_REMOVED_TENANTS,)
 
 
 @dataclass
@@ -42,16 +40,9 @@ class FixedRing:
         return NOW_MS
 
 
-@pytest.mark.parametrize(
-    ("other", "problem"),
-    [
-        (instance("other", [2]), "other runs an earlier version"),
-        (instance("other", [2], "S", versions=CURRENT), "other is not running"),
-    ],
-)
-def test_nothing_is_deleted_while_an_ingester_would_never_respond(other: Instance, problem: str) -> None:
-    ring = FixedRing(snapshot([instance("first", [1], versions=CURRENT), other]))
-    with override(ring=ring), pytest.raises(RemovalError, match=problem):
+def test_nothing_is_deleted_while_an_ingester_would_never_respond() -> None:
+    ring = FixedRing(snapshot([instance("first", [1]), instance("other", [2], "S")]))
+    with override(ring=ring), pytest.raises(RemovalError, match="other is not running"):
         remove_tenant("team", OPERATOR, pytest.fail)
     assert not ProfileDeletion.objects.exists()
 

@@ -15,10 +15,10 @@ from ingest.adapters.read_path.fair_queue import Slice, dequeue_slice
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.read_path.workers import BlockWorker, ReadOutcome
 from ingest.adapters.redis.celery_internals import parse_task_message
-from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key, reply_key
+from ingest.adapters.redis.keys import BLOCKS_QUEUE, payload_key
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from ingest.querier.ports import BUCKET
-from ingest.query_executor.messages import BlockRef, ReadOp, ReadRequest, encode_request
+from ingest.query_executor.messages import BlockRef, ReadOp, ReadRequest
 from ingest.query_executor.slices import LIGHT_TIMES, SLICE_BLOCKS
 from ingest.storage.block.result_cache import BlockResultCache
 from ingest.storage.head.head import Head
@@ -166,18 +166,8 @@ def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker
 
 
 @pytest.mark.quick
-def test_callers_without_fair_scheduling_are_served(client: redis.Redis, worker: Worker) -> None:
-    send_request(client, "large", 3)
-    request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("old", "team", "team", 1)])
-    client.set(payload_key("earlier.0"), encode_request(request))
-    worker._worker.read(BUCKET, "earlier.0", reply_key("earlier"))
-    assert worker.cache.read == ["old"]
-    assert client.llen(reply_key("earlier")) == 1
-
-
-@pytest.mark.quick
-def test_workers_without_fair_scheduling_get_a_message_for_every_slice(client: redis.Redis, worker: Worker) -> None:
-    """Such a worker serves the slice that a message names, so each slice needs a message until it is served."""
+def test_every_slice_has_a_message_until_it_is_served(client: redis.Redis, worker: Worker) -> None:
+    """A message that was lost with a worker then delays no later query."""
     send_request(client, "large", 3)
     send_request(client, "small", 1)
     worker.take()

@@ -7,19 +7,22 @@ import itertools
 import json
 import threading
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import msgspec
 import pytest
 import redis
 
 from ingest.adapters.cluster.pending_uploads import TTL_SECONDS, PendingUploads, publish_oldest
 from ingest.adapters.cluster.ring_membership import RingReaders
 from ingest.adapters.read_path.redis_sources import RedisSources, send_reply
-from ingest.adapters.redis.keys import FOREGROUND_KEY, read_queue
+from ingest.adapters.redis.keys import BLOCKS_QUEUE, FOREGROUND_KEY, read_queue
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
+from ingest.querier.ports import BUCKET
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import UnavailableError
-from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
+from ingest.query_executor.messages import PROTOCOL_VERSION, ReadOp, ReadReply, ReadRequest, encode_reply
 from ring.client import RingClient
 from ring.config import RingConfig
 from tests.support.cluster.cluster import wait_for
@@ -91,6 +94,35 @@ def test_a_query_stops_waiting_for_an_ingester_that_has_shut_down(server: Server
             dict.fromkeys(SOURCES, REQUEST), 60, lambda _: False
         )
     assert (replies["a"].rows, replies["b"], replies["c"]) == (ord("a"), "has shut down", "has shut down")
+
+
+@pytest.mark.parametrize(
+    ("trailer", "rejected_version"),
+    [
+        pytest.param([], 0, id="before version 1"),
+        pytest.param([0.5], None, id="version 1, which sends no number"),
+        pytest.param([0.5, PROTOCOL_VERSION + 1, "a new field"], None, id="the next version"),
+        pytest.param([0.5, PROTOCOL_VERSION + 2], PROTOCOL_VERSION + 2, id="two versions ahead"),
+    ],
+)
+@pytest.mark.parametrize("source", ["a", BUCKET])
+def test_a_reply_is_used_only_if_its_sender_is_at_most_one_version_away(
+    server: Server, client: redis.Redis, source: str, trailer: list[object], rejected_version: int | None
+) -> None:
+    def respond() -> None:
+        with server.client() as own:
+            _, message = own.brpop([read_queue("a"), BLOCKS_QUEUE], timeout=60)
+            (label, _, reply_to), *_ = json.loads(base64.b64decode(json.loads(message)["body"]))
+            own.rpush(reply_to, msgspec.msgpack.encode([label, "", encode_reply(ReadReply(rows=7)), "", *trailer]))
+
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(respond)
+        reply = RedisSources(client).ask({source: REQUEST}, 60, lambda _: False)[source]
+
+    if rejected_version is None:
+        assert reply.rows == 7
+    else:
+        assert f"uses version {rejected_version} of the read protocol" in reply
 
 
 @pytest.mark.quick

@@ -63,7 +63,6 @@ class CompactingCluster:
     made: int = 0
     listings: int = 0  #: of the visible blocks
     ring: ReadSet = field(default_factory=lambda: ReadSet(OWNERS, (), {}, 3))
-    #: An ingester that is not in here runs an earlier version, whose replies have no ``parts_version``.
     process_ids: dict[str, int] = field(default_factory=lambda: dict.fromkeys(OWNERS, 1))
 
     def new_part(self, owner: str, groups: Iterable[Group] = ()) -> HeldPart:
@@ -145,8 +144,6 @@ class CompactingCluster:
 
     def _read_ingester(self, owner: str, request: ReadRequest) -> ReadReply:
         parts = [held.part.snapshot() for held in self.parts[owner]]
-        if owner not in self.process_ids:
-            return execute_read(request, parts)
         return execute_on_ingester(request, parts, self.process_ids[owner])
 
     def read_slice(self, request: ReadRequest) -> ReadReply:

@@ -53,11 +53,7 @@ def test_a_range_that_the_first_list_does_not_cover_gets_its_own(cluster: Compac
         assert cluster.read(0, END_NS)[0] == BOTH
 
 
-@pytest.mark.parametrize("earlier_versions", ["", "a", "abc"])
-def test_a_head_that_moves_to_the_bucket_between_two_queries_is_found(
-    cluster: CompactingCluster, earlier_versions: str
-) -> None:
-    cluster.process_ids = {owner: 1 for owner in OWNERS if owner not in earlier_versions}
+def test_a_head_that_moves_to_the_bucket_between_two_queries_is_found(cluster: CompactingCluster) -> None:
     with sharing_reads():
         cluster.read(0, END_NS)
         for owner in OWNERS:

@@ -6,14 +6,11 @@ import random
 from collections import Counter
 from dataclasses import replace
 
-import msgspec
 import pytest
 
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.querier.costs import CostQuery, CostReport, cost_report
-from ingest.querier.types import Selection, UnavailableError
-from ingest.query_executor.messages import ReadReply, ReadRequest
-from ingest.storage.head.head import Head
+from ingest.querier.types import Selection
 from ingest.storage.parts import costs
 from tests.support.profiles.python_stacks import python_stack
 from tests.support.profiles.stack_model import Location
@@ -95,17 +92,3 @@ def test_wall_time_is_no_cpu_time() -> None:
     sources, group = MemorySources(), profile(1, "shop", {python_stack("json.dumps"): 2})
     sources.add("a", replace(group, sample_types=tuple(one._replace(name="wall") for one in group.sample_types)))
     assert report(sources).service_count == 0
-
-
-class OlderSources(MemorySources):
-    """Sources that ignore the costs request."""
-
-    def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
-        return super()._travelled(msgspec.structs.replace(request, costs=None), head)
-
-
-def test_a_source_of_an_earlier_version_is_not_taken_for_one_without_costs() -> None:
-    sources = OlderSources()
-    sources.add("a", profile(1, "shop", {python_stack("json.dumps"): 2}))
-    with pytest.raises(UnavailableError, match="earlier version"):
-        report(sources)

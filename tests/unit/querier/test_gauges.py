@@ -6,15 +6,12 @@ import random
 from collections.abc import Sequence
 from dataclasses import replace
 
-import msgspec
 import pytest
 
 from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import SampleType
-from ingest.query_executor.messages import ReadReply, ReadRequest
-from ingest.storage.head.head import Head
 from tests.support.querying.gauges import HEAP, querier_for
 from tests.support.querying.memory_sources import NOW_MS, MemorySources
 from tests.support.storage.pushes import Group, read_names, samples
@@ -203,24 +200,6 @@ def test_end_of_a_live_timeline_does_not_dip_while_profiles_are_in_flight() -> N
     querier, selection = querier_for(pushed([(100, every(2, 590, 15)), (50, every(11, 580, 15))], 600), 600)
     [line] = querier.select_series(selection, 5_000, (), None, average=False).value
     assert line.values[-8:] == [150.0] * 8
-
-
-class EarlierSources(MemorySources):
-    """Ingesters of an earlier version, which sum every profile type."""
-
-    def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
-        return super()._travelled(
-            msgspec.structs.replace(request, legacy_coverage=None, weighting=None, timestamps=False), head
-        )
-
-
-@pytest.mark.slow
-def test_while_ingesters_are_upgraded_the_average_is_about_right() -> None:
-    sources = EarlierSources(pushed(CASES["for hours"][0], 24 * HOUR, "a+b").heads)
-    querier, selection = querier_for(sources, 24 * HOUR)
-    assert querier.merge_stacktraces(selection, 0).value.total == pytest.approx(150, rel=0.5)
-    [line] = querier.select_series(selection, 1000 * HOUR, (), None, average=False).value
-    assert line.values[1:-1] == [pytest.approx(150, rel=0.5)] * (len(line.values) - 2)
 
 
 def test_profiles_can_be_added_up_as_before() -> None:

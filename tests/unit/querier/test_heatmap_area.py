@@ -5,14 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-import msgspec
 import numpy as np
-import pytest
 
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
-from ingest.querier.types import Selection, UnavailableError
-from ingest.query_executor.messages import ReadReply, ReadRequest
-from ingest.query_executor.slices import join_replies
+from ingest.querier.types import Selection
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
@@ -89,14 +85,3 @@ def test_spike_of_memory_in_use_keeps_its_height() -> None:
     merged = querier.merge_by_name(within(sel, 500, 1000), None)
     assert (read_names(merged.value), merged.profiles) == ({("spike",): 900}, 2)
     assert querier.merge_stacktraces(within(sel, 1000, 2000), 0).value.total == 0
-
-
-def test_source_without_band_support_fails_the_query_instead_of_returning_everything() -> None:
-    class Older(MemorySources):
-        def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
-            return super()._travelled(msgspec.structs.replace(request, choice=replace(request.choice, band=None)), head)
-
-    with pytest.raises(UnavailableError, match="older version"):
-        filled(Older()).querier().merge_stacktraces(within(HOUR, 1, 2), 0)
-    assert not join_replies([ReadReply(rows=1, in_band=True), ReadReply(rows=1)]).in_band
-    assert join_replies([ReadReply(rows=1, in_band=True)] * 2).in_band

@@ -6,7 +6,6 @@ import random
 import threading
 from dataclasses import dataclass, field
 
-import msgspec
 import numpy as np
 import pytest
 
@@ -19,7 +18,7 @@ from ingest.querier.samples import StoredSamples
 from ingest.querier.types import MissingSource, QueryResult, SourceReport, UnavailableError, accepting_gaps
 from ingest.query_executor import samples as reading
 from ingest.query_executor import slices
-from ingest.query_executor.messages import BlockRef, Page, ReadRequest, decode_request, encode_request
+from ingest.query_executor.messages import BlockRef, ReadRequest, decode_request, encode_request
 from ingest.scheduling.account import QueryAccount, reserve_memory
 from ingest.scheduling.cancellation import reading_while
 from ingest.scheduling.memory_pool import MemoryPool
@@ -66,7 +65,6 @@ class Sources:
 
     blocks: dict
     head: SampleHead
-    is_head_old: bool = False
     sent: list[int] = field(default_factory=list)  #: the number of samples in the replies to each request
 
     def samples(self, selection, op, _names, page):
@@ -74,12 +72,11 @@ class Sources:
         range_ns = selection.start_ms * 10**6, (selection.end_ms + 1) * 10**6
         request = ReadRequest(op, "a", matchers_to_json(selection.conditions), *range_ns, blocks=refs, page=page)
         request = decode_request(encode_request(request))
-        of_head = msgspec.structs.replace(request, page=Page()) if self.is_head_old else request
         of_bucket = [
             reading.execute_sample_read(one, [self.blocks[ref.part_id] for ref in one.blocks], [])
             for one in slices.split_request(request)
         ]
-        replies = reading.execute_sample_read(of_head, [self.head], []), slices.join_replies(of_bucket)
+        replies = reading.execute_sample_read(request, [self.head], []), slices.join_replies(of_bucket)
         self.sent.append(sum(reply.rows for reply in replies))
         return QueryResult(replies, SourceReport((), (), True), 0)
 
@@ -105,7 +102,6 @@ def small_pages(monkeypatch):
 
 @pytest.mark.generated
 @pytest.mark.usefixtures("small_pages")
-@pytest.mark.parametrize("is_head_old", [False, True])
 @pytest.mark.parametrize(
     ("text", "when"),
     [
@@ -119,14 +115,14 @@ def small_pages(monkeypatch):
         ("timestamp(x_total) or absent_over_time(x_total[2m])", EVERY_MINUTE),
     ],
 )
-def test_paging_does_not_change_the_result(parts, text, when, is_head_old):
-    expected, sources = result(AtOnce(Sources(*parts)), text, when), Sources(*parts, is_head_old)
+def test_paging_does_not_change_the_result(parts, text, when):
+    expected, sources = result(AtOnce(Sources(*parts)), text, when), Sources(*parts)
 
     found = result(StoredSamples(lambda: sources, ("a",)), text, when)
 
     assert found == {labels: pytest.approx(row, rel=1e-12) for labels, row in expected.items()}
     assert len(sources.sent) > 3
-    assert is_head_old or max(sources.sent) <= 1.5 * PAGE
+    assert max(sources.sent) <= 1.5 * PAGE
 
 
 @pytest.mark.usefixtures("small_pages")

@@ -91,7 +91,7 @@ def test_matching_replicas_are_read_in_one_round_trip() -> None:
     assert sources.calls == 1
     sources.knows_ahead = False
     again = sources.read()
-    assert sources.calls == 2, "an older ingester is asked again"
+    assert sources.calls == 2, "an ingester that has not read ahead is asked again"
     assert (found.rows, total(found)) == (again.rows, total(again))
     assert found.rows
 

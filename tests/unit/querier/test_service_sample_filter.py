@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import msgspec
 import pytest
 
 from ingest.api.proto import profile_pb2
@@ -10,9 +9,7 @@ from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
 from ingest.profiles.stacks.function_lines import lines_of_function
-from ingest.querier.types import Selection, UnavailableError
-from ingest.query_executor.messages import ReadReply, ReadRequest
-from ingest.storage.head.head import Head
+from ingest.querier.types import Selection
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain, read_names
 
@@ -89,19 +86,6 @@ def test_stacks_and_totals_match_the_sample_filter(
     assert result.profiles == profiles
     series = querier.select_series(selection(choice), HOUR_MS, (), None, average=False).value
     assert sum(value for line in series for value in line.values) == sum(expected.values())
-
-
-def test_a_source_that_ignores_the_frame_filter_fails_the_query(sources: MemorySources) -> None:
-    class OlderSources(MemorySources):
-        def _travelled(self, request: ReadRequest, head: Head) -> ReadReply:
-            return super()._travelled(msgspec.structs.replace(request, choice=SampleFilter()), head)
-
-    querier = OlderSources(sources.heads).querier()
-    filtered = selection(SampleFilter(frame_filter=FrameFilter(include_names=("work",))))
-    with pytest.raises(UnavailableError, match="older version"):
-        querier.merge_by_name(filtered, None)
-    with pytest.raises(UnavailableError, match="older version"):
-        querier.select_series(filtered, HOUR_MS, (), None, average=False)
 
 
 def test_an_average_counts_only_profiles_that_have_such_samples(sources: MemorySources) -> None:

@@ -161,7 +161,7 @@ def compare(
         name for side in (left, right) for observation in side.sums for name in observation.names
     ))}  # fmt: skip
     totals = [FunctionTotals(by_step(side.sums, columns), by_instance(side.sums, columns)) for side in (left, right)]
-    if why_unsure := _why_unsure((left, right), totals):
+    if why_unsure := _why_unsure(totals):
         findings = _findings(tree, plain_shares(tree), FunctionSigns({}, {}), smallest_change)
         return Comparison(*sizes, ComparisonVerdict.UNSURE, tuple(findings[:MAX_FINDINGS]), why_unsure)
     signs = function_signs(tree, load.is_trunk, totals, columns, smallest_change)
@@ -195,12 +195,8 @@ def _process_ratio(left: Side, right: Side) -> float | None:
     return (right.size.total / right.process_ms) / (left.size.total / left.process_ms)
 
 
-def _why_unsure(sides: Sequence[Side], totals: Sequence[FunctionTotals]) -> str:
+def _why_unsure(totals: Sequence[FunctionTotals]) -> str:
     """Return why the observations cannot be tested for significance, or "" if they can."""
-    for side, side_totals in zip(sides, totals, strict=True):
-        # The steps still have those markers of an estimate that were too small to be listed as functions.
-        if not np.isclose(side_totals.steps[:, -1].sum(), side.whole, rtol=0.005):
-            return "Some servers run an older version that cannot test for significance. Try again after the upgrade."
     left, right = (len(total.steps) for total in totals)
     if min(left, right) < MIN_STEPS:
         return (

@@ -2,36 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
-import msgspec
 import pytest
 
 from ingest.insights.releases.analysis.comparison import ComparisonVerdict
 from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.ports import CanDoWithout
 from ingest.querier.types import Selection
-from ingest.query_executor.messages import ReadReply, ReadRequest
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 
 TYPE = ProfileType("process_cpu", CPU[0].name, CPU[0].unit, CPU_PERIOD.name, CPU_PERIOD.unit)
 BASE = {"main__price__add": 500, "main__log": 400, "main__price__round": 100}
-
-
-class OlderSources(MemorySources):
-    """One ingester has not been upgraded and returns only merged stacks."""
-
-    def ask(
-        self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
-    ) -> Mapping[str, ReadReply | str]:
-        replies = super().ask(requests, timeout_seconds, can_do_without)
-        return {
-            source: msgspec.structs.replace(reply, functions=[]) if isinstance(reply, ReadReply) else reply
-            for source, reply in replies.items()
-        }
 
 
 def _filled(sources: MemorySources) -> MemorySources:
@@ -58,9 +40,3 @@ def test_replicas_count_once_and_the_cause_is_named() -> None:
     assert found.findings[0].right_share == pytest.approx(900 / 1900)
     assert (found.left.profiles, found.left.total, found.right.total) == (20, 20_000, 38_000)
     assert (result.profiles, result.sources.complete) == (40, True)
-
-
-def test_ingester_of_an_older_version_makes_the_comparison_inconclusive() -> None:
-    found = FunctionComparer(_filled(OlderSources()).querier()).compare(_release("1"), _release("2"), 0.01).value
-    assert (found.verdict, "older version" in found.why_unsure) == (ComparisonVerdict.UNSURE, True)
-    assert found.findings[0].function == "load_tax"

@@ -14,7 +14,7 @@ import pytest
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.query_executor import samples as reading
 from ingest.query_executor.messages import ReadOp, ReadRequest, decode_reply, encode_reply
-from ingest.query_executor.samples import CallerTooOldError, decode_sample_reply, execute_sample_read
+from ingest.query_executor.samples import decode_sample_reply, execute_sample_read
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
@@ -91,26 +91,23 @@ def test_only_records_and_blocks_with_histograms_have_versions_that_earlier_prog
     assert content(made[1]) == NATIVE, "a block needs no floats"
 
 
-def test_client_without_histogram_support_gets_floats_or_an_error_and_buckets_count_as_samples(
+def test_a_reply_has_floats_and_histograms_and_buckets_count_as_samples(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     head = head_of(named(FLOATS), named_histograms(NATIVE))
-    old = ReadRequest(ReadOp.SAMPLES, "team-a", matchers_to_json([Matcher("__name__", "!=", "")]), 0, 10**9)
-    new = msgspec.structs.replace(old, takes_histograms=True, takes_packed=True)
+    request = ReadRequest(ReadOp.SAMPLES, "team-a", matchers_to_json([Matcher("__name__", "!=", "")]), 0, 10**9)
     assert (
         decoded_samples_by_kind(
-            map(decode_sample_reply, decode_reply(encode_reply(execute_sample_read(new, [head, head], []))).samples)
+            map(decode_sample_reply, decode_reply(encode_reply(execute_sample_read(request, [head, head], []))).samples)
         )
         == ALL
     )
-    with pytest.raises(CallerTooOldError):
-        execute_sample_read(old, [head], [])
-    of_floats = msgspec.structs.replace(old, matchers=matchers_to_json([Matcher("__name__", "=", "up")]))
+    of_floats = msgspec.structs.replace(request, matchers=matchers_to_json([Matcher("__name__", "=", "up")]))
     assert decoded_samples_by_kind(map(decode_sample_reply, execute_sample_read(of_floats, [head], []).samples)) == {
         "up": FLOATS["up"]
     }
     monkeypatch.setattr(reading, "MAX_SAMPLES", 10)
-    reply = execute_sample_read(new, [head], [])
+    reply = execute_sample_read(request, [head], [])
     assert (reply.rows, reply.samples) == (6, [])
 
 

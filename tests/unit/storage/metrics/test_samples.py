@@ -6,15 +6,12 @@ import random
 from pathlib import Path
 
 import duckdb
-import msgspec
 import numpy as np
 import pyarrow.parquet as pq
 import pytest
 
-from ingest.profiles.labels.selector import Matcher, matchers_to_json
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.record.record_columns import RecordError
-from ingest.query_executor.messages import ReadOp, ReadRequest
-from ingest.query_executor.samples import decode_sample_reply, execute_sample_read
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics import block as blocks
@@ -129,16 +126,6 @@ def test_same_value_wins_a_timestamp_conflict_in_any_order() -> None:
         assert decoded_samples(merged(map(named, parts))) == {
             name: sorted(one.items()) for name, one in expected.items()
         }
-
-
-def test_times_are_packed_only_for_readers_that_support_packing() -> None:
-    samples: Spelled = {"a": [(1, 1.0), (5, 2.0)], "b": [(1, 3.0)]}
-    request = ReadRequest(ReadOp.SAMPLES, "team-a", matchers_to_json(()), 0, 10**9)
-    [plain] = execute_sample_read(request, [filled(samples)], []).samples
-    [packed] = execute_sample_read(msgspec.structs.replace(request, takes_packed=True), [filled(samples)], []).samples
-    assert np.frombuffer(plain.time_ms, "<i8").tolist() == [1, 5, 1]
-    assert packed.time_ms != plain.time_ms
-    assert decoded_samples(decode_sample_reply(plain)) == decoded_samples(decode_sample_reply(packed)) == samples
 
 
 def test_sorting_handles_many_series_with_extreme_timestamps() -> None:
