@@ -18,14 +18,13 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
 from ingest.adapters.cluster.ingester_process import IngesterProcess
-from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, read_queue, write_queue
+from ingest.adapters.redis.keys import BLOCKS_QUEUE, GENERAL_QUEUE, instance_of_queue, write_queue
 from ingest.adapters.redis.own_queues import celery_name, requested_worker_queues
 from ingest.adapters.redis.queue_consumer import QueueConsumer, unacknowledged_queue
 from ingest.adapters.redis.task_pools import GeneralWorkerPool
-from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.jobs import periodic, rules
 from ingest.storage.files.errors import NewerFormatError
-from ingest.wiring import ingester, processes, queues
+from ingest.wiring import ingester, processes
 from ring.errors import NameInUseError
 
 log = structlog.get_logger(__name__)
@@ -162,32 +161,6 @@ class BlockReadsStep(bootsteps.StartStopStep):
         self.close(parent)
         while self._consumers:
             self._consumers.pop().close()
-
-    terminate = stop
-
-
-class LegacyQueuesStep(bootsteps.StartStopStep):
-    """Takes over this worker's messages from legacy queues, whose names older versions used."""
-
-    requires = ("celery.worker.components:Pool",)
-
-    def __init__(self, parent: Any, **kwargs: Any) -> None:
-        super().__init__(parent, **kwargs)
-        self._earlier: LegacyQueues | None = None
-
-    def start(self, parent: Any) -> None:
-        """Start polling the legacy queues, unless they have the same names as the current queues."""
-        instance = settings.INGEST.instance_id if settings.ROLE == "ingester" else ""
-        served = (write_queue(instance), read_queue(instance)) if instance else (GENERAL_QUEUE, BLOCKS_QUEUE)
-        self._earlier = queues.earlier_queues(*served)
-        if self._earlier is not None:
-            self._earlier.start()
-
-    def stop(self, parent: Any) -> None:
-        """Stop polling."""
-        if self._earlier is not None:
-            self._earlier.close()
-            self._earlier = None
 
     terminate = stop
 

@@ -63,8 +63,6 @@ if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
 if settings.ROLE == "ingester":
     # Given as a string, so that only the worker that runs the step imports it.
     app.steps["worker"].add("ingest.bootsteps:IngesterStep")
-if settings.ROLE in ("ingester", "worker"):
-    app.steps["worker"].add("ingest.bootsteps:LegacyQueuesStep")
 if settings.ROLE == "worker":
     app.steps["worker"].add("ingest.bootsteps:BlockReadsStep")
     app.steps["worker"].add("ingest.bootsteps:StorageStep")

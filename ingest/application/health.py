@@ -82,7 +82,7 @@ def _check_blocks(client: redis.Redis) -> str:
 @singleton
 def get_source_probe() -> Callable[[str], str]:
     """Return a function that sends a probe query to an ingester or a worker."""
-    return partial(service_checks.read_from, processes.get_redis(), processes.read_address)
+    return partial(service_checks.read_from, processes.get_redis())
 
 
 def all_components() -> list[Component]:

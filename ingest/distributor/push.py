@@ -142,7 +142,6 @@ class Distributor:
         elections: HATracker | None = None,
         hash_seed: int = 0,
         totals: DeltaTotals | None = None,
-        label_sets_from_ns: Callable[[], int] = lambda: 0,
     ) -> None:
         """Create the distributor.
 
@@ -151,7 +150,6 @@ class Distributor:
 
         Without ``rates`` and ``series``, the limits shared between distributors are not enforced. Without
         ``elections``, HA replicas of Prometheus are stored separately. Without ``totals``, delta metrics are rejected.
-        For ``label_sets_from_ns``, see :func:`~ingest.profiles.prepare.prepare_message`.
         """
         self._jobs: deque[_Job] = deque()  # waiting to be prepared
         self._batched: set[_Job] = set()  # waiting to be prepared, or for acks
@@ -164,7 +162,6 @@ class Distributor:
         self._now_ns = now_ns
         self._deadline_seconds = deadline_seconds
         self._admission = admission
-        self._label_sets_from_ns = label_sets_from_ns
         self._rates = rates
         self._series = series
         #: Stores samples of metrics, within the same limits.
@@ -342,13 +339,13 @@ class Distributor:
     def _read_all(self, job: _Job, is_batched: bool) -> None:
         limits = job.known[0].limits
         remaining_bytes = limits.ingestion_body_limit_bytes
-        job.read_ns, label_sets_from_ns = self._now_ns(), self._label_sets_from_ns()
+        job.read_ns = self._now_ns()
         # Each step runs for all profiles before the next step, so that its code stays in the CPU's caches. A large push
         # holds only one decompressed profile at a time.
         inflated = _inflate_all(job, is_batched)
         items = []
         for blank, data in list(inflated) if is_batched else inflated:
-            items.append(_read(blank, data, job.known[blank.series], job.read_ns, label_sets_from_ns))
+            items.append(_read(blank, data, job.known[blank.series], job.read_ns))
             remaining_bytes -= items[-1].result.raw_bytes
             if remaining_bytes < 0:
                 job.reject(_too_many_bytes(limits))
@@ -449,17 +446,15 @@ def _by_set(groups: Sequence[Any], sets: list[ReplicaSet]) -> Iterable[tuple[Rep
     return by_set.items()
 
 
-def _read(
-    blank: ItemResult, data: bytes | Rejection, known: CachedSeries, now_ns: int, label_sets_from_ns: int
-) -> _Item:
+def _read(blank: ItemResult, data: bytes | Rejection, known: CachedSeries, now_ns: int) -> _Item:
     """Decode one decompressed profile, by the fast path if possible."""
     labels, limits = known.labels, known.limits
     if isinstance(labels, Rejection):
         return _Item(_rejected(blank, labels))
     if isinstance(data, Rejection):
         return _Item(_rejected(blank, about_series(data, labels)))
-    direct = known.reader and known.reader.read(data, now_ns, label_sets_from_ns)
-    prepared = direct or prepare_message(data, known.tenant, labels, limits, now_ns, label_sets_from_ns)
+    direct = known.reader and known.reader.read(data, now_ns)
+    prepared = direct or prepare_message(data, known.tenant, labels, limits, now_ns, as_label_sets=True)
     if isinstance(prepared, Rejection):
         return _Item(_rejected(blank, about_series(prepared, labels)))
     return _placeable(blank, prepared)

@@ -124,7 +124,6 @@ class Ingester:
         self._process_id = secrets.randbits(63)  # unlike a pid, it differs after every restart
         self._lock_of_directory = lock
         self._store = store
-        self._is_open = False
         self._on_commit = on_commit
         self.committer = Committer(instance, store, self._after_commit, on_crash)
         self.maintenance = Maintenance(store, self.committer, bucket, register, maintenance, on_shipped)
@@ -154,7 +153,6 @@ class Ingester:
         """
         self._replay_started = self._last_progress = time.monotonic()
         opened = self._store.open(self._progress)
-        self._is_open = True
         for head_log in (opened.wal, opened.wbl, opened.metrics):
             log.info(
                 "log_replayed",
@@ -249,7 +247,7 @@ class Ingester:
         self._readers.shutdown()
         self.committer.drain()
         self._store.close()
-        self._lock_of_directory.release(is_uploaded=self._is_open and not self._store.has_unshipped())
+        self._lock_of_directory.release()
 
     def status(self) -> IngesterStatus:
         """Return the state of the ingester and the size of its data. Its process adds the readiness."""

@@ -29,7 +29,7 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.destinations import match_destinations, read_traffic
 from ingest.jobs import rules
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE
+from ingest.time_units import MS_PER_MINUTE
 from ingest.wiring import processes
 from ingest.wiring.singleton import singleton
 
@@ -92,7 +92,6 @@ def delete_expired() -> None:
     """Apply retention and deletions to the stored incidents. Errors are logged."""
     try:
         incident_records.delete_expired(retention_periods, unix_ms())
-        finding_records.delete_outdated(unix_ms() - 7 * MS_PER_DAY)
         destination_records.delete_unused(unix_ms())
     except UnavailableError as error:
         log.warning("incidents_not_expired", problem=str(error))

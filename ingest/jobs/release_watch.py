@@ -53,7 +53,7 @@ def _notify(endpoint: ReceiverEndpoint, verdicts: ReleaseVerdicts) -> bool:
         processes.get_querier(),
         verdicts,
         processes.get_releases(),
-        release_outbox.OrmReleaseOutbox(processes.get_redis(), unix_ms),
+        release_outbox.OrmReleaseOutbox(unix_ms),
         send,
         endpoint.escape,
         unix_ms,

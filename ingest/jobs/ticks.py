@@ -10,7 +10,7 @@ from django.conf import settings
 
 from ingest.adapters.cluster.duty_records import record_tick
 from ingest.adapters.cluster.service_checks import probe_block_reads
-from ingest.adapters.redis.keys import TICK_KEY
+from ingest.adapters.redis.keys import TICK_KEY, read_queue
 from ingest.adapters.redis.task_publisher import send_task
 from ingest.clock import unix_ms
 from ingest.operations.duties import enabled_duties, tick_patience_seconds
@@ -19,7 +19,6 @@ from ingest.wiring.processes import (
     get_queue_redises,
     get_redis,
     get_ring,
-    read_address,
 )
 from ingest.wiring.queues import TICK_TTL_SECONDS, get_orphans
 
@@ -51,7 +50,7 @@ def request_maintenance(flush: bool) -> tuple[str, ...]:
     """
     instances = tuple(instance.id for instance in get_ring().snapshot.instances)
     for instance in instances:
-        send_task(get_redis(), "ingest.maintain", [flush], read_address(instance))
+        send_task(get_redis(), "ingest.maintain", [flush], read_queue(instance))
     return instances
 
 

@@ -8,10 +8,10 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES
 
 
 class AttentionRecord(models.Model):
-    """The lock for a tenant's findings and incidents. Versions up to 0.11 also store all findings here."""
+    """The lock for a tenant's findings and incidents."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
-    state = models.BinaryField(help_text="The findings of an earlier version, as MessagePack.")
+    state = models.BinaryField(help_text="Always empty. The preceding release still reads this column.")
 
     def __str__(self) -> str:
         return self.tenant

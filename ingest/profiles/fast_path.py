@@ -36,7 +36,7 @@ from ingest.profiles.pprof.normalize import (
     with_head,
 )
 from ingest.profiles.pprof.source import around_build_id
-from ingest.profiles.prepare import NEVER_NS, StoredSeries, has_gauge, stored_series
+from ingest.profiles.prepare import StoredSeries, has_gauge, stored_series
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.group_kinds import Kind
 from ingest.profiles.record.identity import profile_id_in
@@ -155,8 +155,8 @@ class FastPathDecoder:
             SLOT_SEED,
         )
 
-    def read(self, data: bytes, now_ns: int, label_sets_from_ns: int = NEVER_NS) -> FastPathProfile | None:
-        """Decode an uncompressed profile. The arguments are those of ``prepare_message``.
+    def read(self, data: bytes, now_ns: int) -> FastPathProfile | None:
+        """Decode an uncompressed profile, as ``prepare_message`` does with ``as_label_sets``.
 
         Returns None if the profile needs the slow path, or if the kernels are still being compiled.
         """
@@ -178,7 +178,7 @@ class FastPathDecoder:
         if types is None or check_window(declared_ns, limits, now_ns) is not None:
             return None
         sample_types, period_type, is_gauge, description = types
-        has_sets = label_names and not is_gauge and time_ns >= label_sets_from_ns
+        has_sets = label_names and not is_gauge
         sender = self._cached_series(b"", False) if has_sets else None
         series = []
         if sender and self._accepts(sender.labels, label_names, numbers[kernels.AT_SUMMARY : kernels.AT_COUNTERS]):

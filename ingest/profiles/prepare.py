@@ -54,8 +54,6 @@ _NO_SPANS = np.zeros(0, np.uint64)
 #: and tasks in every profile.
 _MAX_KNOWN_SETS, _MAX_KNOWN_CHARS = 8192, 1024
 
-#: A value of ``label_sets_from_ns`` with which sample labels always become series, as they did up to version 0.8.
-NEVER_NS = 2**63
 #: Key in ``dropped`` for relabelling. Its value is the number of dropped groups, or 1 if no sample type was left.
 DROPPED_BY_RULES = Reason.DROPPED_BY_RELABEL_RULES.value
 
@@ -121,12 +119,12 @@ def inflate_profile(raw: bytes, limits: Limits) -> bytes | Rejection:
 
 
 def prepare_message(
-    data: bytes, tenant: str, series_labels: Labels, limits: Limits, now_ns: int, label_sets_from_ns: int = NEVER_NS
+    data: bytes, tenant: str, series_labels: Labels, limits: Limits, now_ns: int, *, as_label_sets: bool = False
 ) -> PreparedProfile | Rejection:
     """Like :func:`prepare_profile`, for a profile that is already decompressed.
 
-    Profiles with a timestamp from ``label_sets_from_ns`` on store their sample labels as label sets. The two forms have
-    different ids, so the choice depends only on the profile: a retry gets the same form and is deduplicated.
+    With ``as_label_sets``, the groups share their sender's series where possible, as a distributor stores them.
+    Otherwise, each set of sample labels is a series of its own. The two forms have different ids.
     """
     decoded = decode_pprof(data)
     if isinstance(decoded, Rejection):
@@ -148,7 +146,7 @@ def prepare_message(
             f"the samples have {len(normalized.label_sets)} different sets of labels, at most "
             f"{limits.max_label_groups_per_profile} are allowed (max_label_groups_per_profile)",
         )
-    return _split_into_groups(normalized, checked, language, tenant, series_labels, limits, now_ns, label_sets_from_ns)
+    return _split_into_groups(normalized, checked, language, tenant, series_labels, limits, now_ns, as_label_sets)
 
 
 def _normalize_profile(
@@ -195,7 +193,7 @@ def _split_into_groups(
     series_labels: Labels,
     limits: Limits,
     now_ns: int,
-    label_sets_from_ns: int,
+    as_label_sets: bool,
 ) -> PreparedProfile:
     """Split a normalised profile into groups, and record what was dropped or looks suspicious."""
     decoded, dropped = normalized.decoded, normalized.dropped
@@ -226,7 +224,7 @@ def _split_into_groups(
         )
         if dropped_sets:
             dropped[DROPPED_BY_RULES] = dropped_sets
-        if checked.time_ns >= label_sets_from_ns and not has_gauge(normalized.sample_types):
+        if as_label_sets and not has_gauge(normalized.sample_types):
             for sender in _series_of_sets([()], tenant, series_labels, False, limits)[0]:
                 label_sets = label_sets_within(sender.labels, [cached.labels for cached in series])
                 series = [sender] * len(series) if label_sets else series

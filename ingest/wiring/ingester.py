@@ -15,7 +15,6 @@ from django.conf import settings
 from ulid import ULID
 
 from ingest.adapters.catalogue.identity_records import upload_bucket
-from ingest.adapters.catalogue.storage_format import is_guard_enabled
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.upload_register import UploadRegister
 from ingest.adapters.catalogue.uploaded_blocks import UploadedBlocks
@@ -147,7 +146,7 @@ def build_ingester(instance: str, directory: Path) -> Ingester:
     )
     return Ingester(
         instance,
-        IngesterLock(directory, settings.VERSION, is_guard_enabled),
+        IngesterLock(directory, settings.VERSION),
         store,
         bucket=upload_bucket(),
         register=UploadRegister(get_catalogue(), upload_bucket()),

@@ -30,11 +30,9 @@ from ingest.adapters.read_path.query_pairs import at_once
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.read_path.workers import BlockWorker
 from ingest.adapters.read_path.write_times import WriteTimes
-from ingest.adapters.redis.keys import acks_key, new_name, read_queue_beside, write_queue
+from ingest.adapters.redis.keys import acks_key, new_name
 from ingest.adapters.redis.redis_connections import redis_client
-from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.redis.redis_pipeline import POLL_SECONDS
-from ingest.adapters.write_path.format_schedule import FormatSchedule
 from ingest.adapters.write_path.metrics import count_read
 from ingest.adapters.write_path.redis_acks import AckReader
 from ingest.adapters.write_path.redis_limits import RedisLimits
@@ -63,7 +61,6 @@ from ingest.wiring import tenants
 from ingest.wiring.outcomes import AckRecorder
 from ingest.wiring.singleton import singleton
 from ingest.wiring.symbolization import get_native_names
-from ingest.wiring.tenants import get_redis_of_copies
 from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
 
@@ -128,19 +125,6 @@ get_limits = tenants.get_limits
 get_tenant_settings = tenants.get_tenant_settings
 
 
-def write_address(instance: str) -> str:
-    """Return the name of an ingester's push queue. The name comes from the ring, because older versions use other
-    names.
-    """
-    found = get_ring().snapshot.ring.get(instance)
-    return write_queue(instance) if found is None else found.addr
-
-
-def read_address(instance: str) -> str:
-    """Return the name of an ingester's read queue."""
-    return read_queue_beside(write_address(instance))
-
-
 def get_placement() -> RingPlacement:
     """Return the object that maps each series to its replica set on the ring."""
     return RingPlacement(get_ring(), get_tenant_settings().write_size, partial(catch_up, get_ring()))
@@ -174,8 +158,6 @@ def get_rollback_guard() -> RollbackGuard:
 @singleton
 def get_distributor() -> Distributor:
     """Return the distributor of this process."""
-    formats = FormatSchedule(RedisCopy(get_redis_of_copies(), "storage_format", int))
-    formats.start()
     return Distributor(
         get_placement(),
         get_batcher(),
@@ -188,7 +170,6 @@ def get_distributor() -> Distributor:
         get_shared_limits(),
         hash_seed=secrets.randbits(63),
         totals=RedisTotals(_redis(REDIS_TIMEOUT_SECONDS)),
-        label_sets_from_ns=formats.label_sets_from_ns,
     )
 
 
@@ -252,7 +233,7 @@ def _publisher(name: str, memory: RedisMemory) -> RedisPublisher:
     # Request threads send batches themselves, so both attempts must fit within the push deadline.
     sending = named_redis(name, min(REDIS_TIMEOUT_SECONDS, config.push_deadline_seconds / 2))
     key = acks_key(new_name())
-    return RedisPublisher(sending, key, config.payload_keep_seconds, config.max_queue_messages, memory, write_address)
+    return RedisPublisher(sending, key, config.payload_keep_seconds, config.max_queue_messages, memory)
 
 
 def _batcher(publisher: Publisher) -> Batcher:
@@ -278,7 +259,7 @@ def get_querier() -> Querier:
     """Return the querier of this process."""
     config = settings.INGEST
     readers = get_readers()
-    sources = RedisSources(get_redis(), read_address, readers.has_stopped)
+    sources = RedisSources(get_redis(), readers.has_stopped)
     minimized = None
     if config.query_hedge_seconds > 0:
         minimized = MinimizedReads(sources, config.query_hedge_seconds, config.zone)

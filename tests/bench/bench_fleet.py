@@ -37,9 +37,8 @@ from ingest.storage.files.fs import directory_bytes
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record
 from tests.bench.size import sized
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.memory import MIB, cluster_memory
-from tests.support.cluster.prepared import prepare
 
 _WORKERS_PER_SERVICE, _WORKERS_PER_POD = sized((20, 4), (2, 1))
 _CONNECTIONS = 4
@@ -341,21 +340,12 @@ def measure_deploy(cluster: Cluster, uploads: Sequence[Upload], workers: int) ->
     show("findings about unchanged releases", sum(one["kind"] == "release" for one in home["findings"]), "", "<= 0")
 
 
-def postpone_label_sets(data_dir: Path) -> None:
-    data_dir.mkdir(exist_ok=True)
-    prepare(data_dir, clean_environment())
-    with closing(sqlite3.connect(data_dir / "phlareweb.sqlite3")) as database, database:
-        database.execute("UPDATE ingest_storageformatrecord SET from_ns = ?", [2**62])
-
-
 @contextmanager
 def running(folder: Path, options: argparse.Namespace) -> Iterator[Cluster]:
     arguments = tuple(f"--{name}={options.replicas}" for name in ("ingesters", "zones", "replication-factor"))
     environment = {"PHLARE_COMPACTION_INTERVAL_SECONDS": "30"} | (OF_ANY_TIME if options.week else {})
-    if options.labels_as_series or options.week:  # in the replay, the week's series are all active at once
+    if options.week:  # in the replay, the week's series are all active at once
         environment["PHLARE_LIMIT_MAX_GLOBAL_SERIES_PER_TENANT"] = "0"
-    if options.labels_as_series:
-        postpone_label_sets(folder)
     cluster = Cluster(folder, arguments=(*arguments, "--web-workers=2"), environment=environment, loads_itself=True)
     cluster.start()
     try:
@@ -379,7 +369,6 @@ def main() -> None:
     parser.add_argument("--phlare", type=Path, default=Path(sys.executable).with_name("phlare"), help="the profiler")
     parser.add_argument("--no-tracing", action="store_true", help="record without span and trace ids")
     parser.add_argument("--data-dir", type=Path, help="an empty folder in which the server's data is left")
-    parser.add_argument("--labels-as-series", action="store_true", help="store sample labels as version 0.8 did")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch, ExitStack() as servers:
         recording = options.recording or Path(scratch, "recording")

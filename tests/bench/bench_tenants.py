@@ -85,7 +85,7 @@ def ingester_in(directory: Path, catalogue: Catalogue) -> Ingester:
         config.leave_timeout_seconds,
     )  # fmt: skip
     return Ingester(
-        "ingester-0", IngesterLock(directory / "ingester", OLDEST_VERSION, bool), store,
+        "ingester-0", IngesterLock(directory / "ingester", OLDEST_VERSION), store,
         LocalBucket(directory / "bucket"),
         catalogue, timing, lambda codes: None, lambda shipped: None, lambda error: os._exit(70),
     )  # fmt: skip

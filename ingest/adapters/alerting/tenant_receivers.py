@@ -16,7 +16,7 @@ from ingest.adapters.db.orm_audit import record_access
 from ingest.models import TenantReceiver
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.text.receiver_urls import MessageFormat, parse_receiver_url
+from ingest.text.receiver_urls import parse_receiver_url
 from ingest.text.urls import InvalidUrlError
 
 #: Maximum number of receivers per tenant. Each has a thread in every worker.
@@ -25,9 +25,8 @@ MAX_RECEIVERS: Final = 10
 _NAME: Final = re.compile(r"[\w#@][\w#@ .-]{0,63}")
 #: The names that the receivers in the server's settings get.
 _RESERVED: Final = re.compile(rf"(own-)?({'|'.join(ReceiverKind)})(-\d+)?")
-#: Precedes a stored URL that is not plain HTTP. Processes before 0.12.0 could otherwise list none of the tenant's
-#: receivers. They fail to deliver to this reserved name, so the message stays due for a newer worker.
-_COMPATIBLE_PREFIX: Final = "https://needs-upgrade.invalid/#"
+#: May precede a stored URL. No migration removes it yet, because the preceding release still writes it.
+_STORED_PREFIX: Final = "https://needs-upgrade.invalid/#"
 
 
 def endpoints(tenant: str) -> list[ReceiverEndpoint]:
@@ -43,11 +42,11 @@ def add(tenant: str, name: str, url: str, actor: Actor, incidents: bool = False,
     if _RESERVED.fullmatch(name):
         raise ValidationError(f"The name {name} is reserved for the server's own receivers. Choose another.")
     try:
-        address, message_format = parse_receiver_url(url)
+        address, _ = parse_receiver_url(url)
     except InvalidUrlError as error:
         raise ValidationError(f"Invalid webhook: {error}.") from None
-    if message_format is not MessageFormat.WEBHOOK or url.startswith(_COMPATIBLE_PREFIX):
-        url = _COMPATIBLE_PREFIX + url
+    if url.startswith(_STORED_PREFIX):  # readers remove one prefix
+        url = _STORED_PREFIX + url
     with database(UnavailableError), transaction.atomic():
         _, is_new = TenantReceiver.objects.get_or_create(
             tenant=tenant, name=name, defaults={"url": url, "incidents": incidents, "site_url": site_url}
@@ -85,7 +84,7 @@ def delete(tenant: str, name: str, actor: Actor) -> bool:
 
 
 def _endpoint(row: TenantReceiver) -> ReceiverEndpoint:
-    address, message_format = parse_receiver_url(row.url.removeprefix(_COMPATIBLE_PREFIX))
+    address, message_format = parse_receiver_url(row.url.removeprefix(_STORED_PREFIX))
     digest = f"added:{row.tenant}:{row.id}"
     return ReceiverEndpoint(
         ReceiverInfo(

@@ -6,7 +6,6 @@ Each check returns a short text for the status page, or raises an error that say
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 from typing import Any, Final
 
 import redis
@@ -22,7 +21,7 @@ from ingest.adapters.catalogue.unreadable_blocks import unreadable
 from ingest.adapters.db.database import release_connection, renew, rows_of
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.clocks import MIN_SKEW_SECONDS, redis_seconds, shown_difference
-from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY
+from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY, read_queue
 from ingest.adapters.tenants import tenant_records
 from ingest.maintenance.compaction.plan import JobState
 from ingest.operations.causes import damaged_blocks_cause
@@ -126,15 +125,12 @@ def check_compaction() -> str:
     return "; ".join([f"{counted(len(jobs) - len(quarantined), 'job')} pending", *quarantined])[:_MAX_DETAIL]
 
 
-def read_from(client: redis.Redis, address: Callable[[str], str], source: str) -> str:
-    """Send a probe query to an ingester or worker. Return an error message, or an empty string on success.
-
-    ``address`` maps an ingester to its queue.
-    """
-    waiting: Any = client.llen(BLOCKS_QUEUE if source == BUCKET else address(source))
+def read_from(client: redis.Redis, source: str) -> str:
+    """Send a probe query to an ingester or worker. Return an error message, or an empty string on success."""
+    waiting: Any = client.llen(BLOCKS_QUEUE if source == BUCKET else read_queue(source))
     if waiting >= _MAX_WAITING_READS:
         raise TimeoutError(f"{waiting} reads queued")
-    results = RedisSources(client, address).ask({source: _PROBE_READ}, WAIT_SECONDS, lambda _: False)
+    results = RedisSources(client).ask({source: _PROBE_READ}, WAIT_SECONDS, lambda _: False)
     result = results[source]
     if isinstance(result, str):
         raise TimeoutError(result)

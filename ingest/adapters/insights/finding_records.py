@@ -15,7 +15,6 @@ from django.db import transaction
 from django.db.models import Max, Min
 
 from ingest.adapters.db.database import database
-from ingest.adapters.insights.earlier_findings import rows_of_blob
 from ingest.insights.findings.checks import CHECKS, SERVICES, Check
 from ingest.insights.findings.findings import Dismissal, Finding
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState, RowChanges
@@ -46,16 +45,15 @@ def tenant_lock(tenant: str) -> Iterator[None]:
 
 
 def read_state(tenant: str, checks: Iterable[Check] = CHECKS) -> FindingsState:
-    """Return the stored state of ``checks``. Until one has run, it has the findings of the previous version."""
+    """Return the stored state of ``checks``."""
     names = {SERVICES.name} | {needed.name for check in checks for needed in (check, check.follows) if needed}
     with database(UnavailableError):
-        return FindingsState.of(list(_rows(tenant, names)) or _earlier_rows(tenant))
+        return FindingsState.of(_rows(tenant, names))
 
 
 def save(tenant: str, known: FindingsState, changes: RowChanges) -> None:
     """Store the results of a run that began with ``known``. A row that another worker has changed meanwhile stays."""
     with tenant_lock(tenant):
-        _write(tenant, _earlier_rows(tenant))
         stored = FindingsState.of(_rows(tenant, {key.check for key in changes}))
         own = {key: row for key, row in changes.items() if stored.row(key).tried_ms == known.row(key).tried_ms}
         _write(tenant, filter(None, own.values()))
@@ -85,26 +83,10 @@ def failing_everywhere(checks: Collection[str], since_ms: int) -> list[str]:
         return [name for name, failing_ms in by_name if failing_ms]
 
 
-def delete_outdated(before_ms: int) -> None:
-    """Delete the findings that the previous version has not updated since a time. They quote profiles."""
-    with database(UnavailableError):
-        for record in AttentionRecord.objects.exclude(state=b""):
-            if all(row.tried_ms < before_ms for row in rows_of_blob(bytes(record.state))):
-                AttentionRecord.objects.filter(id=record.id).update(state=b"")
-
-
 def _rows(tenant: str, names: Collection[str]) -> Iterator[CheckRow[Any]]:
     for name, document in CheckRecord.objects.filter(tenant=tenant, name__in=names).values_list("name", "document"):
         with suppress(msgspec.MsgspecError):  # of a later version; the check starts afresh
             yield _DECODERS[name].decode(document)
-
-
-def _earlier_rows(tenant: str) -> list[CheckRow[Any]]:
-    if CheckRecord.objects.filter(tenant=tenant).exists():
-        return []
-    return [
-        row for record in AttentionRecord.objects.filter(tenant=tenant) for row in rows_of_blob(bytes(record.state))
-    ]
 
 
 def _subject(key: CheckKey) -> str:

@@ -12,8 +12,8 @@ from django.db.models import Q, QuerySet
 
 from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.adapters.db.database import database
-from ingest.adapters.insights.earlier_findings import decode_incident, encode_incident
 from ingest.adapters.insights.finding_records import tenant_lock
+from ingest.adapters.insights.incident_documents import decode_incident, encode_incident
 from ingest.adapters.insights.outbox import try_lease
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import States

@@ -1,23 +1,16 @@
-"""The outbox of the messages about releases.
-
-Version 0.11 and earlier recorded sent messages only in Redis, which forgets them at a restart. Those keys are still
-read and written, for workers that run side by side. A release that was due before the migration counts as sent.
-"""
+"""The outbox of the messages about releases."""
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Final
 
 import msgspec
-import redis
 from django.db.models import QuerySet
 
 from ingest.adapters.db.database import database
 from ingest.adapters.insights import outbox
-from ingest.adapters.redis.keys import NOTIFIED_PREFIX
 from ingest.insights.releases.detection import Release
 from ingest.insights.releases.notification import WARM_UP_MS, ReleaseOutbox
 from ingest.models import ReleaseDelivery
@@ -26,15 +19,14 @@ from ingest.time_units import MS_PER_DAY
 
 #: After this long, a deploy with the same two names gets a message again.
 _RETENTION_MS: Final = 30 * MS_PER_DAY
-#: The key of the row in which the migration has recorded its time.
+#: The key of the row with the time at which the table was created. Releases that were due before count as sent.
 UPGRADE_KEY: Final = "upgrade"
 
 
 class OrmReleaseOutbox(ReleaseOutbox):
     """Implements :class:`~ingest.insights.releases.notification.ReleaseOutbox`."""
 
-    def __init__(self, client: redis.Redis, now_ms: Callable[[], int]) -> None:
-        self._client = client
+    def __init__(self, now_ms: Callable[[], int]) -> None:
         self._now_ms = now_ms
 
     def is_sent(self, tenant: str, release: Release) -> bool:
@@ -43,11 +35,7 @@ class OrmReleaseOutbox(ReleaseOutbox):
             sent_ms = dict(ReleaseDelivery.objects.filter(key__in=(key, UPGRADE_KEY)).values_list("key", "sent_ms"))
         if sent_ms.get(key):
             return True
-        try:
-            is_sent = bool(self._client.exists(NOTIFIED_PREFIX + key))
-        except redis.RedisError as error:
-            raise UnavailableError(f"Redis does not respond: {error}") from error
-        if is_sent := is_sent or release.first_seen_ms + WARM_UP_MS <= sent_ms.get(UPGRADE_KEY, 0):
+        if is_sent := release.first_seen_ms + WARM_UP_MS <= sent_ms.get(UPGRADE_KEY, 0):
             self.record_sent(tenant, release)
         return is_sent
 
@@ -55,8 +43,6 @@ class OrmReleaseOutbox(ReleaseOutbox):
         return outbox.try_lease(_row(tenant, release).filter(sent_ms=0), self._now_ms())
 
     def record_sent(self, tenant: str, release: Release) -> None:
-        with suppress(redis.RedisError):
-            self._client.set(NOTIFIED_PREFIX + _key(tenant, release), "", px=_RETENTION_MS)
         with database(UnavailableError):
             _row(tenant, release).update(sent_ms=self._now_ms(), lease_ms=0)
 

@@ -126,19 +126,10 @@ class _Round:
 class RedisSources(Sources, QuorumSources):
     """Queries ingesters and block workers through their queues."""
 
-    def __init__(
-        self,
-        client: redis.Redis,
-        queue_of: Callable[[str], str] = read_queue,
-        has_stopped: Callable[[str], bool] = lambda _: False,
-    ) -> None:
-        """Create the client. ``queue_of`` maps an ingester to its read queue.
-
-        A query stops waiting for an ingester once ``has_stopped`` returns True for it.
-        """
+    def __init__(self, client: redis.Redis, has_stopped: Callable[[str], bool] = lambda _: False) -> None:
+        """Create the client. A query stops waiting for an ingester once ``has_stopped`` returns True for it."""
         self._has_stopped = has_stopped
         self._client = client
-        self._queue_of = queue_of
 
     def ask(
         self, requests: Mapping[str, ReadRequest], timeout_seconds: float, can_do_without: CanDoWithout
@@ -246,7 +237,7 @@ class RedisSources(Sources, QuorumSources):
             if source == BUCKET:
                 self._send_to_workers(fanout, request)
                 continue
-            name, queue = fanout.name(source), self._queue_of(source)
+            name, queue = fanout.name(source), read_queue(source)
             fanout.store_request(name, request)
             fanout.unsent.append(
                 ("LPUSH", queue, read_message(READ_TASK, [source, name, reply_key(fanout.query)], queue))

@@ -39,7 +39,6 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:audit:<sweep>:begun`` | string | empty; the sweep began within its period | an hour at most |
 | ``phlare:unsaved-disks`` | string | free space of the disks, while the database cannot store it | three measurements |
 | ``phlare:unreadable`` | sorted set | blocks that could not be read, with the reason, by the time (s) | an hour |
-| ``phlare:told:<digest>`` | string | empty; the webhook was notified of this release | a month |
 | ``phlare:receivers`` | string | the workers' list of alert and release receivers | always |
 | ``phlare:receiver:<digest>`` | hash | the receiver's last delivery and current problem | a month |
 | ``phlare:receiver:<digest>:refused`` | hash | why the receiver rejects individual alerts | a day |
@@ -71,7 +70,6 @@ AUDIT_PREFIX = f"{_PREFIX}phlare:audit:"
 OVERDUE_KEY = f"{_PREFIX}phlare:overdue"
 UNSAVED_DISKS_KEY = f"{_PREFIX}phlare:unsaved-disks"
 UNREADABLE_KEY = f"{_PREFIX}phlare:unreadable"
-NOTIFIED_PREFIX = f"{_PREFIX}phlare:told:"
 RECEIVERS_KEY = f"{_PREFIX}phlare:receivers"
 RECEIVER_PREFIX = f"{_PREFIX}phlare:receiver:"
 
@@ -92,12 +90,7 @@ def read_queue(instance: str) -> str:
 
     Reads have their own queue so that reads and pushes do not block each other.
     """
-    return read_queue_beside(write_queue(instance))
-
-
-def read_queue_beside(queue: str) -> str:
-    """Given the name of an ingester's push queue, return the name of its read queue."""
-    return f"{queue}{_READ_SUFFIX}"
+    return f"{write_queue(instance)}{_READ_SUFFIX}"
 
 
 def instance_of_queue(key: str) -> str | None:

@@ -10,8 +10,6 @@ from functools import partial
 import redis
 import structlog
 
-from ingest.adapters.redis.keys import write_queue
-from ingest.adapters.write_path.legacy_queues import LegacyQueues
 from ingest.adapters.write_path.metrics import count_rerouted
 from ingest.adapters.write_path.redis_queues import RedisQueues
 from ingest.distributor.reroute import AbsenceWatch, QueueOutcome, QueuesUnreachableError, Rerouter, purge
@@ -31,19 +29,14 @@ class Orphans:
         queues: RedisQueues,
         rerouter: Rerouter,
         watch: AbsenceWatch,
-        earlier: LegacyQueues | None = None,
         redis_name: str = MAIN_REDIS,
     ) -> None:
-        """Manage the orphaned ``queues`` on the Redis server named ``redis_name``.
-
-        Old versions may have left messages in unprefixed queues. The ``earlier`` object migrates those messages.
-        """
+        """Manage the orphaned ``queues`` on the Redis server named ``redis_name``."""
         self._redis_name = redis_name
         self._ring = ring
         self._queues = queues
         self._rerouter = rerouter
         self._watch = watch
-        self._earlier = earlier
 
     def reroute(self, instance: str, budget_seconds: float) -> QueueOutcome:
         """Send the queued pushes of ``instance`` to the ingesters that now own their series."""
@@ -61,7 +54,6 @@ class Orphans:
             return
         began = time.monotonic()
         try:
-            self._take_over()
             queued = self._queues.instances()
         except (QueuesUnreachableError, redis.RedisError) as error:
             log.warning("queues_unreadable", error=str(error))
@@ -72,13 +64,6 @@ class Orphans:
             if left_seconds <= 0:
                 return
             self._unless_present(instance, partial(self._rerouter.reroute, instance, left_seconds), self._redis_name)
-
-    def _take_over(self) -> None:
-        if self._earlier is not None:
-            present = set(self._ring.snapshot.topology.ids)
-            gone = {change.instance_id for change in self._ring.store.history()} - present
-            self._earlier.take_marks(present)
-            self._earlier.take(write_queue(instance) for instance in gone)
 
     def _unless_present(
         self, instance: str, see_to: Callable[[], QueueOutcome], redis_name: str = MAIN_REDIS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import redis
@@ -45,15 +45,12 @@ class RedisPublisher(Publisher):
         payload_keep_seconds: int,
         max_queue_messages: int,
         memory: RedisMemory,
-        queue_of: Callable[[str], str] = write_queue,
     ) -> None:
-        """Create the publisher. ``queue_of`` maps an ingester to its push queue."""
         self._connection = PinnedConnection(client)
         self.reply_key = reply_key
         self._payload_ttl_seconds = payload_keep_seconds
         self._max_queue_messages = max_queue_messages
         self._memory = memory
-        self._queue_of = queue_of
         self._backlogged: dict[str, float] = {}
         self._discarded: deque[str] = deque()
 
@@ -87,7 +84,7 @@ class RedisPublisher(Publisher):
             commands.append(("SET", payload_key(name), batch.payloads[name], "EX", self._payload_ttl_seconds))
         middle = len(commands)
         for instance, names in targets.items():
-            publish_task(commands, WRITE_TASK, [batch.batch_id, self.reply_key, names], self._queue_of(instance))
+            publish_task(commands, WRITE_TASK, [batch.batch_id, self.reply_key, names], write_queue(instance))
         return _Plan(list(targets), late, hinted, slice(first, middle), slice(middle, len(commands)))
 
     def _send(self, commands: Sequence[Command]) -> list[object] | None:
@@ -143,7 +140,7 @@ class RedisPublisher(Publisher):
         if time.monotonic() - since < BACKLOG_CHECK_SECONDS:
             return True
         try:
-            length = int(self._connection.execute(("LLEN", self._queue_of(instance)))[0])
+            length = int(self._connection.execute(("LLEN", write_queue(instance)))[0])
         except redis.RedisError:
             return True
         if length > self._max_queue_messages:

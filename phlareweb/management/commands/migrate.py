@@ -46,7 +46,7 @@ class Command(migrate.Command):
             if is_dry_run or not _has_format_table():
                 return
             if is_new or options["finish_upgrade"]:
-                storage_format.finish_upgrade(has_profiles=not is_new)
+                storage_format.finish_upgrade()
             elif options["verbosity"] and not storage_format.is_upgrade_finished():
                 self.stdout.write("Once all processes run this version, run `phlareweb migrate --finish-upgrade`.")
 

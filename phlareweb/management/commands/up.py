@@ -24,11 +24,11 @@ from django.db import DatabaseError, OperationalError, connection
 from django.db.migrations.executor import MigrationExecutor
 
 from ingest.adapters.catalogue.identity_records import read_pairing
-from ingest.adapters.catalogue.storage_format import is_guard_enabled, is_upgrade_finished
+from ingest.adapters.catalogue.storage_format import is_upgrade_finished
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.cluster.roster_records import OrmRosterArchive
 from ingest.adapters.db.database_version import reject_newer_database
-from ingest.ingester.ingester_lock import UP_GUARD, check_directory, is_guarded, write_guard
+from ingest.ingester.ingester_lock import check_directory
 from ingest.ingester.replica_files import ReplicaFiles
 from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
@@ -127,7 +127,7 @@ class Command(BaseCommand):
         for sentence in _placement_warnings(options):
             self.stdout.write(f"Note: {sentence}")
         is_first_start = not (options.run_dir / "up.lock").exists()
-        with _lock(options.run_dir), _guard(options):
+        with _lock(options.run_dir):
             if (why := _why_not_free(options.bind, options.port)) is not None:
                 raise CommandError(
                     f"Cannot listen on {options.bind}, port {options.port}: {why}. Choose another with --port."
@@ -346,19 +346,6 @@ def _lock(run_dir: Path) -> Iterator[None]:
         file.write(f"{os.getpid()}\n")
         file.flush()
         yield
-
-
-@contextmanager
-def _guard(options: Options) -> Iterator[None]:
-    """Stop ``up`` of releases up to 0.9.0 for as long as an ingester has data that is not uploaded."""
-    path = options.data_dir / UP_GUARD
-    if options.redis_command or is_guard_enabled():
-        write_guard(path)
-    try:
-        yield
-    finally:
-        if not is_guarded(options.data_dir):
-            shutil.rmtree(path, ignore_errors=True)
 
 
 def _why_not_free(bind: str, port: int) -> str | None:

@@ -13,7 +13,6 @@ from ingest.adapters.alerting.receiver_records import NotificationSubject
 from ingest.adapters.alerting.tenant_receivers import MAX_RECEIVERS, endpoints
 from ingest.models import AuditEntry, SilenceRecord, TenantReceiver
 from ingest.text.receiver_urls import parse_receiver_url
-from ingest.text.urls import parse_address
 from tests.support.site.access_site import ADMIN_TOKEN, Site
 from tests.support.site.routes import RULES, Persona
 from tests.support.site.rule_groups import GROUP, evaluate
@@ -109,8 +108,9 @@ def test_a_silence_needs_no_alertmanager(site: Site, is_expired_early: bool) -> 
     "url",
     [URL, f"ntfy+{URL}", "smtp://mail.example?from=a@example.com&to=b@example.com", "https://needs-upgrade.invalid/#x"],
 )
-def test_a_stored_url_keeps_its_format_and_is_http_for_older_processes(site: Site, url: str) -> None:
+def test_a_stored_url_keeps_its_format_with_or_without_the_prefix(site: Site, url: str) -> None:
     assert post(site, "receivers", name="ops", url=url).status_code == 204
     [endpoint] = endpoints("ours")
     assert (endpoint.address, endpoint.message_format) == parse_receiver_url(url)
-    assert parse_address(TenantReceiver.objects.get().url).host.endswith(".invalid") is (url != URL)
+    TenantReceiver.objects.update(url=f"https://needs-upgrade.invalid/#{url}")
+    assert endpoints("ours") == [endpoint]

@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import lzma
+from importlib import import_module
 from pathlib import Path
 
 import msgspec
 import pytest
+from django.apps import apps
 from django.test import Client
 
 from ingest.adapters.insights import destination_records, finding_records, incident_records
-from ingest.adapters.insights.earlier_findings import decode_incident, encode_incident
 from ingest.alerting.rules.notifier import Receiver
+from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
 from ingest.jobs import incidents
 from ingest.models import AttentionRecord, CheckRecord, IncidentDelivery, IncidentRecord
+from ingest.time_units import MS_PER_DAY
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings
 
 pytestmark = pytest.mark.django_db
 TENANT = "anonymous"
+MIGRATION = import_module("ingest.migrations.0042_findings_by_check")
 #: What version 0.11.0 had stored in the 19th minute of the drill's tenant "south", and the texts of its findings.
 STORED = msgspec.msgpack.decode(
     lzma.decompress((Path(__file__).parents[2] / "recordings/drill/stored-0.11.0.msgpack.xz").read_bytes())
@@ -69,26 +73,50 @@ def test_a_check_fails_everywhere_unless_it_has_lately_succeeded_for_a_subject()
     assert [finding_records.failing_everywhere(["down"], since) for since in (70, 90, 110)] == [[], ["down"], []]
 
 
-def test_the_findings_of_the_previous_version_stay_until_their_checks_run() -> None:
-    AttentionRecord.objects.create(tenant=TENANT, state=STORED["state"])
-    before = finding_records.read_state(TENANT)
-    save(before, CheckRow(CheckKey("services"), tried_ms=1))
-    finding_records.delete_outdated(STORED["now_ms"] + 1)
-
-    for state in (before, finding_records.read_state(TENANT)):
-        assert {finding.id: finding.text for finding in state.findings} == STORED["texts"]
-    assert not AttentionRecord.objects.get().state
-
-
-def test_the_previous_version_finds_its_fields_in_a_rewritten_incident() -> None:
-    def fields(document: bytes) -> list[list[object]]:
-        names = "key", "kind", "line", "detail", "destination", "statement", "waits_for_pool"
-        return [
-            [symptom.get(name) or None for name in names] for symptom in msgspec.msgpack.decode(document)["symptoms"]
-        ]
-
+def store_and_migrate(now_ms: int = STORED["now_ms"]) -> None:
+    """Store the findings and incidents as 0.11.0 did, beside damaged ones of another tenant, and convert them."""
+    AttentionRecord.objects.update_or_create(tenant=TENANT, defaults={"state": STORED["state"]})
+    AttentionRecord.objects.create(tenant="damaged", state=b"?")
+    times = {"since_ms": 1, "ended_ms": 0, "closed_ms": 0}
+    IncidentRecord.objects.create(tenant="damaged", key="a", document=b"?", **times)
     for document in STORED["incidents"]:
-        assert fields(encode_incident(decode_incident(document))) == fields(document)
+        key = msgspec.msgpack.decode(document)["id"]
+        IncidentRecord.objects.create(tenant=TENANT, key=key, document=document, **times)
+    MIGRATION.convert_findings(apps, now_ms)
+    MIGRATION.convert_incidents(apps)
+
+
+def test_migrated_findings_keep_their_ids_and_texts_and_their_checks_replace_them() -> None:
+    store_and_migrate()
+    known = finding_records.read_state(TENANT)
+    assert {finding.id: finding.text for finding in known.findings} == STORED["texts"]
+    assert not any(AttentionRecord.objects.values_list("state", flat=True))
+
+    save(known, *(CheckRow(key, tried_ms=1) for key in known.rows))
+    assert CheckRecord.objects.count() == len(known.rows)
+    assert not finding_records.read_state(TENANT).findings
+
+
+@pytest.mark.parametrize(("age_days", "has_run"), [(8, False), (0, True)])
+def test_findings_that_are_outdated_or_replaced_are_not_migrated(age_days: int, has_run: bool) -> None:
+    if has_run:
+        save(FindingsState(), CheckRow(CheckKey("services"), tried_ms=1))
+    store_and_migrate(STORED["now_ms"] + age_days * MS_PER_DAY)
+    assert not finding_records.read_state(TENANT).findings
+
+
+def test_migrated_symptoms_name_the_same_causes_and_are_converted_once() -> None:
+    store_and_migrate()
+    MIGRATION.convert_incidents(apps)
+
+    stored = [symptom for document in STORED["incidents"] for symptom in msgspec.msgpack.decode(document)["symptoms"]]
+    migrated = incident_records.tracked_incidents(TENANT, STORED["now_ms"])
+    for old, new in zip(stored, (symptom for incident in migrated for symptom in incident.symptoms), strict=True):
+        is_death = new.kind in ("down", "dying")
+        assert (new.key, new.kind) == (old["key"], old["kind"])
+        assert (new.cause.brief_ending if is_death else brief_site(new.cause.site)) == old.get("line", "")
+        assert (new.cause.destination, new.cause.statement) == (old.get("destination", ""), old.get("statement", ""))
+        assert new.waits_for_pool == old.get("waits_for_pool", False)
 
 
 def test_an_upgrade_during_open_incidents_neither_repeats_nor_loses_a_message(client: Client) -> None:
@@ -109,12 +137,7 @@ def test_an_upgrade_during_open_incidents_neither_repeats_nor_loses_a_message(cl
             "/api/v1/receivers", {"name": "a", "url": "http://chat.example", "incidents": True}, "application/json"
         )
         destination_records.save_matches(TENANT, STORED["links"], now_ms)
-        AttentionRecord.objects.create(tenant=TENANT, state=STORED["state"])
-        for document in STORED["incidents"]:
-            key = msgspec.msgpack.decode(document)["id"]
-            IncidentRecord.objects.create(
-                tenant=TENANT, key=key, since_ms=1, ended_ms=0, closed_ms=0, document=document
-            )
+        store_and_migrate()
         known = incident_records.tracked_incidents(TENANT, now_ms)
         incident_records.save(TENANT, known, known, incidents._subscribers(TENANT), now_ms)
         sent, unsent = (incident.id for incident in known if incident.fired_ms)

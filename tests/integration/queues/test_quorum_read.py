@@ -90,9 +90,7 @@ def test_a_query_stops_waiting_for_an_ingester_that_has_shut_down(server: Server
     has_stopped = RingReaders(ring, None, None, 0).has_stopped
     assert [has_stopped(name) for name in ("a", "uploading")] == [False, False]
     with responding(server, {"a": RESPONDS, "b": HANGS, "c": HANGS}):
-        replies = RedisSources(client, read_queue, has_stopped).ask(
-            dict.fromkeys(SOURCES, REQUEST), 60, lambda _: False
-        )
+        replies = RedisSources(client, has_stopped).ask(dict.fromkeys(SOURCES, REQUEST), 60, lambda _: False)
     assert (replies["a"].rows, replies["b"], replies["c"]) == (ord("a"), "has shut down", "has shut down")
 
 

@@ -113,11 +113,8 @@ def test_up_becomes_ready_and_stops_web_then_ingesters_then_redis(start):
     assert len(token.read_text().strip()) >= 50
     assert up.get("/ready") == 200
     children = up.processes()
-    guards = [token.parent / name for name in ("run/web-logging.json", "run/web-logging.json/ingester-0")]
-    assert int((token.parent / "ingesters/ingester-0/lock").read_text()) in {child.pid for child in children}
-    assert all(map(Path.is_dir, guards)), "releases up to 0.9.0 cannot start after a crash"
+    assert int((token.parent / "ingesters/ingester-0/ingester.lock").read_text()) in {child.pid for child in children}
     assert up.stop() == 0, up.text()
-    assert not any(map(Path.is_dir, guards))
     assert psutil.wait_procs(children, timeout=5)[1] == []
     ends = [up.text().index(sign) for sign in ("Granian shutdown", "ingester_stopped", "Received SIGTERM")]
     assert ends == sorted(ends)

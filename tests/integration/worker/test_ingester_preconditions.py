@@ -53,4 +53,3 @@ def test_an_ingester_stops_at_a_record_of_a_later_release(machine: Machine) -> N
     [event] = [event for event in worker.events() if event["event"] == "newer_format"]
     assert "unknown kind 200. Nothing was deleted. Start the release" in str(event["error"])
     assert b"acknowledged" in (wal / "00000001.wal").read_bytes()
-    assert (wal.parent / "lock" / "README").exists(), "releases up to 0.9.0 are stopped too"

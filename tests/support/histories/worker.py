@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from ingest.adapters.insights.earlier_findings import decode_incident, encode_incident
+from ingest.adapters.insights.incident_documents import decode_incident, encode_incident
 from ingest.alerting.rules.alerts import Alert
 from ingest.insights.findings.checks import CHECKS, Lane
 from ingest.insights.findings.state import FindingsState

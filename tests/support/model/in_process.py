@@ -309,11 +309,7 @@ def in_process(folder: Path, now_ms: int) -> Iterator[InProcessDeployment]:
         patch.setattr(processes, "get_readers", lambda: network)
         tenants = TenantSettings(_LIMITS, NoTenants(), notes_default=False)
         tenants.refresh()
-        # An upgrade from version 0.8 ends during the first pushes, so sample labels are stored in both formats.
-        upgraded_ns = (now_ms + HOUR_MS // 3) * _NS_PER_MS
-        distributor = Distributor(
-            network, network.batcher, tenants.limits, deployment.now_ns, 60, label_sets_from_ns=lambda: upgraded_ns
-        )
+        distributor = Distributor(network, network.batcher, tenants.limits, deployment.now_ns, 60)
         inbox = InboxBuffer(lambda: deployment.now_ms)
         # Components built by earlier tests use another bucket and clock. None makes the wiring build them again.
         stale = dict.fromkeys(

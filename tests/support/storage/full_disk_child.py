@@ -55,7 +55,7 @@ def main(directory: Path) -> None:
     )
     ingester = Ingester(
         "ingester-1",
-        IngesterLock(directory, OLDEST_VERSION, lambda: True),
+        IngesterLock(directory, OLDEST_VERSION),
         store,
         MemoryBucket(),
         NullCatalogue(),

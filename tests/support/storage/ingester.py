@@ -38,7 +38,7 @@ class Scene:
         self.store = Ingesters(directory).open()
         self.ingester = Ingester(
             "ingester-1",
-            IngesterLock(directory, OLDEST_VERSION, lambda: True),
+            IngesterLock(directory, OLDEST_VERSION),
             self.store,
             MemoryBucket(before=self._check_policy),
             self.catalogue,

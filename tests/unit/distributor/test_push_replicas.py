@@ -12,7 +12,7 @@ from ingest.api.proto import profile_pb2
 from ingest.distributor.ports import Batch, NoReplicaSet, ReplicaSet
 from ingest.distributor.push import REASON_OF_CODE, RETRY_AFTER_SECONDS, Distributor
 from ingest.distributor.types import Outcome, PushResult, RawSeries
-from ingest.profiles.prepare import NEVER_NS
+from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection, http_status
 from ingest.profiles.record.acks import AckCode
 from tests.support.cluster.marked_profiles import marked_profile
@@ -126,10 +126,12 @@ def test_split_profile_reports_its_stored_and_rejected_parts() -> None:
     def place(placement: str) -> ReplicaSet:
         return ReplicaSet(tuple("def") if 'route="/cart"' in placement else tuple("abc"), 1)
 
+    # Each route is then a service, and so has a series of its own.
+    limits = Limits(ingestion_relabeling_rules="- {source_labels: [route], target_label: service_name}")
     for code, outcome in ((REJECTS, Outcome.REJECTED), (FAILS, Outcome.FAILED)):
         ingesters = ScriptedIngesters(always(OK, OK, OK, code, code, code), place)
         series = RawSeries((("__name__", "cpu"),), (split_profile("/cart", "/home"),))
-        result = ingesters.distributor(label_sets_from_ns=lambda: NEVER_NS).push("team-a", [series], "push-1")
+        result = ingesters.distributor(limits_of=lambda _: limits).push("team-a", [series], "push-1")
         ingesters.batcher.close()
         [item] = result.items
         assert (item.outcome, len(item.profile_ids)) == (outcome, 1 if outcome is Outcome.REJECTED else 0)

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 import xxhash
 
-from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
-from ingest.ingester.ingester_lock import OLDEST_VERSION, UP_GUARD, VERSION_FILE, IngesterLock, is_guarded, write_guard
+from ingest.ingester.directory_lock import DirectoryInUseError
+from ingest.ingester.ingester_lock import OLDEST_VERSION, VERSION_FILE, IngesterLock
 from ingest.ingester.local_blocks import UPLOADED_MARK
 from ingest.storage.files.errors import NewerFormatError
 from ingest.storage.wal.format import RecordKind
@@ -94,58 +93,17 @@ def test_a_corrupt_version_number_is_only_damage(tmp_path: Path) -> None:
 def test_a_release_older_than_the_directory_states_is_rejected(tmp_path: Path, version: str) -> None:
     (tmp_path / VERSION_FILE).write_text("0.10.2\n")
     with pytest.raises(NewerFormatError, match=f"needs phlareweb 0.10.2 or later, but this is {version}"):
-        IngesterLock(tmp_path, version, bool).acquire()
+        IngesterLock(tmp_path, version).acquire()
     assert contents(tmp_path) == {tmp_path / VERSION_FILE: b"0.10.2\n"}
 
 
-def can_earlier_release_start(directory: Path) -> bool:
-    """Take the lock as releases up to 0.9.0 do before they open anything."""
-    lock = DirectoryLock(directory)
-    try:
-        lock.acquire()
-    except (IsADirectoryError, DirectoryInUseError):
-        return False
-    lock.release()
-    return True
-
-
-@pytest.mark.parametrize("is_uploaded", [False, True])
-@pytest.mark.parametrize("finished", ["before the start", "while running", "never"])
-def test_earlier_releases_are_kept_from_data_that_is_not_uploaded(
-    tmp_path: Path, finished: str, is_uploaded: bool
-) -> None:
-    now = {"before the start"}
-    lock = IngesterLock(tmp_path, OLDEST_VERSION, lambda: finished in now)
-    for _ in range(2):
-        lock.acquire()
-        assert not can_earlier_release_start(tmp_path)
-        with pytest.raises(DirectoryInUseError):
-            IngesterLock(tmp_path, OLDEST_VERSION, bool).acquire()
-        now.add("while running")
-        lock.release(is_uploaded)
-        assert can_earlier_release_start(tmp_path) == (is_uploaded or finished == "never")
-    assert (tmp_path / VERSION_FILE).read_text() == f"{OLDEST_VERSION}\n"
-
-
-@pytest.mark.parametrize("is_uploaded", [False, True])
-def test_the_guard_of_up_is_needed_until_all_data_is_uploaded(tmp_path: Path, is_uploaded: bool) -> None:
-    (tmp_path / "run").mkdir()
-    (tmp_path / "run" / "up.lock").write_text(f"{os.getppid()}\n")
-    write_guard(tmp_path / UP_GUARD)
-    assert not is_guarded(tmp_path)
-    lock = IngesterLock(tmp_path / "ingesters" / "a", OLDEST_VERSION, lambda: True)
-    lock.acquire()
-    assert is_guarded(tmp_path)
-    assert (tmp_path / "ingesters" / "a" / "lock").read_text() == f"{os.getpid()}\n"
-    lock.release(is_uploaded)
-    assert is_guarded(tmp_path) != is_uploaded
-
-
-def test_a_running_earlier_release_keeps_its_directory(tmp_path: Path) -> None:
-    earlier, lock = DirectoryLock(tmp_path), IngesterLock(tmp_path, OLDEST_VERSION, lambda: True)
-    earlier.acquire()
+def test_one_ingester_at_a_time_opens_a_directory_and_states_its_oldest_release(tmp_path: Path) -> None:
+    (tmp_path / "lock").mkdir()  # as the preceding release leaves it after a crash
+    first, second = IngesterLock(tmp_path, OLDEST_VERSION), IngesterLock(tmp_path, OLDEST_VERSION)
+    first.acquire()
     with pytest.raises(DirectoryInUseError):
-        lock.acquire()
-    earlier.release()
-    lock.acquire()
-    lock.release(is_uploaded=True)
+        second.acquire()
+    first.release()
+    second.acquire()
+    second.release()
+    assert (tmp_path / VERSION_FILE).read_text() == f"{OLDEST_VERSION}\n"

@@ -12,7 +12,7 @@ import pytest
 from ingest.profiles.fast_path import FastPathDecoder, FastPathProfile
 from ingest.profiles.label_set_kernels import MAX_NAMES
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import NEVER_NS, PreparedProfile, inflate_profile, prepare_message
+from ingest.profiles.prepare import PreparedProfile, inflate_profile, prepare_message
 from ingest.profiles.record import record_columns
 from ingest.profiles.stacks.columns import Labels
 from tests.support.profiles.pprof_model import SERIES, Profile, Sample
@@ -26,23 +26,16 @@ OF_SOURCE = (("service_git_ref", 'a "ref"'), ("service_repository", "https://exa
 OF_GO = (("pyroscope_spy", "gospy"),)
 
 
-def read(
-    data: bytes, labels: Labels = SERIES, limits: Limits = ANY_TIME, sets_from_ns: int = NEVER_NS
-) -> FastPathProfile | None:
-    return FastPathDecoder("alice", labels, limits).read(data, NOW_NS, sets_from_ns)
+def read(data: bytes, labels: Labels = SERIES, limits: Limits = ANY_TIME) -> FastPathProfile | None:
+    return FastPathDecoder("alice", labels, limits).read(data, NOW_NS)
 
 
 def assert_same_as_the_long_way(data: bytes, labels: Labels, limits: Limits = ANY_TIME) -> bool:
     """Compare the fields that a distributor uses on both paths; return whether the fast path accepted the profile."""
-    as_series, as_label_sets = (_is_same(data, labels, limits, sets_from_ns) for sets_from_ns in (NEVER_NS, 0))
-    return as_series and as_label_sets
-
-
-def _is_same(data: bytes, labels: Labels, limits: Limits, sets_from_ns: int) -> bool:
-    direct = read(data, labels, limits, sets_from_ns)
+    direct = read(data, labels, limits)
     if direct is None:
         return False
-    prepared = prepare_message(data, "alice", labels, limits, NOW_NS, sets_from_ns)
+    prepared = prepare_message(data, "alice", labels, limits, NOW_NS, as_label_sets=True)
     assert isinstance(prepared, PreparedProfile)
     for name in ("raw_bytes", "time_ns", "language", "dropped", "suspects", "rejected_groups", "damaged_text"):
         assert getattr(direct, name) == getattr(prepared, name)
@@ -136,7 +129,7 @@ def test_unusual_sample_labels_are_stored_as_on_the_slow_path(sets, request) -> 
 
 def test_the_id_of_a_labelled_profile_depends_on_its_labels_but_not_on_their_order() -> None:
     def profile_id(*sets: tuple[str, str]) -> bytes:
-        return read(with_labels(*sets), sets_from_ns=0).groups[0].profile_id
+        return read(with_labels(*sets)).groups[0].profile_id
 
     assert profile_id(("a", "1"), ("a", "2")) == profile_id(("a", "2"), ("a", "1"))
     assert profile_id(("a", "1"), ("a", "2")) != profile_id(("a", "1"), ("a", "3"))

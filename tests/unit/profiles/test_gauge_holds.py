@@ -59,12 +59,12 @@ def stored(sample_type: str, pairs: Labels, limits: Limits = ANY_TIME) -> list[L
     samples = [Sample((MAIN,), (1,), (("route", "/a"),)), Sample((MAIN,), (2,))]
     data = Profile(samples, types=((sample_type, "count"),)).encode()
     slow, fast = (
-        prepare_message(data, "a", labels, limits, NOW_NS),
+        prepare_message(data, "a", labels, limits, NOW_NS, as_label_sets=True),
         FastPathDecoder("a", labels, limits).read(data, NOW_NS),
     )
     assert isinstance(slow, PreparedProfile)
     assert fast is not None
-    assert [group.labels for group in fast.groups] == [group.labels for group in slow.groups]
+    assert {group.labels for group in fast.groups} == {group.labels for group in slow.groups}
     return [group.labels for group in slow.groups]
 
 

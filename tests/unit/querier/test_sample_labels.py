@@ -13,7 +13,7 @@ from ingest.profiles.call_types import BUCKET_CALLS, CPU_TIME
 from ingest.profiles.fast_path import FastPathDecoder
 from ingest.profiles.labels.selector import matchers_to_json, parse_selector
 from ingest.profiles.limits import Limits
-from ingest.profiles.prepare import NEVER_NS, prepare_message
+from ingest.profiles.prepare import prepare_message
 from ingest.profiles.record.identity import GroupIds, id_text
 from ingest.profiles.record.record import decode_packed, decode_record, encode_record
 from ingest.profiles.retention_rules import periods_of
@@ -44,7 +44,8 @@ from tests.support.storage.merging import ulids
 TENANT = "team-a"
 START_NS = 20_000 * NS_PER_DAY
 START_MS = START_NS // 10**6
-UPGRADE_NS = START_NS + NS_PER_HOUR // 3
+#: Times from which profiles are stored with label sets.
+UPGRADE_NS, NEVER_NS = START_NS + NS_PER_HOUR // 3, 2**63
 SELECTORS = ["{}", '{route="/a"}', '{route!="/a", service_name="shop"}', '{version="2", thread=~"x|"}', '{pod="1"}']
 RULES = periods_of(Limits(compactor_retention_rules='{route="/a"} 1d\n{thread!="x", pod="1"} 2d'))
 DELETIONS = [
@@ -80,7 +81,9 @@ def uploads():
 def head_of(pushed, from_ns, owner="a"):
     head = Head(new_ulid(), TENANT, owner, 0)
     for labels, profile in pushed:
-        prepared = prepare_message(profile.encode(), TENANT, labels, ANY_TIME, 0, from_ns)
+        prepared = prepare_message(
+            profile.encode(), TENANT, labels, ANY_TIME, 0, as_label_sets=profile.time_ns >= from_ns
+        )
         head.append(decode_packed(prepared.record(TENANT, 0, prepared.groups)))
     return head.snapshot()
 
@@ -281,7 +284,7 @@ def test_sql_views_show_each_group_as_a_profile(blocks, tmp_path):
 
 def test_a_group_has_the_same_id_in_the_push_response_in_queries_and_in_sql(tmp_path):
     labels, profile = next(one for one in uploads() if len(one[1].samples) > 4 and one[1].period_type[0])
-    prepared = prepare_message(profile.encode(), TENANT, labels, ANY_TIME, 0, 0)
+    prepared = prepare_message(profile.encode(), TENANT, labels, ANY_TIME, 0, as_label_sets=True)
     querier = Stored([], [block_of(head_of([(labels, profile)], 0), tmp_path)]).querier()
     with phlareweb.open(tmp_path) as archive:
         totals = dict(archive.sql("SELECT profile_id, sum(total_value) FROM profiles GROUP BY ALL").fetchall())
@@ -299,12 +302,12 @@ def test_a_group_has_the_same_id_in_the_push_response_in_queries_and_in_sql(tmp_
 def test_both_decoders_write_the_same_record_whatever_the_sample_order(rules):
     limits, compared = replace(ANY_TIME, ingestion_relabeling_rules=rules), 0
     for labels, profile in uploads():
-        slow = prepare_message(profile.encode(), TENANT, labels, limits, 0, 0)
-        shuffled = prepare_message(profile.encode(random.Random(1)), TENANT, labels, limits, 0, 0)
+        slow = prepare_message(profile.encode(), TENANT, labels, limits, 0, as_label_sets=True)
+        shuffled = prepare_message(profile.encode(random.Random(1)), TENANT, labels, limits, 0, as_label_sets=True)
         assert {one.profile_id for one in shuffled.groups} == {one.profile_id for one in slow.groups}
         record = decode_record(encoded := slow.record(TENANT, 0, slow.groups))
         assert encode_record(TENANT, 0, record.symbols, record.groups, record.label_sets) == encoded
-        if fast := FastPathDecoder(TENANT, labels, limits).read(profile.encode(), 0, 0):
+        if fast := FastPathDecoder(TENANT, labels, limits).read(profile.encode(), 0):
             assert fast.record(TENANT, 0, fast.groups) == encoded
             compared += bool(fast.label_sets)
     assert compared > 10

@@ -62,7 +62,7 @@ def head_of(serials, seconds_apart=45):
     for serial in serials:
         labels = (("__name__", "process_cpu"), ("pod", str(serial % 2)), ("service_name", "shop"))
         profile = unique_profile(serial, START_NS + (1 + serial * seconds_apart) * 10**9, VALUES)
-        prepared = prepare_message(profile, TENANT, labels, ANY_TIME, 0, 0)
+        prepared = prepare_message(profile, TENANT, labels, ANY_TIME, 0, as_label_sets=True)
         head.append(decode_packed(prepared.record(TENANT, 0, prepared.groups)))
     return head.snapshot()
 

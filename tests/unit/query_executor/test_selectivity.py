@@ -29,7 +29,7 @@ def head():
             sample = Sample(stack, (100 * service + route + 1,), (("route", f"/s{service}/{route}"),))
             profile = Profile([sample], (("cpu", "nanoseconds"),), ("cpu", "nanoseconds"), time_ns=1 + route)
             labels = (("__name__", "process_cpu"), ("service_name", f"s{service}"))
-            prepared = prepare_message(profile.encode(), "team-a", labels, ANY_TIME, 0, 0)
+            prepared = prepare_message(profile.encode(), "team-a", labels, ANY_TIME, 0, as_label_sets=True)
             head.append(decode_packed(prepared.record("team-a", 0, prepared.groups)))
     return head.snapshot()
 

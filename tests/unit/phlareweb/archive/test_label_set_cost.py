@@ -30,7 +30,7 @@ def store(folder: Path, routes: int) -> None:
     head = Head(f"01J{routes:023d}", "team-a", "ingester", 0)
     for number in range(GROUPS // routes):
         profile = Profile(samples, (("cpu", "nanoseconds"),), time_ns=MORNING_NS + number * MINUTE_NS)
-        prepared = prepare_message(profile.encode(), "team-a", LABELS, ANY_TIME, 0, 0)
+        prepared = prepare_message(profile.encode(), "team-a", LABELS, ANY_TIME, 0, as_label_sets=True)
         head.append(decode_packed(prepared.record("team-a", 0, prepared.groups)))
     write_block(head.snapshot().content(), BlockIdentity(head.part_id, "team-a", "ingester", 0), folder / "team-a")
 

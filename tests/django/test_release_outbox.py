@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-import redis
 
 from ingest.adapters.insights.outbox import LEASE_MS
 from ingest.adapters.insights.release_outbox import UPGRADE_KEY, OrmReleaseOutbox, delete_expired
@@ -17,13 +16,11 @@ NOW_MS = 1_800_000_000_000
 RELEASE = Release("shop", "1.5", NOW_MS - WARM_UP_MS, "1.4")
 
 
-@pytest.mark.quick
-def test_one_worker_sends_and_a_restart_of_redis_repeats_nothing(client: redis.Redis) -> None:
-    first, later = OrmReleaseOutbox(client, lambda: NOW_MS), OrmReleaseOutbox(client, lambda: NOW_MS + LEASE_MS)
+def test_one_worker_sends_and_no_other_repeats_it() -> None:
+    first, later = OrmReleaseOutbox(lambda: NOW_MS), OrmReleaseOutbox(lambda: NOW_MS + LEASE_MS)
     assert [worker.try_lease("a", RELEASE) for worker in (first, first, later)] == [True, False, True]
     assert not later.is_sent("a", RELEASE)
     later.record_sent("a", RELEASE)
-    client.flushall()
     delete_expired(NOW_MS + LOOK_BACK_MS)
     assert (first.is_sent("a", RELEASE), later.try_lease("a", RELEASE), first.is_sent("b", RELEASE)) == (
         True,
@@ -32,12 +29,7 @@ def test_one_worker_sends_and_a_restart_of_redis_repeats_nothing(client: redis.R
     )
 
 
-@pytest.mark.quick
-def test_an_upgrade_repeats_nothing(client: redis.Redis) -> None:
-    outbox, young = OrmReleaseOutbox(client, lambda: NOW_MS), Release("shop", "1.6", NOW_MS - 1, "1.5")
+def test_an_upgrade_repeats_nothing() -> None:
+    outbox, young = OrmReleaseOutbox(lambda: NOW_MS), Release("shop", "1.6", NOW_MS - 1, "1.5")
     ReleaseDelivery.objects.create(key=UPGRADE_KEY, sent_ms=NOW_MS)
     assert (outbox.is_sent("c", RELEASE), outbox.is_sent("c", young)) == (True, False)
-    client.set("phlare:told:e685b7c87f3405b17f6847c34414d7ae", "")  # as a worker of 0.11.0 does
-    assert outbox.is_sent("c", young)
-    client.flushall()
-    assert outbox.is_sent("c", young)
