@@ -132,7 +132,7 @@ profilecli: $(VENV)/dev.stamp  ## Run profilecli against a real server: make pro
 clients: kernels  ## Run the newest release of each profiler against a real server, compare files with their tools, write docs/reference/versions.md
 	PHLARE_NEWEST_CLIENTS=1 $(PYTEST) tests/integration/clients/newest $(ARGS)
 
-containers: $(VENV)/dev.stamp  ## Execute the Dockerfile and the compose services without Docker; needs root, debootstrap, Compose and weed
+containers: $(VENV)/dev.stamp  ## Execute the Dockerfile and the compose services without Docker; needs root, debootstrap and Compose
 	PHLARE_CONTAINERS=1 $(PYTEST) tests/integration/containers $(ARGS)
 
 kubernetes: $(VENV)/dev.stamp  ## Apply the manifests to a real API server with a quota; needs etcd, kube-apiserver and kubectl

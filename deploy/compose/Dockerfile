@@ -42,7 +42,7 @@ ENV DJANGO_SETTINGS_MODULE=phlareweb.settings \
     MALLOC_MMAP_THRESHOLD_=524288 \
     MALLOC_TRIM_THRESHOLD_=4194304
 RUN useradd --uid 10001 --no-create-home --home-dir /var/lib/phlareweb --shell /usr/sbin/nologin phlareweb \
-    && install -d -o phlareweb -g phlareweb -m 0700 /var/lib/phlareweb /var/cache/phlareweb
+    && install -d -o phlareweb -g phlareweb -m 0700 /var/lib/phlareweb /var/cache/phlareweb /srv/bucket
 USER 10001:10001
 # Only the static files stay in the data directory: each installation creates its own keys.
 RUN python manage.py compile_kernels && python manage.py collect_static \
@@ -52,5 +52,6 @@ STOPSIGNAL SIGTERM
 EXPOSE 4040 4317
 # tini forwards signals and reaps the children of a process that was killed.
 ENTRYPOINT ["tini", "--"]
-# One ingester: more replicas on the same volume would not protect against its loss.
+# Listening beyond loopback switches access control on. One ingester: more replicas on the same volume would not
+# protect against its loss.
 CMD ["python", "manage.py", "up", "--bind", "0.0.0.0", "--ingesters", "1"]

@@ -1,7 +1,7 @@
-# A complete cluster on one machine, with the same roles, commands and settings as on several hosts.
+# A complete cluster on one machine, with the same roles and commands as on several hosts.
 #   cp deploy/compose/.env.example deploy/compose/.env, and fill it in
 #   docker compose -f deploy/compose/compose.yaml up -d --build --wait
-# docs/how-to/deployment.md lists the settings that must be the same everywhere, and how to restart without rejecting pushes.
+# docs/how-to/deployment.md says how to sign in, and lists the settings that must be the same everywhere.
 name: phlareweb
 
 x-phlareweb: &phlareweb
@@ -16,12 +16,13 @@ x-phlareweb: &phlareweb
     PHLARE_ADMIN_TOKEN: ${ADMIN_TOKEN:?}
     PHLARE_REDIS_URL: redis://:${REDIS_PASSWORD:?}@redis:6379/0
     PHLARE_DATABASE_URL: postgresql://phlare:${POSTGRES_PASSWORD:?}@postgres:5432/phlare
-    PHLARE_S3_BUCKET: profiles
-    PHLARE_S3_REGION: us-east-1
-    PHLARE_S3_ENDPOINT_URL: http://s3:8333
-    PHLARE_S3_ADDRESSING_STYLE: path
-    PHLARE_S3_ACCESS_KEY_ID: ${S3_ACCESS_KEY_ID:?}
-    PHLARE_S3_SECRET_ACCESS_KEY: ${S3_SECRET_ACCESS_KEY:?}
+    # A folder, because the server syncs each object that it writes there. A single SeaweedFS node does not.
+    PHLARE_BUCKET_DIR: /srv/bucket
+    # If this is empty, a new installation requires credentials, and an existing open one asks you to choose.
+    PHLARE_ACCESS_ENABLED: ${PHLARE_ACCESS_ENABLED:-}
+    PHLARE_ALLOWED_HOSTS: ${PHLARE_ALLOWED_HOSTS:-}
+    PHLARE_BEHIND_TLS_PROXY: ${PHLARE_BEHIND_TLS_PROXY:-}
+    PHLARE_METRICS_TOKEN: ${PHLARE_METRICS_TOKEN:-}
     PHLARE_SITE_URL: ${PHLARE_SITE_URL:-}
     PHLARE_HEARTBEAT_URL: ${PHLARE_HEARTBEAT_URL:-}
     PHLARE_RING_NAME: ingesters
@@ -33,10 +34,10 @@ x-phlareweb: &phlareweb
     # Exposes /metrics and the health checks of ingesters, worker and beat to this network.
     PHLARE_METRICS_BIND: 0.0.0.0
     PHLARE_METRICS_PORT: "4050"
+  volumes: [&bucket "bucket:/srv/bucket"]
   depends_on:
     migrate: {condition: service_completed_successfully}
     redis: {condition: service_healthy}
-    s3-bucket: {condition: service_completed_successfully}
 
 x-is-ready: &is-ready
   test: [CMD, python, -c, "import urllib.request; urllib.request.urlopen('http://127.0.0.1:4050/ready', timeout=5)"]
@@ -90,43 +91,22 @@ services:
       interval: 5s
       timeout: 3s
 
-  s3:
-    image: chrislusf/seaweedfs:4.18
-    entrypoint: [weed]
-    # Master, filer and volume server have no authentication, so only the S3 gateway listens beyond the container.
-    command: [server, -dir=/data, -ip=127.0.0.1, -master.telemetry=false, -master.volumeSizeLimitMB=1024, -volume.max=0,
-      -volume.preStopSeconds=1, -s3, -s3.ip.bind=0.0.0.0, -s3.port=8333, -s3.port.iceberg=0]
-    environment: &s3-keys
-      AWS_ACCESS_KEY_ID: ${S3_ACCESS_KEY_ID:?}
-      AWS_SECRET_ACCESS_KEY: ${S3_SECRET_ACCESS_KEY:?}
-    volumes: ["seaweedfs:/data"]
-    restart: unless-stopped
-    stop_grace_period: 30s
-    healthcheck:
-      test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:8333/healthz"]
-      interval: 5s
-      timeout: 3s
-      start_period: 2m
-
-  s3-bucket:
+  # Stops an upgrade that would start with an empty bucket while a former object store still has the profiles.
+  old-bucket:
     <<: *phlareweb
     command:
       - python
       - -c
       - |
         import glob, sys
-        import boto3
-        s3 = boto3.client("s3", endpoint_url="http://s3:8333", region_name="us-east-1")
-        if "profiles" not in [bucket["Name"] for bucket in s3.list_buckets().get("Buckets", [])]:
-            s3.create_bucket(Bucket="profiles")
-        if glob.glob("/mnt/profiles/*") and not s3.list_objects_v2(Bucket="profiles", MaxKeys=1).get("Contents"):
-            sys.exit("""The volume s3 has the profiles that MinIO stored, and the new SeaweedFS bucket is empty. Either:
-        - stay with MinIO: copy the services s3 and s3-bucket and PHLARE_S3_ENDPOINT_URL from your old compose.yaml;
+        if glob.glob("/mnt/seaweedfs/*") or glob.glob("/mnt/minio/profiles/*"):
+            sys.exit("""This project has its profiles in SeaweedFS or MinIO, and this compose file uses a folder. Either:
         - move: run "phlareweb backup" with the old compose.yaml, and restore into a project with a new name;
+        - keep your old compose.yaml, and add PHLARE_ACCESS_ENABLED to its settings;
         - discard these profiles and all other data: docker compose down --volumes""")
-    environment: *s3-keys
-    volumes: ["s3:/mnt:ro"]
-    depends_on: {s3: {condition: service_healthy}}
+    environment: {}
+    volumes: ["seaweedfs:/mnt/seaweedfs:ro", "s3:/mnt/minio:ro"]
+    depends_on: {}
     restart: "no"
 
   # The only service that builds the image: several builds of one tag would race.
@@ -140,7 +120,7 @@ services:
     # With an empty database, the migration scans the bucket for existing blocks.
     depends_on:
       postgres: {condition: service_healthy}
-      s3-bucket: {condition: service_completed_successfully}
+      old-bucket: {condition: service_completed_successfully}
     restart: "no"
 
   # Two web servers. Put a load balancer in front, as in deploy/nginx; either one accepts pushes and queries.
@@ -156,19 +136,19 @@ services:
     command: [python, -m, phlareweb.celery_main, worker, -n, ingester-0@%h, -Q,
       "ingester.ingester-0,ingester.ingester-0.read", -P, solo, --without-gossip, --without-mingle, --without-heartbeat]
     environment: {<<: *settings, PHLARE_ROLE: ingester, PHLARE_INSTANCE_ID: ingester-0, PHLARE_ZONE: zone-a}
-    volumes: ["ingester-0:/var/lib/phlareweb"]
+    volumes: [*bucket, "ingester-0:/var/lib/phlareweb"]
   ingester-1:
     <<: *ingester
     command: [python, -m, phlareweb.celery_main, worker, -n, ingester-1@%h, -Q,
       "ingester.ingester-1,ingester.ingester-1.read", -P, solo, --without-gossip, --without-mingle, --without-heartbeat]
     environment: {<<: *settings, PHLARE_ROLE: ingester, PHLARE_INSTANCE_ID: ingester-1, PHLARE_ZONE: zone-b}
-    volumes: ["ingester-1:/var/lib/phlareweb"]
+    volumes: [*bucket, "ingester-1:/var/lib/phlareweb"]
   ingester-2:
     <<: *ingester
     command: [python, -m, phlareweb.celery_main, worker, -n, ingester-2@%h, -Q,
       "ingester.ingester-2,ingester.ingester-2.read", -P, solo, --without-gossip, --without-mingle, --without-heartbeat]
     environment: {<<: *settings, PHLARE_ROLE: ingester, PHLARE_INSTANCE_ID: ingester-2, PHLARE_ZONE: zone-c}
-    volumes: ["ingester-2:/var/lib/phlareweb"]
+    volumes: [*bucket, "ingester-2:/var/lib/phlareweb"]
 
   worker:
     <<: *phlareweb
@@ -187,8 +167,9 @@ services:
 
 volumes:
   postgres:
+  bucket:
+  # The volumes of SeaweedFS and MinIO. Only old-bucket looks at them.
   seaweedfs:
-  # MinIO's data before 0.8.0. Only s3-bucket looks at it, so that an upgrade does not start without it.
   s3:
   ingester-0:
   ingester-1:

@@ -1,6 +1,6 @@
 """Every service of the compose file, with its command, variables, volumes, dependencies and health check.
 
-Compose itself resolves the file. One Debian image stands in for those of PostgreSQL, Valkey and SeaweedFS.
+Compose itself resolves the file. One Debian image stands in for those of PostgreSQL and Valkey.
 """
 
 from __future__ import annotations
@@ -28,8 +28,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
 STAND_IN = """
 FROM debian:trixie-slim
-RUN apt-get update && apt-get install -y --no-install-recommends postgresql valkey-server wget
-COPY weed /usr/bin/weed
+RUN apt-get update && apt-get install -y --no-install-recommends postgresql valkey-server
 ENV PATH=/usr/lib/postgresql/17/bin:$PATH
 RUN install -d -o 10001 /data /var/lib/postgresql/data /run/postgresql && useradd --uid 10001 service
 USER 10001:10001
@@ -48,9 +47,7 @@ exec postgres -c listen_addresses='*'
 
 @pytest.fixture(scope="module")
 def stand_in(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Image]:
-    weed = shutil.which("weed")
-    assert weed is not None, "SeaweedFS's weed must be on the PATH"
-    built = build(STAND_IN, Path(weed).parent, tmp_path_factory.mktemp("stand-in") / "root")
+    built = build(STAND_IN, ROOT, tmp_path_factory.mktemp("stand-in") / "root")
     yield built
     shutil.rmtree(built.root)
 
@@ -118,22 +115,25 @@ def test_the_cluster_starts_survives_a_restart_and_is_restored_from_a_backup(
     def assert_stored() -> None:
         now_ms, expected = time.time_ns() // 1_000_000, ({"mark-compose": 1}, True)
         web = host.port("web-1", 4040)
+        web.token = token
         wait_for(
             lambda: counted_marks(web, "shop", now_ms - 3_600_000, now_ms) == expected, 120, "the profile is stored"
         )
 
-    def manage(*arguments: str) -> None:
+    def manage(*arguments: str) -> str:
         done = project.containers["worker"].execute("python", "manage.py", *arguments)
         assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout.strip()
 
     services = resolved_services()
     with engine(tmp_path, list(services)) as host:
         project = Project(host, services, image, stand_in)
         project.up()
-        assert push(host.port("web-0", 4040), marked_profile("mark-compose"), {"service_name": "shop"}) == 200
+        agent, profile = host.port("web-0", 4040), marked_profile("mark-compose")
+        assert push(agent, profile, {"service_name": "shop"}) == 401
+        agent.token = token = manage("tokens", "create", "anonymous", "--name=agents", "--scope=push", "--scope=query")
+        wait_for(lambda: push(agent, profile, {"service_name": "shop"}) == 200, 60, "the token is accepted")
         assert_stored()
-        assert host.port("s3", 8333).request("GET", "/profiles")[0] == 403, "the bucket needs credentials"
-        assert host.port("s3", 8888).request("GET", "/buckets/")[0] == 0, "the filer has no authentication"
         manage("flush")
         project.down()
 
@@ -148,9 +148,10 @@ def test_the_cluster_starts_survives_a_restart_and_is_restored_from_a_backup(
         project.down()
 
         shutil.rmtree(tmp_path / "volumes")
-        project.up("redis", "postgres", "s3", "s3-bucket")
+        project.up("redis", "postgres", "old-bucket")
         command = [*image.entrypoint, "python", "manage.py", "restore", "/mnt"]
-        restore = host.run("migrate", image, command, services["migrate"]["environment"], {"/mnt": backup})
+        volumes = {"/mnt": backup, "/srv/bucket": host.named_volume("bucket", image, "/srv/bucket")}
+        restore = host.run("migrate", image, command, services["migrate"]["environment"], volumes)
         assert restore.process.wait(START_SECONDS) == 0, restore.log()
         project.up()
         assert_stored()

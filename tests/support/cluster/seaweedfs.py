@@ -1,4 +1,4 @@
-"""SeaweedFS as the S3 server: the store of the compose file, which also lists more objects than moto can."""
+"""SeaweedFS as the S3 server: a real store, which also lists more objects than moto can."""
 
 from __future__ import annotations
 

@@ -143,7 +143,8 @@ def test_every_deployment_sets_the_required_variables() -> None:
     for name, service in COMPOSE["services"].items():
         variables = service.get("environment", {})
         if "PHLARE_ROLE" in variables:
-            assert variables.keys() >= MUST_BE_SET, name
+            assert variables.keys() >= MUST_BE_SET - {"PHLARE_S3_BUCKET"}, name
+            assert f"bucket:{variables['PHLARE_BUCKET_DIR']}" in service["volumes"], name
     data: dict[str, Any] = {}
     for manifest in MANIFESTS:
         if manifest["kind"] in ("ConfigMap", "Secret"):
@@ -159,9 +160,11 @@ def test_no_template_has_a_working_secret() -> None:
     for template in (secret["stringData"], environment_file("secrets.env")):
         assert {value for name, value in template.items() if name.endswith(("_KEY", "_TOKEN"))} <= PLACEHOLDERS
     example = settings_of(DEPLOY / "compose" / ".env.example")
-    assert {name for name, (value,) in example.items() if value} == {"S3_ACCESS_KEY_ID"}
+    assert not any(value for (value,) in example.values())
     compose = (DEPLOY / "compose" / "compose.yaml").read_text(encoding="utf-8")
-    optional = {"PHLARE_SITE_URL:-", "PHLARE_HEARTBEAT_URL:-"}
+    offered = re.findall(r"^# (PHLARE_\w+)=", (DEPLOY / "compose" / ".env.example").read_text(), re.MULTILINE)
+    assert "PHLARE_ACCESS_ENABLED" in offered
+    optional = {f"{name}:-" for name in offered}
     assert set(re.findall(r"\$\{(.*?)\}", compose)) == {f"{name}:?" for name in example} | optional
 
 
@@ -212,7 +215,7 @@ def test_every_file_is_applied_and_every_selector_finds_pods() -> None:
 
 
 def test_every_web_process_sets_its_bind_address() -> None:
-    """The check for open ports reads ``PHLARE_BIND``."""
+    """Access control depends on ``PHLARE_BIND``."""
     for _, command, _ in SERVING:
         if "--host" in command:
             assert list(command)[list(command).index("--host") + 1] == "0.0.0.0"
@@ -255,9 +258,29 @@ def test_static_files_are_collected_wherever_pages_are_served(tmp_path: Path) ->
     subprocess.run(commands[2].replace("/var/lib/phlareweb", str(tmp_path)), shell=True, check=True)
     assert [path.name for path in tmp_path.iterdir()] == ["static"]
     # No volume is mounted over the static files.
-    assert all("volumes" not in one for name, one in COMPOSE["services"].items() if name.startswith("web"))
+    webs = [one for name, one in COMPOSE["services"].items() if name.startswith("web")]
+    assert all(one["volumes"] == ["bucket:/srv/bucket"] for one in webs)
     (web,) = [one for one in MANIFESTS if one["kind"] == "Deployment" and one["metadata"]["name"] == "web"]
     assert "volumes" not in web["spec"]["template"]["spec"]
+
+
+@pytest.mark.parametrize("old_file", ["seaweedfs/1.dat", "minio/profiles/anonymous"])
+def test_compose_does_not_start_while_a_former_object_store_has_data(tmp_path: Path, old_file: str) -> None:
+    service = COMPOSE["services"]["old-bucket"]
+    assert service["volumes"] == ["seaweedfs:/mnt/seaweedfs:ro", "s3:/mnt/minio:ro"]
+    assert "old-bucket" in COMPOSE["services"]["migrate"]["depends_on"]
+    command = [sys.executable, "-c", service["command"][-1].replace("/mnt", str(tmp_path))]
+    (tmp_path / old_file).parent.mkdir(parents=True)
+    assert subprocess.run(command).returncode == 0
+    (tmp_path / old_file).touch()
+    stopped = subprocess.run(command, capture_output=True, text=True)
+    assert (stopped.returncode, "phlareweb backup" in stopped.stderr) == (1, True)
+
+
+def test_no_shipped_file_switches_access_control_off() -> None:
+    for path in filter(Path.is_file, DEPLOY.rglob("*")):
+        settings = re.sub(r"#.*", "", path.read_text(encoding="utf-8", errors="replace"))
+        assert not re.search(r"ACCESS_ENABLED\W*(value\W*)?0", settings), path
 
 
 def test_one_service_builds_the_image_and_none_pulls_it() -> None:
