@@ -5,17 +5,23 @@ import sys
 
 import structlog
 from django.apps import AppConfig
+from django.conf import settings
+
+from phlareweb.config.data_folders import close_data_folders
 
 log = structlog.get_logger(__name__)
 
 
 class PhlarewebConfig(AppConfig):
-    """Registers the system checks, protects the metric files, and logs the environment variables that were ignored."""
+    """Registers the system checks, protects the data and metric files, and logs ignored environment variables."""
 
     name = "phlareweb"
 
     def ready(self) -> None:
         import phlareweb.config.checks  # noqa: F401  registers on import, which needs the apps to be loaded
+
+        if settings.ROLE:
+            close_data_folders()
 
         if os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
             from phlareweb.probes import metric_files

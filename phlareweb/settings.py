@@ -16,6 +16,7 @@ from ingest.operations.duties import scheduled_tasks
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
 from phlareweb.agent.config import agent_config
 from phlareweb.config import admin_theme, service_urls
+from phlareweb.config.access_settings import own_host_names, own_origins
 from phlareweb.config.azure_settings import azure_problems
 from phlareweb.config.credentials import credentials
 from phlareweb.config.env import Environment, Problem, ProblemId
@@ -252,6 +253,8 @@ else:
     }
 if AZURE_CONTAINER:
     env.problems.extend(azure_problems(_azure_options["connection_string"], S3_BUCKET))
+#: Django's storages would otherwise make their files readable for all users, whatever the umask.
+FILE_UPLOAD_PERMISSIONS = None
 STORAGES: dict[str, dict[str, Any]] = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage", "OPTIONS": {"location": DATA_DIR / "files"}},
     "staticfiles": {"BACKEND": "phlareweb.web.static_files.StaticFilesStorage"},
@@ -325,12 +328,13 @@ if ROLE in ("ingester", "worker"):
 SECRET_KEY, ADMIN_TOKEN, ADMIN_TOKEN_IS_KEPT, METRICS_TOKEN = credentials(
     env, DATA_DIR, needs_admin_token=ROLE in ("", "web")
 )
-#: Whether requests need credentials. If not, any client can read and write all data.
-ACCESS_ENABLED = env.env_bool("PHLARE_ACCESS_ENABLED", False)
-#: The web server's listen address. ``up`` binds to it; with another launcher, set it so that the checks are accurate.
+#: True if all clients need credentials, False if none does, and None if only the server's owner does not. A web process
+#: may turn None into True when it starts; see phlareweb.web.access_start.
+ACCESS_ENABLED = env.env_switch("PHLARE_ACCESS_ENABLED")
+#: The web server's listen address. ``up`` binds to it.
 BIND = env.env_text("PHLARE_BIND", "127.0.0.1")
 AUTHENTICATION_BACKENDS = ["ingest.adapters.login_backend.BoundedModelBackend"]
-SSO = sso_config(env, ACCESS_ENABLED, INGEST.multitenancy_enabled)
+SSO = sso_config(env, bool(ACCESS_ENABLED), INGEST.multitenancy_enabled)
 SSO_BACKEND = "ingest.adapters.sso_backend.SsoBackend"
 _sso_logout_url = env.env_text("PHLARE_SSO_LOGOUT_URL", "/oauth2/sign_out", unit="path")
 if SSO.trusted_proxies:
@@ -346,9 +350,13 @@ if (path_problem := service_urls.base_path(BASE_PATH, "PHLARE_BASE_PATH")) is no
 FORCE_SCRIPT_NAME = BASE_PATH or None
 SESSION_COOKIE_PATH = CSRF_COOKIE_PATH = f"{BASE_PATH}/"
 DEBUG = env.env_bool("PHLARE_DEBUG", False)
-#: Agents may use any host name, so all are allowed by default. Restrict this if the pages are public.
-ALLOWED_HOSTS = env.env_list("PHLARE_ALLOWED_HOSTS", ["*"])
+_allowed_hosts = env.env_list("PHLARE_ALLOWED_HOSTS")
+#: By default, probes and clients with credentials may use any host name.
+ALLOWED_HOSTS = _allowed_hosts or ["*"]
 CSRF_TRUSTED_ORIGINS = env.env_list("PHLARE_CSRF_TRUSTED_ORIGINS")
+#: The origins and host names that are not foreign; see ingest.api.access.gate.
+OWN_ORIGINS = own_origins(INGEST.site_url, CSRF_TRUSTED_ORIGINS)
+OWN_HOST_NAMES = own_host_names(OWN_ORIGINS, _allowed_hosts)
 BEHIND_TLS_PROXY = env.env_bool("PHLARE_BEHIND_TLS_PROXY", False)
 if BEHIND_TLS_PROXY:
     SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
@@ -384,7 +392,7 @@ MIDDLEWARE = [
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",  # after sessions; lazy as well
     "ingest.api.access.sso_middleware.SsoMiddleware",  # after auth; disables itself if single sign-on is off
-    "ingest.api.access.middleware.AccessMiddleware",  # after auth; costs nothing if access control is off
+    "ingest.api.access.middleware.AccessMiddleware",  # after auth
     "django.contrib.messages.middleware.MessageMiddleware",  # after sessions; the admin needs it
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
 ]

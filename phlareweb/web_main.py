@@ -2,6 +2,7 @@
 
 ``granian phlareweb.wsgi:application`` serves the same site, but without the request limits of :mod:`phlareweb.gateway`.
 That command also allows only 1 024 connections, including idle connections, and closes idle connections after a minute.
+It does not report a client's port, so even the server's owner needs credentials there.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _WSGI_MODULE = "phlareweb.wsgi"
 def main() -> None:
     """Serve until SIGTERM or SIGINT."""
     arguments = _arguments()
-    os.environ.setdefault("PHLARE_BIND", arguments.host)  # for the warning about open ports
+    os.environ["PHLARE_BIND"] = arguments.host  # access control depends on it
     if arguments.workers == 1 or os.environ.get("PROMETHEUS_MULTIPROC_DIR"):
         _serve(arguments)
         return

@@ -33,8 +33,11 @@ rarely_collect()
 _site = get_wsgi_application()
 # Imported here, because these modules need the Django apps that the line above sets up.
 from ingest.api.push_application import PushApplication  # noqa: E402
+from phlareweb.web.access_start import settle_access  # noqa: E402
 from phlareweb.web.query_application import QueryApplication  # noqa: E402
 
+if settings.ROLE == "web":
+    settle_access()
 application: Any = PushApplication(QueryApplication(_site))
 _why_closed = None
 if settings.ROLE == "web" and compilation.progress() is not None:

@@ -11,6 +11,10 @@ atexit.register(shutil.rmtree, os.environ["PHLARE_DATA_DIR"], ignore_errors=True
 
 from phlareweb.settings import *  # noqa: E402, F403
 
+# Django's test client has no socket whose user could be looked up. tests/integration/access tests the default.
+ACCESS_ENABLED = False
+OWN_HOST_NAMES = ["testserver", "profiles.example"]
+
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 
 # Create tables directly from the models. `make lint` checks that the migrations match, and every cluster runs them.

@@ -4,6 +4,8 @@ kind: ConfigMap
 metadata:
   name: settings
 data:
+  # A new installation requires credentials. With "0", every pod that reaches it can read and change all data.
+  # PHLARE_ACCESS_ENABLED: "1"
   PHLARE_RING_NAME: ingesters
   PHLARE_REPLICATION_FACTOR: "3"
   PHLARE_RING_ZONE_AWARENESS_ENABLED: "1"

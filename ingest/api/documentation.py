@@ -41,7 +41,7 @@ _SERVER_RESPONSES = {
 
 def document() -> dict[str, Any]:
     """Return the OpenAPI document."""
-    return _document(settings.BASE_PATH or "/", settings.ACCESS_ENABLED)
+    return _document(settings.BASE_PATH or "/", bool(settings.ACCESS_ENABLED))
 
 
 @cache

@@ -16,6 +16,7 @@ from django.db import DatabaseError, connection
 from ingest.adapters.catalogue import identity_records
 from ingest.adapters.catalogue.database_copy import DatabaseCopy
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.db.access_record import record_access
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.application import installation
 from ingest.application.ring import flush_all
@@ -34,6 +35,7 @@ from ring.errors import NotReadyError
 from ring.redis_store import RedisRingStore
 
 _ASSIGNMENT = re.compile(r"^(PHLARE_\w+)=", re.MULTILINE)
+_ACCESS_ENABLED = re.compile(rb"^PHLARE_ACCESS_ENABLED=[' ]*(?:1|true|yes|on)\b", re.MULTILINE | re.IGNORECASE)
 
 
 def backup_source(actor: Actor, folder: Path) -> BackupSource:
@@ -75,6 +77,16 @@ def mark_copy_as_older() -> None:
     bucket = identity_records.upload_bucket()
     if identity_records.is_migrated():
         identity_records.record_change(bucket)
+
+
+def keep_access_control(folder: Path) -> None:
+    """After a restore from ``folder``, keep access control on if this server or the last backed-up one had it on.
+
+    The restored database alone may be from before it was switched on. Raises OSError and django.db.DatabaseError.
+    """
+    last_settings = folder / SETTINGS_FILE
+    if settings.ACCESS_ENABLED or (last_settings.exists() and _ACCESS_ENABLED.search(last_settings.read_bytes())):
+        record_access(True)
 
 
 def flush(actor: Actor) -> Collection[str]:

@@ -134,7 +134,7 @@ def _collect_facts() -> HealthFacts:
         unprepared=tuple(unprepared),
         is_young=uptime_seconds() < START_SECONDS,
         storage=storage.facts(),
-        hides_tenants=settings.ACCESS_ENABLED,
+        hides_tenants=settings.ACCESS_ENABLED is not False,
         query_queues=() if Service.REDIS in found.away else exchange_reports().queues,
     )
     return replace(facts, outcomes=_share_outcomes(facts))

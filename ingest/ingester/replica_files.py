@@ -46,7 +46,7 @@ class ReplicaFiles:
     def save_commits(self, commits: int) -> None:
         """Overwrite the count without an fsync. A power cut may then look like a loss, which is safe."""
         with suppress(OSError):
-            fd = os.open(self._commits_path, os.O_WRONLY | os.O_CREAT, 0o644)
+            fd = os.open(self._commits_path, os.O_WRONLY | os.O_CREAT, 0o600)
             try:
                 os.write(fd, b"%020d\n" % commits)
             finally:

@@ -6,7 +6,7 @@ from ingest.models.blocks import BlockRecord, CompactionJob, ProfileDeletion, Ro
 from ingest.models.debuginfo import DebugFileRecord
 from ingest.models.findings import AttentionRecord, CheckRecord, PutAsideRecord
 from ingest.models.incidents import DestinationRecord, IncidentDelivery, IncidentRecord
-from ingest.models.installation import DiskRecord, InstallationRecord, RosterRecord, StorageFormatRecord
+from ingest.models.installation import AccessRecord, DiskRecord, InstallationRecord, RosterRecord, StorageFormatRecord
 from ingest.models.metrics import MetricBlockRecord
 from ingest.models.pages import AdHocProfile, PageSetting
 from ingest.models.releases import ReleaseDelivery, VerdictRecord
@@ -16,6 +16,7 @@ from ingest.models.tenants import Tenant, TenantChange, column_value, is_shard_s
 
 __all__ = [
     "MAX_TOKENS",
+    "AccessRecord",
     "AdHocProfile",
     "AlertmanagerRecord",
     "ApiToken",

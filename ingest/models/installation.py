@@ -27,6 +27,15 @@ class InstallationRecord(models.Model):
         return f"database {self.database_id}"
 
 
+class AccessRecord(models.Model):
+    """Whether access control was on at a web server's last start. The table has one row, or none before that start."""
+
+    is_enabled = models.BooleanField()
+
+    def __str__(self) -> str:
+        return f"access control {'on' if self.is_enabled else 'off'}"
+
+
 class StorageFormatRecord(models.Model):
     """A storage format that all processes can read. See :mod:`ingest.adapters.catalogue.storage_format`."""
 

@@ -126,7 +126,7 @@ class HealthFacts:
     redis_faults: Mapping[str, RedisFault] = field(default_factory=dict)  #: by Redis name, as in the ring
     storage: StorageFacts = StorageFacts()
     roster: Roster = NO_ROSTER
-    hides_tenants: bool = False  #: health needs no login, so with access control it must not name a tenant
+    hides_tenants: bool = False  #: health needs no login, so only an open server names tenants in it
     outcomes: RecentOutcomes = field(default_factory=RecentOutcomes)
     duties: tuple[DutyStatus, ...] = ()
     query_queues: tuple[QueueLoad, ...] = ()  #: of all web processes, the longest first

@@ -9,6 +9,8 @@ from django.conf import settings
 from django.http import HttpRequest
 from django.utils import timezone
 
+from ingest.api.access.gate import credentials_needed
+
 #: For each page: its ``nav`` name, its title in the navigation bar, and its URL name.
 NAVIGATION = (
     ("home", "Services", "overview"),
@@ -50,7 +52,8 @@ def shell(request: HttpRequest) -> dict[str, Any]:
     shown = {page[0]: page for page in NAVIGATION if page[0] not in STAFF_PAGES or not _is_non_staff(request)}
     groups = ((title, [shown[name] for name in names if name in shown]) for title, names in MENU_GROUPS)
     user: Any = getattr(request, "user", None)
-    may_see_all = not settings.ACCESS_ENABLED or (user is not None and user.is_staff)
+    has_access_control = credentials_needed(request.META) is not None
+    may_see_all = not has_access_control or (user is not None and user.is_staff)
     return {
         "navigation": [(*shown[name], children) for name, children in MAIN_PAGES.items() if name in shown],
         "menu": [(title, pages) for title, pages in groups if pages],
@@ -60,7 +63,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "time_zone": timezone.get_current_timezone_name(),
         "multitenancy": settings.INGEST.multitenancy_enabled,
         "has_inbox": settings.INGEST.inbox_rows > 0,
-        "access_enabled": settings.ACCESS_ENABLED,
+        "access_enabled": has_access_control,
         "version": settings.VERSION,
     }
 
@@ -68,7 +71,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
 def _is_non_staff(request: HttpRequest) -> bool:
     """Return whether the user is signed in but is not staff. Anonymous users see every page in the navigation."""
     user: Any = getattr(request, "user", None)
-    return settings.ACCESS_ENABLED and user is not None and user.is_authenticated and not user.is_staff
+    return bool(credentials_needed(request.META)) and user is not None and user.is_authenticated and not user.is_staff
 
 
 #: Pages may load only files from this server. Inline scripts and styles are not allowed.

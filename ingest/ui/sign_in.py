@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from django.contrib.auth.forms import AuthenticationForm
 from django.contrib.auth.views import LoginView
 
+from ingest.api.access.gate import CredentialsNeeded, credentials_needed
 from ingest.api.access.middleware import Audience, audience
 
 
@@ -29,3 +32,9 @@ class SignInView(LoginView):
     template_name = "ingest/sign_in.html"
     authentication_form = SignInForm
     redirect_authenticated_user = False
+
+    def get_context_data(self, **kwargs: Any) -> dict[str, Any]:
+        """Say why a server without access control asks for an account."""
+        why = credentials_needed(self.request.META)
+        reason = "" if why is CredentialsNeeded.ACCESS_CONTROL else why or ""
+        return {**super().get_context_data(**kwargs), "reason": reason}

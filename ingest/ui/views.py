@@ -12,6 +12,7 @@ from django.views.decorators.csrf import csrf_exempt
 from django.views.decorators.http import require_http_methods, require_safe
 
 from ingest.api.access.administrators import administrator_of
+from ingest.api.access.gate import credentials_needed
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import rejection_response
@@ -84,7 +85,7 @@ def inbox(request: HttpRequest) -> HttpResponse:
 @require_safe
 def start(request: HttpRequest) -> HttpResponse:
     """Show how to send the first profile, and the profiles received so far."""
-    needs_token = settings.ACCESS_ENABLED
+    needs_token = credentials_needed(request.META) is not None
     needs_tenant = settings.INGEST.multitenancy_enabled and not needs_token
 
     def fill(code: str) -> str:

@@ -38,6 +38,12 @@ class Environment(Variables):
 
         return self._read(name, default, parse)
 
+    def env_switch(self, name: str) -> bool | None:
+        """Return a boolean like :meth:`env_bool`, or None if the variable is not set."""
+        value = self.env_bool(name, False)
+        self._declare(name, "", "boolean")
+        return value if self._get(name) else None
+
     def env_token(self, name: str) -> str:
         """Read a token like :meth:`env_secret`, and strip the stray characters that editors and shells may add."""
         token = clean_token(self.env_secret(name))

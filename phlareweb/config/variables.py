@@ -59,7 +59,6 @@ class ProblemId(StrEnum):
     NOT_A_TOKEN = "phlare.E011"
     PLACEHOLDER_KEY = "phlare.E012"
     UNKNOWN_VARIABLE = "phlare.W001"
-    OPEN_TO_OTHERS = "phlare.W002"
     PLACEHOLDER_TOKEN = "phlare.W003"
     DOUBTFUL_VALUE = "phlare.W004"
 

@@ -26,6 +26,7 @@ def build_environ(scope: Scope) -> dict[str, Any]:
     from hyphens, so a client could use such a header to forge a header that a proxy sets.
     """
     host, _, port = scope.server.rpartition(":")
+    client_host, _, client_port = scope.client.rpartition(":")
     environ: dict[str, Any] = {
         **_CONSTANTS,
         "REQUEST_METHOD": scope.method,
@@ -34,7 +35,8 @@ def build_environ(scope: Scope) -> dict[str, Any]:
         "SERVER_PROTOCOL": "HTTP/" + scope.http_version,
         "SERVER_NAME": host.strip("[]"),
         "SERVER_PORT": port,
-        "REMOTE_ADDR": scope.client.rpartition(":")[0].strip("[]"),
+        "REMOTE_ADDR": client_host.strip("[]"),
+        "REMOTE_PORT": client_port,
         "wsgi.url_scheme": scope.scheme,
     }
     for name, value in scope.headers.items():

@@ -36,6 +36,11 @@ LIBRARY_SETTINGS = {
 }
 
 
+def create_files_privately() -> None:
+    """Deny other users access to all that this process and its children create, including SQLite's files."""
+    os.umask(0o077)
+
+
 def _tune_malloc() -> None:
     """Apply the settings that are not in the environment, and pass them on to child processes."""
     missing = [name for name in _MALLOC if name not in os.environ]
@@ -75,3 +80,4 @@ if IS_INSTALLED:
 if os.environ.get("PHLARE_ROLE"):  # commands and tests import the entry points too
     os.environ.update(LIBRARY_SETTINGS)
     _tune_malloc()
+    create_files_privately()

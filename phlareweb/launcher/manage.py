@@ -10,7 +10,7 @@ from contextlib import nullcontext, suppress
 from glob import iglob
 from pathlib import Path
 
-from phlareweb.host import disk_reserve, local_servers, server_process, server_settings, service_settings  # noqa: F401
+from phlareweb.host import disk_reserve, local_servers, server_process, server_settings, service_settings
 from phlareweb.host.data_dir import default_data_dir
 from phlareweb.host.home import HOME, IS_INSTALLED
 from phlareweb.host.local_servers import LocalServer
@@ -39,6 +39,7 @@ def run(argv: Sequence[str]) -> None:
     if list(argv[1:]) in ([], ["help"], ["--help"], ["-h"]):
         print(help_text())
         return
+    server_process.create_files_privately()
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding.lower() != "utf-8":
         sys.stdout.reconfigure(errors="backslashreplace")  # names of users, tokens and rules may have any character
     if not IS_INSTALLED and not os.environ.get("NUMBA_CACHE_DIR"):

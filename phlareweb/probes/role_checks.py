@@ -85,9 +85,9 @@ def _serve(checks: Checks) -> None:
     """Start the HTTP server. If the port is in use, log an error and continue; failing probes will reveal
     the problem.
     """
-    tokens = (settings.METRICS_TOKEN, settings.ADMIN_TOKEN) if settings.ACCESS_ENABLED else None
+    tokens = (settings.METRICS_TOKEN, settings.ADMIN_TOKEN)
     try:
-        RoleServer(settings.METRICS_BIND, settings.METRICS_PORT, checks, tokens).start()
+        RoleServer(settings.METRICS_BIND, settings.METRICS_PORT, checks, tokens, settings.ACCESS_ENABLED).start()
     except OSError as error:
         hint = "Give each process of a host its own PHLARE_METRICS_PORT."
         log.error(

@@ -13,12 +13,15 @@ import threading
 import time
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from email.message import Message
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 
 from prometheus_client import REGISTRY
 from prometheus_client.exposition import choose_encoder
 
+from ingest.access.origins import is_foreign_host
+from ingest.access.peer_user import is_owner, peer_user
 from ingest.adapters.write_path.gauges import SetGaugesCollector
 
 #: The socket timeout, after which an idle client's thread is released.
@@ -79,22 +82,28 @@ class RoleServer(socketserver.ThreadingTCPServer):
 
     allow_reuse_address = daemon_threads = True
 
-    def __init__(self, bind: str, port: int, checks: Checks, tokens: Collection[str] | None) -> None:
-        """``/metrics`` requires one of ``tokens``. If ``tokens`` is None, no token is required."""
+    def __init__(
+        self, bind: str, port: int, checks: Checks, tokens: Collection[str], access_enabled: bool | None
+    ) -> None:
+        """``/metrics`` requires one of ``tokens``, as ``access_enabled`` says; see ``settings.ACCESS_ENABLED``."""
         self.address_family = socket.AF_INET6 if ":" in bind else socket.AF_INET
         self.checks = checks
         self._tokens = tokens
+        self._access_enabled = access_enabled
         super().__init__((bind, port), _Handler)
 
     def start(self) -> None:
         """Serve on a daemon thread, which only wakes up for requests."""
         threading.Thread(target=self.serve_forever, args=(None,), name="role-server", daemon=True).start()
 
-    def admits(self, authorization: str) -> bool:
-        """Return whether this Authorization header grants access to the metrics."""
-        if self._tokens is None:
+    def admits(self, connection: socket.socket, headers: Message) -> bool:
+        """Return whether a request may read the metrics, which name tenants."""
+        if self._access_enabled is False:
             return True
-        kind, _, sent = authorization.partition(" ")
+        may_serve_owner = self._access_enabled is None and not is_foreign_host(headers.get("Host", ""), ())
+        if may_serve_owner and is_owner(peer_user(connection.getpeername()[:2], connection.getsockname()[:2])):
+            return True
+        kind, _, sent = headers.get("Authorization", "").partition(" ")
         matches = (hmac.compare_digest(sent.strip().encode(), token.encode()) for token in self._tokens if token)
         return kind.lower() == "bearer" and any(matches)
 
@@ -109,7 +118,7 @@ class _Handler(BaseHTTPRequestHandler):
                 self._send_check(self.server.checks.why_not_ready(), "ready")
             case "/healthz":
                 self._send_check(self.server.checks.why_restart(), "ok")
-            case "/metrics" if self.server.admits(self.headers.get("Authorization", "")):
+            case "/metrics" if self.server.admits(self.connection, self.headers):
                 encode, content_type = choose_encoder(self.headers.get("Accept", ""))
                 self._respond(HTTPStatus.OK, encode(SetGaugesCollector(REGISTRY)), content_type)
             case "/metrics":

@@ -92,6 +92,7 @@ def second_server(cluster: Cluster, environment: Mapping[str, str]) -> Iterator[
         "DJANGO_SETTINGS_MODULE": "phlareweb.settings",
         "PHLARE_DATA_DIR": str(cluster.data_dir),
         "PHLARE_ROLE": "web",
+        "PHLARE_ACCESS_ENABLED": "0",  # plain WSGI does not tell whose connection it is
         "PHLARE_GRPC_PORT": "0",
         "PHLARE_REPLICATION_FACTOR": "1",
         "PHLARE_LOG_LEVEL": "warning",

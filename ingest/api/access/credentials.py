@@ -8,7 +8,7 @@ Credentials are checked in this order:
 3. The session of a signed-in user. For unsafe methods, the request must also have the CSRF token.
 
 Passwords and sessions work only behind Django's middleware: the push endpoint and gRPC accept only tokens.
-Administration requests are always authenticated; other requests are authenticated only when access control is on.
+Administration requests are always authenticated; for the others, :mod:`ingest.api.access.gate` decides.
 
 Submitted credentials are never stored or echoed. This includes unknown user names, because a password may have been
 typed into the wrong field.
@@ -30,6 +30,7 @@ from rest_framework.authentication import CSRFCheck
 
 from ingest.access.tokens import looks_like_token
 from ingest.access.types import UNKNOWN, Principal
+from ingest.api.access.gate import credentials_needed
 from ingest.application.access import count_denied, get_token_table, note_denial, principal_of_user, source_address
 from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
@@ -44,6 +45,11 @@ _OPERATOR = Principal("admin token", is_operator=True, is_staff=True)
 _SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
 #: Unknown, expired and revoked tokens get the same message, because the difference would only help an attacker.
 _NO_TOKEN = "The API token is unknown, expired or revoked."
+_SEND_CREDENTIALS = "Send an API token in the header Authorization: Bearer, or sign in."
+_CREATE_CREDENTIALS = (
+    "`phlareweb tokens create` creates a token, and `phlareweb createsuperuser` an account; run them where the server "
+    "runs. `phlare` reads the token from PHLARE_TOKEN."
+)
 
 
 class Request(Protocol):
@@ -82,10 +88,12 @@ def principal_of(request: Request) -> Principal | Rejection:
 def caller_of(request: Request) -> Principal:
     """Return the principal of a request that has passed authentication.
 
-    If access control is off, the principal is an anonymous operator.
+    If the request needs no credentials, the principal is an anonymous operator.
     """
-    found = principal_of(request) if settings.ACCESS_ENABLED else None
-    return found if isinstance(found, Principal) else Principal("", is_operator=not settings.ACCESS_ENABLED)
+    if not credentials_needed(request.META):
+        return Principal("", is_operator=True)
+    found = principal_of(request)
+    return found if isinstance(found, Principal) else Principal("")
 
 
 def actor_in(request: HttpRequest) -> Actor:
@@ -155,8 +163,6 @@ def csrf_failure(request: HttpRequest) -> str:
 def _by_token(text: str) -> Principal | Rejection:
     if is_secret(text, settings.ADMIN_TOKEN):
         return _OPERATOR
-    if not settings.ACCESS_ENABLED:
-        return _unauthenticated("The token is not the admin token.")
     tokens = get_token_table()
     found = tokens.find(text)
     if found is not None:
@@ -200,7 +206,8 @@ def _check_password(request: Request, name: str, password: str) -> Any:
 def _by_session(request: Request) -> Principal | Rejection:
     user: Any = getattr(request, "user", None)
     if user is None or not user.is_authenticated:
-        return _unauthenticated("Send an API token in the header Authorization: Bearer, or sign in.")
+        why = credentials_needed(request.META)
+        return _unauthenticated(f"{why} {_SEND_CREDENTIALS} {_CREATE_CREDENTIALS}" if why else _SEND_CREDENTIALS)
     site_request: Any = request
     if site_request.method not in _SAFE:
         why = csrf_failure(site_request)

@@ -1,4 +1,4 @@
-"""Requires authentication for every view by default while access control is on.
+"""Requires authentication for every view by default, unless :mod:`ingest.api.access.gate` exempts the request.
 
 The middleware runs before the view, so new routes are protected automatically. Without credentials, pages redirect to
 the sign-in page and all other routes return 401. Views then check per-tenant permissions
@@ -19,6 +19,7 @@ from django.shortcuts import render
 from ingest.access.types import Principal
 from ingest.api.access.administrators import staff_rejection
 from ingest.api.access.credentials import audit_denial, is_secret, principal_of, token_of
+from ingest.api.access.gate import credentials_needed, cross_origin_rejection
 from ingest.api.access.queues import forget_user, remember_user
 from ingest.api.http.rejections import rejection_response
 from ingest.profiles.reasons import Reason, Rejection, http_status
@@ -33,6 +34,7 @@ class Audience(StrEnum):
     """Users who may open a view."""
 
     EVERYBODY = "everybody"  #: public: exposes no tenant data and changes nothing
+    SENDER = "sender"  #: like KNOWN, but the view only stores pushes, which other local users may send
     KNOWN = "known"  #: any authenticated caller; the view checks further permissions
     STAFF = "staff"  #: exposes data about all tenants or about the hosts
     METRICS = "metrics"  #: staff, and holders of the metrics token
@@ -60,18 +62,19 @@ class AccessMiddleware:
         self._get_response = get_response
 
     def __call__(self, request: HttpRequest) -> HttpResponse:
-        """Mark responses as uncacheable by default while access control is on. Access is checked in
-        ``process_view``.
-        """
+        """Mark responses that need credentials as uncacheable by default. Access is checked in ``process_view``."""
         response = self._get_response(request)
-        if settings.ACCESS_ENABLED and not response.has_header("Cache-Control"):
+        if not response.has_header("Cache-Control") and credentials_needed(request.META):
             response["Cache-Control"] = "private, no-store"
         return response
 
     def process_view(self, request: HttpRequest, view: Any, args: Any, kwargs: Any) -> HttpResponse | None:
         """Return an error response or a redirect if access is denied, or None to run the view."""
+        if (cross_origin := cross_origin_rejection(request.META)) is not None:
+            audit_denial(request, cross_origin)
+            return _error_response(cross_origin)
         allowed = audience_of(view)
-        if not settings.ACCESS_ENABLED or allowed is Audience.EVERYBODY:
+        if allowed is Audience.EVERYBODY or not credentials_needed(request.META, allowed is Audience.SENDER):
             return None
         if allowed is Audience.METRICS and is_secret(token_of(request), settings.METRICS_TOKEN):
             return None
@@ -84,7 +87,8 @@ class AccessMiddleware:
         else:
             request.principal = principal
             remember_user(request.META, principal)
-            rejection, name = (None if allowed is Audience.KNOWN else staff_rejection(principal)), principal.name
+            needs_staff = allowed in (Audience.STAFF, Audience.METRICS)
+            rejection, name = (staff_rejection(principal) if needs_staff else None), principal.name
         if rejection is None:
             return None
         audit_denial(request, rejection, name)
@@ -114,6 +118,10 @@ def _denial_response(
         return render(
             request, "ingest/refused.html", {"message": rejection.message}, status=http_status(rejection.reason)
         )
+    return _error_response(rejection)
+
+
+def _error_response(rejection: Rejection) -> HttpResponse:
     response = rejection_response(rejection)
     response["Phlare-Reason"] = rejection.reason.value
     return response

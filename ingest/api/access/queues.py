@@ -18,6 +18,7 @@ from django.conf import settings
 from ingest.access.policy import resolve_tenants
 from ingest.access.types import Principal, Scope
 from ingest.api.access.credentials import is_secret, principal_of_loaded_token, token_of
+from ingest.api.access.gate import credentials_needed
 from ingest.application.access import source_address
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT, SERVER_QUEUE, UNAUTHENTICATED_QUEUE, validate_tenants
@@ -55,7 +56,7 @@ def forget_user(environ: Mapping[str, Any]) -> None:
 
 
 def _queue_of(environ: dict[str, Any], is_of_tenant: bool) -> str:
-    if not settings.ACCESS_ENABLED:
+    if not credentials_needed(environ):
         return next(iter(_named_tenants(environ)), SERVER_QUEUE) if is_of_tenant else SERVER_QUEUE
     token = token_of(_Request(environ))
     principal = principal_of_loaded_token(token) or _users.get(_digest(environ))

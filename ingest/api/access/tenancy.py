@@ -7,6 +7,7 @@ from django.conf import settings
 from ingest.access.policy import rejection_for, resolve_tenants
 from ingest.access.types import Principal, Scope
 from ingest.api.access.credentials import Request, audit_denial, principal_of
+from ingest.api.access.gate import credentials_needed, cross_origin_rejection
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT, validate_tenant, validate_tenants
 
@@ -20,10 +21,13 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
     several tenants; their ids are returned sorted.
 
     With multi-tenancy off, ``X-Scope-OrgID`` is ignored and the default tenant is used, so that a client configured for
-    a hosted service works unchanged. With access control on, the credentials determine the permissions. If the header
-    is missing, the credentials also determine the tenant.
+    a hosted service works unchanged. If the request needs credentials, they determine the permissions. If the header
+    is missing, they also determine the tenant.
     """
-    if not settings.ACCESS_ENABLED:
+    if (cross_origin := cross_origin_rejection(request.META)) is not None:
+        audit_denial(request, cross_origin)
+        return cross_origin
+    if not credentials_needed(request.META, scope is Scope.PUSH):
         return _requested_tenants(request, scope)
     principal = principal_of(request)
     if isinstance(principal, Rejection):
@@ -43,10 +47,12 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
 
 def no_tenant(request: Request) -> tuple[str, ...] | Rejection:
     """Authenticate a call that does not apply to any tenant. Return an empty tuple of tenants, or a rejection."""
-    principal = principal_of(request) if settings.ACCESS_ENABLED else None
-    if isinstance(principal, Rejection):
-        audit_denial(request, principal)
-        return principal
+    outcome: Principal | Rejection | None = cross_origin_rejection(request.META)
+    if outcome is None and credentials_needed(request.META):
+        outcome = principal_of(request)
+    if isinstance(outcome, Rejection):
+        audit_denial(request, outcome)
+        return outcome
     return ()
 
 

@@ -16,6 +16,7 @@ from typing import Any
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
 
+from ingest.api.access.middleware import Audience, audience
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import copy_body
 from ingest.api.http.rejections import rejection_response
@@ -68,6 +69,7 @@ def delete_debuginfo(call: RpcCall, request: messages.DeleteDebuginfoRequest) ->
     return RpcResponse(MessageBody(messages.DeleteDebuginfoResponse()))
 
 
+@audience(Audience.SENDER)
 def upload(request: HttpRequest, build_id: str) -> HttpResponse:
     """Receive a file as the raw request body."""
     started = time.perf_counter()

@@ -12,6 +12,8 @@ from functools import partial
 
 from django.http import HttpRequest, HttpResponse
 
+from ingest.access.types import Scope
+from ingest.api.access.middleware import Audience, audience
 from ingest.api.grpc.web import (
     WEB_TYPES,
     grpc_error_response,
@@ -58,7 +60,7 @@ def unary(
         return response
 
     view.csrf_exempt = True  # type: ignore[attr-defined]
-    return view
+    return audience(Audience.SENDER if rpc.scope is Scope.PUSH else Audience.KNOWN)(view)
 
 
 def unimplemented(path: str) -> Callable[[HttpRequest], HttpResponse]:

@@ -94,10 +94,12 @@ class GrpcServer:
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="grpc-loop", daemon=True)
         self._server: grpc.aio.Server | None = None
+        self._bind, self._port = "", 0
 
     def start(self, bind: str, port: int, max_message_bytes: int, idle_seconds: float) -> None:
         """Start to listen. Raises OSError if the port is not available."""
         address = f"[{bind}]:{port}" if ":" in bind else f"{bind}:{port}"
+        self._bind, self._port = bind, port
         self._thread.start()
         listening = self._listen(address, _options(max_message_bytes, idle_seconds))
         try:
@@ -173,7 +175,7 @@ class GrpcServer:
             )
         remaining = context.time_remaining()
         incoming = IncomingCall(
-            _Request(_headers(context)),
+            _Request(_headers(context) | _addresses(context.peer(), self._bind, self._port)),
             len(message),
             partial(decompress_message, message),
             Codec.PROTO,
@@ -294,7 +296,7 @@ def _options(max_message_bytes: int, idle_seconds: float) -> list[tuple[str, int
 
 def _headers(context: _Context) -> dict[str, Any]:
     """Convert text metadata to WSGI-style headers. Values of a repeated key are joined with commas, as in HTTP."""
-    headers: dict[str, Any] = {"REMOTE_ADDR": _address(context.peer())}
+    headers: dict[str, Any] = {}
     for key, value in context.invocation_metadata():
         if isinstance(value, str):
             name = "HTTP_" + key.upper().replace("-", "_")
@@ -302,12 +304,20 @@ def _headers(context: _Context) -> dict[str, Any]:
     return headers
 
 
-def _address(peer: str) -> str:
-    """Return the IP address in a gRPC peer string, such as ``ipv4:192.0.2.1:5000`` or
-    ``ipv6:%5B2001:db8::1%5D:5000``.
+def _addresses(peer: str, bind: str, port: int) -> dict[str, str]:
+    """Return both ends of a connection, as in WSGI.
+
+    ``peer`` has a form such as ``ipv4:192.0.2.1:5000`` or ``ipv6:%5B2001:db8::1%5D:5000``.
     """
-    host = unquote(peer.partition(":")[2]).rpartition(":")[0]
-    return host.strip("[]")
+    client_host, _, client_port = unquote(peer.partition(":")[2]).rpartition(":")
+    if bind == "localhost":  # the library listens on both addresses
+        bind = "::1" if ":" in client_host else "127.0.0.1"
+    return {
+        "REMOTE_ADDR": client_host.strip("[]"),
+        "REMOTE_PORT": client_port,
+        "SERVER_NAME": bind,
+        "SERVER_PORT": str(port),
+    }
 
 
 def _set_error(context: _Context, error: ConnectError) -> None:

@@ -14,6 +14,7 @@ from urllib.parse import parse_qsl
 
 from django.http import HttpRequest, HttpResponse
 
+from ingest.api.access.middleware import Audience, audience
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import content_length, read_body
 from ingest.api.http.form import is_form, read_form
@@ -39,6 +40,7 @@ _COMPILED = frozenset({BodyFormat.FORM, BodyFormat.PPROF, BodyFormat.JFR})
 _LABEL_PROFILE_ID = "profile_id"
 
 
+@audience(Audience.SENDER)
 def view(request: HttpRequest) -> HttpResponse:
     """Handle a push and record its request metrics."""
     started = time.perf_counter()

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import ipaddress
 import time
-from urllib.parse import urlsplit
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
@@ -18,7 +16,7 @@ from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.messages import reply_to
 from ingest.api.mcp.toolbox import Tools
 from ingest.api.metrics import observe_request
-from ingest.profiles.reasons import Reason, Rejection
+from ingest.profiles.reasons import Rejection
 
 PATH = "mcp"
 #: Maximum message size. Typical requests are a few hundred bytes.
@@ -37,8 +35,6 @@ def view(request: HttpRequest) -> HttpResponse:
 def _handle(request: HttpRequest) -> HttpResponse:
     if request.method != "POST":
         return HttpResponse(status=405, headers={"Allow": "POST", "Content-Type": "text/plain"})
-    if _is_cross_origin(request):
-        return rejection_response(Rejection(Reason.FORBIDDEN, "Cross-origin requests are not allowed."))
     tenants = tenants_of(request, Scope.QUERY)
     if isinstance(tenants, Rejection):
         return rejection_response(tenants)
@@ -50,24 +46,3 @@ def _handle(request: HttpRequest) -> HttpResponse:
     headers = {name.lower(): value for name, value in request.headers.items() if name.lower().startswith("mcp-")}
     reply = reply_to(body, headers, Tools(caller, settings.VERSION))
     return HttpResponse(status=reply.status) if reply.document is None else json_response(reply.document, reply.status)
-
-
-def _is_cross_origin(request: HttpRequest) -> bool:
-    """Return whether the request must be rejected as cross-origin.
-
-    Normally the Origin header only has to match the host. If access control is off and ``ALLOWED_HOSTS`` allows any
-    host, the origin must also be localhost or an IP address. This prevents DNS rebinding.
-    """
-    origin = request.headers.get("Origin")
-    if origin is None or origin in settings.CSRF_TRUSTED_ORIGINS:
-        return False
-    parts = urlsplit(origin)
-    is_certain = settings.ACCESS_ENABLED or "*" not in settings.ALLOWED_HOSTS or _is_local(parts.hostname or "")
-    return parts.netloc != request.get_host() or not is_certain
-
-
-def _is_local(host: str) -> bool:
-    try:
-        return bool(ipaddress.ip_address(host))
-    except ValueError:
-        return host == "localhost"

@@ -15,6 +15,7 @@ import msgspec
 from django.http import HttpRequest, HttpResponse
 from google.protobuf.message import Message
 
+from ingest.api.access.middleware import Audience, audience
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.grpc.status import GRPC_STATUS
 from ingest.api.http.body import content_length, read_decoded_body
@@ -40,6 +41,7 @@ _STATUS: dict[str, int] = {
 }
 
 
+@audience(Audience.SENDER)
 @dataclass(frozen=True, eq=False)
 class Signal:
     """An OTLP signal (profiles or metrics) and its URL paths. Instances are Django views."""

@@ -13,9 +13,8 @@ from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
 
-from ingest.access.types import Principal
 from ingest.alerting.alertmanager.config import BLANK, MAX_BYTES, InvalidConfigError, parse_config
-from ingest.api.access.credentials import actor_in, principal_of
+from ingest.api.access.credentials import actor_in, caller_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import read_body
 from ingest.api.http.json_responses import json_response
@@ -126,9 +125,7 @@ class AlertmanagerStatusView(_AlertmanagerView):
     def get(self, request: Request) -> HttpResponse:
         """Return the status. Only admins see the configuration, because webhook URLs are secrets."""
         response = self.passed_on(request, "status", _BLANK_STATUS)
-        principal = principal_of(request._request) if settings.ACCESS_ENABLED else None
-        is_admin = principal is None or (isinstance(principal, Principal) and principal.may(self.tenant(), Scope.ADMIN))
-        if is_admin or response.status_code != 200:
+        if caller_of(request._request).may(self.tenant(), Scope.ADMIN) or response.status_code != 200:
             return response
         return json_response({**msgspec.json.decode(response.content), "config": {"original": _WITHHELD}})
 

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from django.http import HttpRequest, HttpResponse
 
+from ingest.api.access.middleware import Audience, audience
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import content_length, read_body
 from ingest.api.metrics import observe_request
@@ -50,6 +51,7 @@ class _WriteCounts(NamedTuple):
     exemplars: int = 0
 
 
+@audience(Audience.SENDER)
 def view(request: HttpRequest) -> HttpResponse:
     """Handle a remote write and record its request metrics."""
     started = time.perf_counter()

@@ -15,6 +15,7 @@ from rest_framework.request import Request
 from ingest.access.types import Principal
 from ingest.api.access.administrators import administrator_of
 from ingest.api.access.credentials import SESSION_TENANT, actor_of, principal_of
+from ingest.api.access.gate import credentials_needed
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
@@ -51,7 +52,9 @@ class WhoView(ApiView):
     @extend_schema(operation_id="whoami", responses={200: shapes.WhoResponse, 401: ErrorResponse})
     def get(self, request: Request) -> HttpResponse:
         """Return the user or token of the request, and its rights in each tenant."""
-        return json_response(_who(_principal(request._request) if settings.ACCESS_ENABLED else Principal("")))
+        if not credentials_needed(request.META):
+            return json_response(_who(Principal(""), has_access_control=False))
+        return json_response(_who(_principal(request._request), has_access_control=True))
 
 
 class ChooseTenantView(ApiView):
@@ -67,7 +70,7 @@ class ChooseTenantView(ApiView):
     )
     def post(self, request: Request) -> HttpResponse:
         """Set the session's default tenant to one of the user's tenants."""
-        if not settings.ACCESS_ENABLED:
+        if not credentials_needed(request.META):
             raise RequestRejectedError(
                 Rejection(Reason.BAD_REQUEST, "Access control is off: set the tenant in the X-Scope-OrgID header.")
             )
@@ -76,7 +79,7 @@ class ChooseTenantView(ApiView):
         if not any(principal.may(tenant, scope) for scope in Scope):
             raise RequestRejectedError(Rejection(Reason.FORBIDDEN, f"{principal.name} has no role in tenant {tenant}."))
         request._request.session[SESSION_TENANT] = tenant
-        return json_response({**_who(principal), "tenant": tenant})
+        return json_response({**_who(principal, has_access_control=True), "tenant": tenant})
 
 
 class TenantAdminView(ApiView):
@@ -96,7 +99,7 @@ class TenantAdminView(ApiView):
         access control is turned on.
         """
         super().initial(request, *args, **kwargs)
-        if settings.ACCESS_ENABLED:
+        if credentials_needed(request.META):
             principal = _principal(request._request)
             actor = actor_of(request._request, principal.name)
         else:
@@ -197,9 +200,9 @@ def _principal(request: HttpRequest) -> Principal:
     return raise_if_rejected(principal_of(request))
 
 
-def _who(principal: Principal) -> dict[str, object]:
+def _who(principal: Principal, has_access_control: bool) -> dict[str, object]:
     return {
-        "access_enabled": settings.ACCESS_ENABLED,
+        "access_enabled": has_access_control,
         "multitenancy_enabled": settings.INGEST.multitenancy_enabled,
         "name": principal.name,
         "is_operator": principal.is_operator,

@@ -11,6 +11,7 @@ from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.request import Request
 
+from ingest.api.access.middleware import Audience, audience
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.json_responses import json_response
@@ -29,6 +30,7 @@ from ingest.wiring import processes
 _NAME = "__name__"
 
 
+@audience(Audience.SENDER)
 class PushView(ApiView):
     """Profiles."""
 

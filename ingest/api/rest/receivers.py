@@ -12,8 +12,7 @@ from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
-from ingest.access.types import Principal
-from ingest.api.access.credentials import actor_in, principal_of
+from ingest.api.access.credentials import actor_in, caller_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RequestRejectedError
@@ -156,10 +155,8 @@ class ReceiversView(ApiView):
         return HttpResponse(status=204)
 
     def _may_test(self, request: Request) -> bool:
-        if not settings.ACCESS_ENABLED:
-            return True
-        principal = principal_of(request._request)
-        return isinstance(principal, Principal) and all(principal.may(tenant, Scope.ADMIN) for tenant in self.tenants())
+        caller = caller_of(request._request)
+        return all(caller.may(tenant, Scope.ADMIN) for tenant in self.tenants())
 
 
 class ReceiverView(ApiView):
@@ -203,8 +200,7 @@ class ReceiverTestView(ApiView):
         receiver = find_receiver(name, tenant)
         if receiver is None:
             raise RequestRejectedError(Rejection(Reason.NOT_FOUND, f"There is no receiver {name!r}."))
-        principal = principal_of(request._request) if settings.ACCESS_ENABLED else None
-        by = principal.name if isinstance(principal, Principal) else "somebody"
+        by = caller_of(request._request).name or "somebody"
         result = send_test(receiver, shown_tenant(tenant), by)
         if not _may_read_responses(request, receiver):
             result = replace(result, said="")
@@ -224,10 +220,7 @@ def _site_url(request: Request) -> str:
 
 
 def _may_read_responses(request: Request, receiver: Any) -> bool:
-    if not (settings.ACCESS_ENABLED and is_operators(receiver)):
-        return True
-    principal = principal_of(request._request)
-    return isinstance(principal, Principal) and principal.is_operator
+    return not is_operators(receiver) or caller_of(request._request).is_operator
 
 
 def _receiver_document(named: Any, record: Any, tenants: set[str]) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework import serializers
 from rest_framework.request import Request
 
+from ingest.api.access.middleware import Audience, audience
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.body import content_length, read_decoded_body
 from ingest.api.http.compression import compress
@@ -250,6 +251,7 @@ class _FileView(ApiView):
         raise RequestRejectedError(rejection)
 
 
+@audience(Audience.SENDER)
 class UploadView(_FileView):
     """File uploads."""
 

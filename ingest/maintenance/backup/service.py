@@ -33,6 +33,7 @@ from ingest.maintenance.backup.objects import MirrorUpdate, ObjectIndex, ObjectS
 from ingest.operations.identity import DatabaseIdentity
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.fs import rename_durably
+from ingest.storage.files.private_folders import close_folder
 
 _SCRATCH_FOLDER: Final = ".scratch"
 
@@ -97,6 +98,7 @@ def back_up(folder: Path, source: BackupSource, now: Callable[[], datetime], pro
     with locked(folder):
         contents = read_contents(folder)
         _check_same_installation(folder, contents, source)
+        close_folder(folder)
         manifest = Manifest(source.key_hash, source.version, source.database.kind)
         if contents.manifest is None:
             manifest.write(folder)

@@ -33,8 +33,8 @@ from ingest.text.token_text import token_name
 from ingest.text.units import no_duration, parse_period
 
 _EXAMPLES = """
-A token is printed only once, when it is created. Changes take effect in all processes within seconds. Tokens are only
-required if PHLARE_ACCESS_ENABLED is on.
+A token is printed only once, when it is created. Changes take effect in all processes within seconds. Without access
+control, only other users' programs need a token, and only to read.
 
 examples:
   phlareweb tokens create team-a --name "alloy in eu-west" --scope push

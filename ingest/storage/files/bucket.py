@@ -202,7 +202,6 @@ class LocalBucket:
                         shutil.copyfileobj(given, sink, _COPY_BYTES)
                 sink.flush()
                 os.fsync(sink.fileno())
-            tmp.chmod(0o644)
         except FileNotFoundError as error:
             # The local source file is missing, which must not be reported as a missing object.
             tmp.unlink(missing_ok=True)

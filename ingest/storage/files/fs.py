@@ -39,7 +39,7 @@ class Files(Protocol):
     """The ``os`` calls that the engine uses for durable files. Any method may raise OSError."""
 
     def open(self, path: Path, flags: int) -> int:
-        """Open with O_CLOEXEC and mode 0o644."""
+        """Open with O_CLOEXEC and mode 0o600."""
 
     def close(self, fd: int) -> None: ...
 
@@ -72,7 +72,7 @@ class OsFiles:
     """The real implementation of ``Files``."""
 
     def open(self, path: Path, flags: int) -> int:
-        return os.open(path, flags | os.O_CLOEXEC, 0o644)
+        return os.open(path, flags | os.O_CLOEXEC, 0o600)
 
     def close(self, fd: int) -> None:
         os.close(fd)

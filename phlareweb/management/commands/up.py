@@ -34,7 +34,9 @@ from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import RESTORE_MARK
 from ingest.storage.files.errors import NewerFormatError, StorageError
-from phlareweb.config.checks import TAG, open_to_others
+from phlareweb.config.checks import TAG
+from phlareweb.config.data_folders import close_data_folders
+from phlareweb.config.env import Environment
 from phlareweb.config.logs import logging_config
 from phlareweb.host import disk_reserve, server_settings
 from phlareweb.host.data_dir import admin_token_path, redis_socket
@@ -49,6 +51,7 @@ from phlareweb.up.plan import Options, Probe, Process, plan, ring_environment, s
 from phlareweb.up.sources import SourceWatch
 from phlareweb.up.supervisor import Supervisor
 from phlareweb.up.terminal import Terminal
+from phlareweb.web.access_start import HOW_TO_GET_IN, access_for
 from phlareweb.web.static_files import is_collected
 from ring.core.findings import Severity, placement_findings, zones_given_up
 from ring.core.replication import RingRules
@@ -59,6 +62,7 @@ MAX_INGESTERS = 64
 MAX_PORT = 65_535
 #: The folders that ``--reload`` watches.
 SOURCE_FOLDERS = ("phlareweb", "ring", "ingest", "templates")
+_ACCESS_VARIABLE = "PHLARE_ACCESS_ENABLED"
 _NEXT_STEPS = (
     "Next, in another terminal:",
     "  phlareweb demo                 load the profiles of an example shop",
@@ -120,10 +124,7 @@ class Command(BaseCommand):
             raise CommandError(why)
         _reject_newer_data()
         options = _options(arguments)
-        exposed = open_to_others(options.bind, settings.ACCESS_ENABLED)
-        # The system check has already warned about ``settings.BIND``.
-        if exposed is not None and options.bind != settings.BIND:
-            self.stdout.write(f"Warning: {exposed.message} {exposed.hint}")
+        self._settle_access(options)
         for sentence in _placement_warnings(options):
             self.stdout.write(f"Note: {sentence}")
         is_first_start = not (options.run_dir / "up.lock").exists()
@@ -166,6 +167,24 @@ class Command(BaseCommand):
                 code = _supervisor(plan(options), options, arguments["reload"], forks, log).run()
         if code:
             sys.exit(code)
+
+    def _settle_access(self, options: Options) -> None:
+        """Decide whether access control is on, and tell the operator what they have not chosen themselves."""
+        configured = settings.ACCESS_ENABLED
+        is_enabled = (configured is None and _last_start_had_access_control()) or access_for(configured, [options.bind])
+        if is_enabled and configured is None:
+            os.environ[_ACCESS_VARIABLE] = "1"
+            self.stdout.write(f"Access control is on, until you set {_ACCESS_VARIABLE}=0. {HOW_TO_GET_IN}")
+        elif is_enabled is False:
+            self.stdout.write("Access control is off: every client that reaches the port can read and change all data.")
+
+
+def _last_start_had_access_control() -> bool:
+    """Read the last start's variables, which also know this if the database is unavailable, lost or not migrated."""
+    try:
+        return bool(Environment(server_settings.unset_in({}, settings.DATA_DIR)).env_switch(_ACCESS_VARIABLE))
+    except (OSError, ValueError):  # this start replaces the file
+        return False
 
 
 def _restart_on(data_dir: Path) -> None:
@@ -368,9 +387,14 @@ def _prepare_folders(options: Options) -> None:
     """Create the folders that the processes need. Delete old metric files, so that their values are not
     counted again.
     """
+    close_data_folders()
     shutil.rmtree(options.metrics_dir, ignore_errors=True)
     for folder in (options.metrics_dir, options.data_dir / "redis", redis_socket(options.data_dir).parent):
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    socket_folder = redis_socket(options.data_dir).parent
+    # A long data directory puts the socket into the shared temporary directory, under a name that anyone can predict.
+    if not socket_folder.is_relative_to(options.data_dir) and socket_folder.lstat().st_uid != os.geteuid():
+        raise CommandError(f"{socket_folder} belongs to another user. Set TMPDIR, or use a shorter --data-dir.")
     redis_socket(options.data_dir).unlink(missing_ok=True)
     config = logging_config(settings.LOG_FORMAT, settings.LOG_LEVEL)
     options.web_log_config.write_text(json.dumps(config), encoding="utf-8")

@@ -35,9 +35,9 @@ def test_each_caller_gets_the_outcome_in_the_table(site: Site, kind: Kind) -> No
 
 
 #: Administration routes, and routes that could create credentials, authenticate even while access control is off.
-ALWAYS_AUTHENTICATED = {"accounts/logout/", "api/v1/tokens", "api/v1/tokens/<str:prefix>", "api/v1/deletions"}
+ALWAYS_AUTHENTICATED = ("accounts/logout/", "api/v1/tokens", "api/v1/deletions")
 AUTHENTICATED_ONLY_WHILE_ON = [
-    row for row in ROWS if not row.kind.is_administration and row.route not in ALWAYS_AUTHENTICATED
+    row for row in ROWS if not row.kind.is_administration and not row.route.startswith(ALWAYS_AUTHENTICATED)
 ]
 
 

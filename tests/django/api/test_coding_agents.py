@@ -194,11 +194,12 @@ PING = '{"jsonrpc": "2.0", "id": 1, "method": "ping"}'
     ("origin", "host", "status"),
     [
         (None, "profiles.example", 200),
+        (None, "rebound.example", 401),
         ("http://localhost:4040", "localhost:4040", 200),
         ("https://10.0.0.1", "10.0.0.1", 200),
         ("http://evil.example", "localhost:4040", 403),
         ("null", "localhost:4040", 403),
-        ("http://rebound.example:4040", "rebound.example:4040", 403),
+        ("http://rebound.example:4040", "rebound.example:4040", 401),
         ("https://trusted.example", "profiles.example", 200),
     ],
 )
@@ -206,7 +207,7 @@ def test_cross_origin_requests_are_rejected(
     site: Site, settings: Any, origin: str | None, host: str, status: int
 ) -> None:
     settings.ALLOWED_HOSTS = ["*"]
-    settings.CSRF_TRUSTED_ORIGINS = ["https://trusted.example"]
+    settings.OWN_ORIGINS = ["https://trusted.example"]
     headers = {"Host": host} | ({"Origin": origin} if origin else {})
     response = site.client.post("/mcp", PING, content_type="application/json", headers=headers)
     assert response.status_code == status

@@ -50,10 +50,22 @@ def assert_stored(web: Port, *marks: str) -> None:
     wait_for(lambda: counted_marks(web, "shop", now_ms - 3_600_000, now_ms) == expected, 60, f"{marks} are stored")
 
 
+def push_with_new_token(container: Container, web: Port, mark: str) -> None:
+    """Follow the guide's steps to a first profile."""
+    profile = marked_profile(mark)
+    assert push(web, profile, SERVICE) == 401
+    options = ("--name", "agents", "--scope", "push", "--scope", "query")
+    created = container.execute("python", "manage.py", "tokens", "create", "anonymous", *options)
+    assert created.returncode == 0, created.stderr
+    web.token = created.stdout.strip()
+    wait_for(lambda: push(web, profile, SERVICE) == 200, 60, "the token is accepted")
+
+
 def test_docker_run_compiles_nothing_and_keeps_its_data_in_the_volume(host: Engine, image: Image) -> None:
     volume, web = host.named_volume("data", image, DATA), host.port(NAME, 4040)
     container = start(host, image, volume, {})
-    assert push(web, marked_profile("mark-killed"), SERVICE) == 200
+    assert "phlareweb createsuperuser" in container.log()
+    push_with_new_token(container, web, "mark-killed")
     assert_stored(web, "mark-killed")
     script = re.search(r'"(/static/[^"]+\.[0-9a-f]{12}\.js)"', web.request("GET", "/explore")[1].decode())
     assert script is not None
@@ -90,11 +102,6 @@ def test_the_pod_starts_on_an_empty_disk_and_needs_a_token(host: Engine, image: 
 
     container = start(host, image, volume, {one["name"]: one["value"] for one in spec["env"]})
     web = host.port(NAME, spec["ports"][0]["containerPort"])
-    assert push(web, marked_profile("mark-anonymous"), SERVICE) == 401
-    options = ("--name", "agents", "--scope", "push", "--scope", "query")
-    created = container.execute("python", "manage.py", "tokens", "create", "anonymous", *options)
-    assert created.returncode == 0, created.stderr
-    web.token, profile = created.stdout.strip(), marked_profile("mark-pod")
-    wait_for(lambda: push(web, profile, SERVICE) == 200, 60, "the token is accepted")
+    push_with_new_token(container, web, "mark-pod")
     assert_stored(web, "mark-pod")
     assert container.stop(pod["terminationGracePeriodSeconds"]) == 0, container.log()

@@ -238,6 +238,7 @@ class Fleet:
             **environment_file("secrets.env"),
             "PHLARE_SECRET_KEY": "the-key-of-the-cluster",
             "PHLARE_ADMIN_TOKEN": "the-token-of-the-operator",
+            "PHLARE_ACCESS_ENABLED": "0",
             "PHLARE_REDIS_URL": f"redis://{redis_host}:{_REDIS_PORT}/0",
             "PHLARE_DATABASE_URL": f"postgresql://phlare:change-me@{data}:{_POSTGRESQL_PORT}/phlare",
             "PHLARE_S3_BUCKET": BUCKET,

@@ -356,7 +356,7 @@ def admin_paths() -> list[str]:
     found = []
     for route, _ in routes(admin, "/admin/"):
         path = re.sub(r"<path:\w+>", "1", route)
-        found.append(re.sub(r"<\w+:\w+>", "1", path) if "^" not in path else "/admin/auth/")
+        found.append(re.sub(r"<[\w:]+>", "1", path) if "^" not in path else "/admin/auth/")
     return found
 
 

@@ -6,7 +6,7 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -25,6 +25,14 @@ DEFAULT = Path("/checkout/data")
 MAIN = LocalServer("http://127.0.0.1:4040", str(DEFAULT), "/checkout")
 ONE = LocalServer("http://127.0.0.1:4041", "/tmp/one", "/checkout")
 OTHER = LocalServer("http://[::1]:4042", "/tmp/other", "/checkout")
+
+
+@pytest.fixture(autouse=True)
+def _restored_umask() -> Iterator[None]:
+    """A command sets the umask of its process."""
+    before = os.umask(0o022)
+    yield
+    os.umask(before)
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from dataclasses import dataclass
 
 import pytest
@@ -45,17 +46,20 @@ def test_stalled_loop_needs_a_restart_only_while_redis_responds() -> None:
 
 
 @pytest.mark.parametrize(
-    ("tokens", "header", "is_admitted"),
+    ("access_enabled", "tokens", "headers", "is_admitted"),
     [
-        pytest.param(None, "", True, id="no access control"),
-        pytest.param(("", "admin"), "bearer admin", True, id="either token"),
-        pytest.param(("", "admin"), "Bearer ", False, id="a token that is not set"),
-        pytest.param(("metrics",), "Basic metrics", False, id="another scheme"),
-        pytest.param(("metrics",), "Bearer métrics", False, id="not ASCII"),
+        pytest.param(False, (), {"Host": "worker.example"}, True, id="no access control"),
+        pytest.param(None, (), {}, True, id="the owner"),
+        pytest.param(None, (), {"Host": "rebound.example"}, False, id="a foreign page in the owner's browser"),
+        pytest.param(True, ("", "admin"), {"Authorization": "bearer admin"}, True, id="either token"),
+        pytest.param(True, ("", "admin"), {"Authorization": "Bearer "}, False, id="a token that is not set"),
+        pytest.param(True, ("metrics",), {"Authorization": "Basic metrics"}, False, id="another scheme"),
+        pytest.param(True, ("metrics",), {"Authorization": "Bearer métrics"}, False, id="not ASCII"),
     ],
 )
 def test_metrics_need_a_token_with_access_control(
-    tokens: tuple[str, ...] | None, header: str, is_admitted: bool
+    access_enabled: bool | None, tokens: tuple[str, ...], headers: dict[str, str], is_admitted: bool
 ) -> None:
-    with RoleServer("127.0.0.1", 0, Checks(str), tokens) as server:
-        assert server.admits(header) is is_admitted
+    server = RoleServer("127.0.0.1", 0, Checks(str), tokens, access_enabled)
+    with server, socket.create_connection(server.server_address), server.get_request()[0] as connection:
+        assert server.admits(connection, headers) is is_admitted

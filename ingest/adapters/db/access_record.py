@@ -1,0 +1,33 @@
+"""Stores in the database whether access control is on, so that it survives restarts and restores."""
+
+from __future__ import annotations
+
+from django.db import connection
+
+from ingest.models import AccessRecord, BlockRecord, InstallationRecord, MetricBlockRecord
+
+_ROW_ID = 1
+
+
+def was_access_enabled() -> bool | None:
+    """Return whether access control was on at the last start. None if no server has used the database.
+
+    Also works before the database is migrated. Raises DatabaseError.
+    """
+    tables = connection.introspection.table_names()
+    if AccessRecord._meta.db_table in tables:
+        is_enabled: bool | None = AccessRecord.objects.values_list("is_enabled", flat=True).first()
+        return is_enabled
+    # The migration that adds the table concludes the same.
+    models = (InstallationRecord, BlockRecord, MetricBlockRecord)
+    return False if any(model._meta.db_table in tables and model.objects.exists() for model in models) else None
+
+
+def record_access(is_enabled: bool) -> None:
+    """Store whether access control is on. Raises DatabaseError."""
+    AccessRecord.objects.bulk_create(
+        [AccessRecord(id=_ROW_ID, is_enabled=is_enabled)],
+        update_conflicts=True,  # web processes start at the same time
+        update_fields=["is_enabled"],
+        unique_fields=["id"],
+    )
