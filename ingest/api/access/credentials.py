@@ -206,8 +206,8 @@ def _check_password(request: Request, name: str, password: str) -> Any:
 def _by_session(request: Request) -> Principal | Rejection:
     user: Any = getattr(request, "user", None)
     if user is None or not user.is_authenticated:
-        why = credentials_needed(request.META)
-        return _unauthenticated(f"{why} {_SEND_CREDENTIALS} {_CREATE_CREDENTIALS}" if why else _SEND_CREDENTIALS)
+        needed = credentials_needed(request.META)
+        return _unauthenticated(f"{needed} {_SEND_CREDENTIALS} {_CREATE_CREDENTIALS}" if needed else _SEND_CREDENTIALS)
     site_request: Any = request
     if site_request.method not in _SAFE:
         why = csrf_failure(site_request)

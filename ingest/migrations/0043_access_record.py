@@ -13,7 +13,7 @@ def record_existing_installation(apps: Apps, _schema_editor: BaseDatabaseSchemaE
 
 class Migration(migrations.Migration):
     dependencies = [
-        ("ingest", "0041_token_owners"),
+        ("ingest", "0042_findings_by_check"),
     ]
 
     operations = [
