@@ -51,7 +51,6 @@ class AgentConfig:
     """The profiler's settings. An empty ``url`` disables profiling."""
 
     url: str = ""
-    is_url_discovered: bool = False  #: no URL is configured, so ``url`` is used only while this user listens there
     application: str = ""
     token: str = field(default="", repr=False)
     tenant: str = ""
@@ -67,12 +66,14 @@ class AgentConfig:
     source: bool = False  #: send the source text of hot functions
     sql: bool = False  #: send SQL statements, without their literals
     outgoing: bool = True  #: count outgoing calls by destination
+    hosts: tuple[str, ...] = ()  #: domains whose hosts are named although neither code nor environment has them
     free_text: bool = True  #: send strings that the program builds at run time
     queue_time: bool = True  #: measure the time in queues, and stamp tasks for it
     packages: tuple[str, ...] = ()  #: installed packages that are the application's own code
     lock_label: LockLabel = LockLabel.OPERATION
     #: Labels that the user did not configure. Each is left out of profiles whose samples have a label of that name.
     detected_labels: tuple[tuple[str, str], ...] = ()
+    is_url_discovered: bool = False  #: no URL is configured, so ``url`` is used only while this user listens there
     is_injected: bool = False  #: ``phlare run`` starts the profiler, as opposed to the program's own code
 
     @property
@@ -121,6 +122,7 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         source=env.env_bool("PHLARE_AGENT_SOURCE", False) and free_text,
         sql=env.env_bool("PHLARE_AGENT_SQL", False) and free_text,
         outgoing=env.env_bool("PHLARE_AGENT_OUTGOING", True) and free_text,
+        hosts=tuple(host.lower().removeprefix("*.").strip(".") for host in env.env_list("PHLARE_AGENT_HOSTS")),
         free_text=free_text,
         queue_time=env.env_bool("PHLARE_AGENT_QUEUE_TIME", True),
         packages=_packages(env),

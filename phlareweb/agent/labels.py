@@ -12,9 +12,8 @@ from contextvars import ContextVar
 from functools import lru_cache
 
 from phlareweb.agent.delivery.channel import report_once
-from phlareweb.agent.delivery.packages import is_library_file
-from phlareweb.agent.delivery.profiles import LabelPairs, Stack
-from phlareweb.agent.redaction import MAX_NAME_LENGTH, PLACEHOLDER, TextPolicy, without_secrets
+from phlareweb.agent.delivery.profiles import LabelPairs
+from phlareweb.agent.redaction import MAX_NAME_LENGTH, PLACEHOLDER, without_secrets
 
 #: Label values may come from users' data. Beyond this many sets, work keeps the labels of its enclosing block.
 MAX_LABEL_SETS = 1000
@@ -43,19 +42,14 @@ def without_numbers(name: str) -> str:
     return _ID.sub("_", without_secrets(name)[:MAX_NAME_LENGTH])
 
 
-def suspended_task_name(name: str, noted: str, stack: Stack, policy: TextPolicy) -> str:
+def suspended_task_name(name: str, noted: str) -> str:
     """Return the label value for the name of a suspended task, given the one that is ``noted`` in its context.
 
-    Not every way of naming a task has a hook that finds the name's author (``names.py``). The task's outermost
-    coroutine then stands for it.
+    Not every way of naming a task has a hook that finds the name's constant part (``names.py``). Such a name is never
+    sent.
     """
     name = without_numbers(name)
-    if name in (noted, "Task-_", "Greenlet-_"):
-        return name
-    if PLACEHOLDER in noted and {*re.findall(WORD, noted)} <= {*re.findall(WORD, name)}:
-        return noted
-    is_own = policy.has_free_text and stack and not is_library_file(stack[-1][1], policy.packages)
-    return name if is_own else noted or PLACEHOLDER
+    return name if name in ("Task-_", "Greenlet-_") else noted or PLACEHOLDER
 
 
 def with_defaults(pairs: LabelPairs, defaults: LabelPairs) -> LabelPairs:

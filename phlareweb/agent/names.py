@@ -1,38 +1,43 @@
-"""Reduces the name that a library gives a thread or task to its constant part.
+"""Reduces the name of a thread or task to its constant part.
 
-A library may put anything into a name, such as a workflow's id or a client's address. The *author* of a name is the
-innermost function on the stack that does not just pass it on. If that is a library's, only the words that are constants
-of its code remain. Only code objects are read, never a frame's variables: before Python 3.13, that would keep their
-values alive. No generator is left unfinished, because closing it would lose an exception that arrives meanwhile.
+A name may contain anything, such as a customer, a connection string or a workflow's id. The *author* of a name is the
+innermost function on the stack that does not just pass it on. Only the words that are constants of its code, or of its
+nearest callers, remain. No generator is left unfinished, because closing it would lose an exception that arrives
+meanwhile.
 """
 
 from __future__ import annotations
 
-import os
 import re
 import sys
 import threading
 from collections.abc import Iterable
 from functools import lru_cache
 from operator import contains
-from types import CodeType, FrameType, FunctionType
+from types import CodeType
 from typing import Any
 
-from phlareweb.agent.delivery.packages import installed_package, is_library_file
-from phlareweb.agent.errors import is_own_frame
+from phlareweb.agent.constants import (
+    Caller,
+    callers,
+    code_strings,
+    is_application_file,
+    module_namespace,
+    module_strings,
+)
+from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.labels import WORD, without_numbers
 from phlareweb.agent.redaction import PLACEHOLDER, policy
 from phlareweb.agent.wrapping import wrap, wrapper
 
 _FIELD = r"%(?:\(\w*\))?[-#0-9.]*[a-z]|\{[^{}]*\}"
-_STANDARD_LIBRARY = (os.path.dirname(threading.__file__) + "/", "<frozen ")
 _CO_VARKEYWORDS = 0x08
 #: A name's constants are looked for in this many callers of its author, which may have stored them in an object.
 _MAX_CALLERS = 6
 _MAX_DEPTH = 16
+_POOL_MODULE = "concurrent.futures.thread"
 
-#: A function's code, and the name of its module.
-Caller = tuple[CodeType, str]
+_open = open  # bound early, because the program may mock it
 
 
 def public_name(name: str) -> str:
@@ -42,23 +47,17 @@ def public_name(name: str) -> str:
 
 @lru_cache(maxsize=1024)  # several hooks see each task, and frameworks use the same name in every request
 def _public_name(name: str) -> str:
-    callers, depth, passed_library = _callers(), 0, False
-    for code, _ in callers:
-        file, depth = code.co_filename, depth + 1
-        if is_library_file(file, policy.packages):
-            passed_library = True
-        elif installed_package(file) or not file.startswith(_STANDARD_LIBRARY):
-            if not passed_library or any(map(_is_name_parameter, _constants(code))):
-                return name
-            break
+    stack, depth = callers(_MAX_DEPTH), 0
+    for code, _ in stack:
+        depth += 1
         if not _passes_on(code, name):
             break
-    return _constant_part(name, callers[: depth + _MAX_CALLERS])
+    return _constant_part(name, stack[: depth + _MAX_CALLERS])
 
 
 @lru_cache(maxsize=1024)
 def constant_name(name: str, author: Caller) -> str:
-    """Return the part of a name that is constant in its author, even if that is the application."""
+    """Return the part of a name that is constant in ``author``."""
     return _constant_part(without_numbers(name), [author])
 
 
@@ -96,30 +95,22 @@ def thread_label(thread: threading.Thread) -> str:
     name, label = vars(thread).get("phlare_name", (None, None))
     if name == thread.name:
         return str(label)
-    # The thread is older than the profiler or has set `_name`, so its class or its target stands for the author.
-    for module in (type(thread).__module__, str(getattr(vars(thread).get("_target"), "__module__", ""))):
-        file = str(getattr(sys.modules.get(module), "__file__", ""))
-        if is_library_file(file, policy.packages) and not re.fullmatch(r"Thread-\d+( \(\S+\))?", thread.name):
-            return _known_words(without_numbers(thread.name), _module_constants(module))
-    return thread.name
+    if re.fullmatch(r"Thread-\d+( \([\w<>]+\))?", thread.name):  # the default, with the name of the target
+        return thread.name
+    # The thread is older than the profiler or has set `_name`, so its class and its target stand for the author.
+    modules = type(thread).__module__, str(getattr(vars(thread).get("_target"), "__module__", ""))
+    return _known_words(
+        without_numbers(thread.name), [part for module in modules for part in _module_constants(module)]
+    )
 
 
 def _label_in_pool(thread: threading.Thread) -> str:
-    if getattr(vars(thread).get("_target"), "__module__", None) != "concurrent.futures.thread":
+    if getattr(vars(thread).get("_target"), "__module__", None) != _POOL_MODULE:
         return ""
-    prefix = getattr(vars(thread)["_args"][0](), "phlare_name", None)
-    return thread.name if prefix is None else f"{prefix}_{PLACEHOLDER}"
-
-
-def _callers() -> list[Caller]:
-    """Return the frames outside the profiler, innermost first."""
-    callers: list[Caller] = []
-    frame: FrameType | None = sys._getframe(1)
-    while frame is not None and len(callers) < _MAX_DEPTH:
-        if not is_own_frame(frame):
-            callers.append((frame.f_code, str(frame.f_globals.get("__name__"))))
-        frame = frame.f_back
-    return callers
+    if (prefix := getattr(vars(thread)["_args"][0](), "phlare_name", None)) is not None:
+        return f"{prefix}_{PLACEHOLDER}"
+    # The pool has the default prefix, or is older than the profiler.
+    return _known_words(without_numbers(thread.name), _module_constants(_POOL_MODULE))
 
 
 def _is_name_parameter(name: str) -> bool:
@@ -134,13 +125,13 @@ def _passes_on(code: CodeType, name: str) -> bool:
     return not [part for part in _constants(code) if part in name and not part.isalpha() and re.search(WORD, part)]
 
 
-def _constant_part(name: str, callers: list[Caller]) -> str:
-    in_modules = [_module_constants(module) for module in {module for _, module in callers}]
+def _constant_part(name: str, stack: list[Caller]) -> str:
+    in_modules = [_module_constants(module) for module in {module for _, module in stack}]
     if _is_qualified_name(name) or [constants for constants in in_modules if name in constants]:
         return name
     # A module has too many words to accept them all: some would also occur in data.
     classes = [part for constants in in_modules for part in constants if part.isidentifier() and not part.islower()]
-    return _known_words(name, [*classes, *(part for code, _ in callers for part in _constants(code))])
+    return _known_words(name, [*classes, *(part for code, _ in stack for part in _constants(code))])
 
 
 def _known_words(name: str, constants: Iterable[str]) -> str:
@@ -159,32 +150,22 @@ def _is_qualified_name(name: str) -> bool:
 
 @lru_cache(maxsize=256)
 def _constants(code: CodeType) -> frozenset[str]:
-    return _template_parts(code.co_consts)
+    return _template_parts(code_strings(code))
 
 
 @lru_cache(maxsize=64)
 def _module_constants(name: str) -> frozenset[str]:
-    """Return the constants of a module's functions and methods, its upper-case strings, and its classes' names."""
-    members = dict(getattr(sys.modules.get(name), "__dict__", {}))
-    classes = [value for value in members.values() if issubclass(type(value), type)]
-    constants: list[object] = [kind.__name__ for kind in classes]
-    for namespace in (members, *(dict(vars(kind)) for kind in classes if kind.__module__ == name)):
-        for key, value in namespace.items():
-            if type(value) is FunctionType:
-                constants += value.__code__, value.__defaults__
-            elif type(value) is str and (namespace is not members or key.isupper()):
-                constants.append(value)
-    return _template_parts(constants)
+    """A value of the application counts only if its file spells it out: ``DSN = os.environ["DSN"]`` is no constant."""
+    literals, values = module_strings(name)
+    file = str(module_namespace(name).get("__file__", ""))
+    if values and is_application_file(file):
+        source = ""
+        with suppress_own(OSError), _open(file, "rb") as opened:
+            source = opened.read().decode(errors="replace")
+        values = frozenset([value for value in values if value in source])
+    return _template_parts(literals | values)
 
 
-def _template_parts(constants: Iterable[object]) -> frozenset[str]:
-    """Return the literal parts of the one-line strings among nested constants, with numbers replaced as in names."""
-    parts: set[str] = set()
-    for constant in constants:
-        if type(constant) is str and "\n" not in constant:
-            parts.update(map(without_numbers, re.split(_FIELD, constant)))
-        elif type(constant) is tuple:
-            parts |= _template_parts(constant)
-        elif type(constant) is CodeType:
-            parts |= _template_parts(constant.co_consts)
-    return frozenset(parts)
+def _template_parts(strings: Iterable[str]) -> frozenset[str]:
+    """Return the literal parts of format strings, with numbers replaced as in names."""
+    return frozenset([without_numbers(part) for string in strings for part in re.split(_FIELD, string)])

@@ -17,6 +17,7 @@ from typing import Any
 
 from phlareweb.agent.calls import Call, current_call, failure_stack
 from phlareweb.agent.config import AgentConfig
+from phlareweb.agent.constants import Caller
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, Stack
 from phlareweb.agent.errors import is_own_error
@@ -25,7 +26,7 @@ from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
-from phlareweb.agent.names import Caller, constant_name, hook_thread_pools, hook_threads, thread_label
+from phlareweb.agent.names import constant_name, hook_thread_pools, hook_threads, thread_label
 from phlareweb.agent.recorder import QueryCounter, Recorder
 from phlareweb.agent.redaction import PLACEHOLDER, policy, verbatim, without_secrets
 from phlareweb.agent.stack_links import StackLinks
@@ -58,7 +59,7 @@ class ProcessProfiler:
         self._has_started = False
         self.is_enabled = True  #: False after :meth:`stop`, so that no request or fork starts the profiler again
         atexit.register(self._exit)  # early, so that it runs last
-        policy.has_free_text, policy.packages = config.free_text, config.packages
+        policy.has_free_text, policy.packages, policy.hosts = config.free_text, config.packages, config.hosts
         hook_threads()
         self.import_hooks.register("concurrent.futures.thread", hook_thread_pools)
         self.import_hooks.register("asyncio", self._hook_asyncio)

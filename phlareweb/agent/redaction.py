@@ -74,10 +74,11 @@ def _exists(path: str) -> bool:
 class TextPolicy:
     """The settings that decide which strings a profiled process sends."""
 
-    def __init__(self, has_free_text: bool = True, packages: tuple[str, ...] = ()) -> None:
-        self.has_free_text = has_free_text
-        self.packages = packages  #: installed packages that are the application
+    def __init__(self) -> None:
+        self.has_free_text = True
+        self.packages: tuple[str, ...] = ()  #: installed packages that are the application
+        self.hosts: tuple[str, ...] = ()  #: see ``AgentConfig.hosts``
 
 
-#: Of this process. The uploader serves many, and has a policy for each.
+#: Of this process.
 policy = TextPolicy()

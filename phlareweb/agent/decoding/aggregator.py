@@ -36,7 +36,6 @@ from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.queries import operation_samples, outcome_samples
-from phlareweb.agent.redaction import TextPolicy
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.stacks import cut
 
@@ -56,8 +55,7 @@ class EventAggregator:
         self._settings, self._decoder = settings, EventDecoder(settings.has_free_text)
         self._definitions = self._decoder.definitions
         self._calls = CallLedger(self._definitions, random_bytes, budget)
-        policy = TextPolicy(settings.has_free_text, settings.packages)
-        self._labeller = SampleLabeller(self._definitions, self._calls, policy)
+        self._labeller = SampleLabeller(self._definitions, self._calls)
         self._callers, self._cpu = CallerFinder(), CpuAttribution(self._labeller.thread_names, settings.cpu_period_ns)
         self._stalls, self._heap = StallDetector(settings.stall_ns), SampledHeap()
         self._waiting: deque[tuple[Interval, set[int]]] = deque()  #: with the calls that each leaves unfinished

@@ -10,7 +10,6 @@ from phlareweb.agent.decoding.call_ledger import CallLedger, CallName
 from phlareweb.agent.decoding.events import ENCLOSES_CALL, TASK, SamplerEvent
 from phlareweb.agent.delivery.profiles import LabelPairs
 from phlareweb.agent.labels import MAX_TASK_NAMES, OTHER_NAME, suspended_task_name, with_defaults, without_numbers
-from phlareweb.agent.redaction import TextPolicy
 from phlareweb.agent.schemas import NO_PYTHON_FRAME, SampleKey
 from phlareweb.agent.spans import span_labels
 
@@ -20,9 +19,9 @@ _UNNAMED_TASK = (("task", "Task-_"),)
 class SampleLabeller:
     """Knows the names of the threads of one process."""
 
-    def __init__(self, definitions: Mapping[int, Any], calls: CallLedger, policy: TextPolicy) -> None:
+    def __init__(self, definitions: Mapping[int, Any], calls: CallLedger) -> None:
         self.thread_names: dict[int, str] = {}
-        self._definitions, self._calls, self._policy = definitions, calls, policy
+        self._definitions, self._calls = definitions, calls
         self._seen_threads: set[str] = set()
         self._seen_tasks: set[str] = set()
         self._combined = lru_cache(maxsize=4096)(self._combine)
@@ -56,10 +55,10 @@ class SampleLabeller:
         return self.key(event, span_labels(event.span) if event.has_span else ())
 
     def _of_suspended_task(self, event: SamplerEvent, call: CallName) -> LabelPairs:
-        """Prefer the task's own name to the one in its context, which is not updated by every way of naming a task."""
+        """The task's own name shows whether it has one, or has only inherited the one in its context."""
         pairs, is_task_name = self._definitions[event.labels & ~ENCLOSES_CALL] or ((), False)
         if event.name and not event.call and (is_task_name or not pairs):
-            name = suspended_task_name(event.name, dict(pairs).get("task", ""), event.stack, self._policy)
+            name = suspended_task_name(event.name, dict(pairs).get("task", ""))
             named = (("task", _label_value(name, self._seen_tasks)),)
             if named != _UNNAMED_TASK:
                 return named

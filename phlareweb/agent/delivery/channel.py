@@ -249,7 +249,6 @@ class Channel:
                 config.memory,
                 self._has_budget,
                 config.free_text,
-                config.packages,
             ),
             config.packages,
             is_server=self.server_pid == _getpid(),

@@ -1,7 +1,7 @@
 """Tells an application that is installed in ``site-packages`` from its dependencies.
 
 The server takes every installed file for a library, unless its locations are in the pprof mapping
-``APPLICATION_MAPPING``. Paths stay as they are, so other tools and older servers are unaffected.
+``APPLICATION_MAPPING``. Paths stay as they are, so other tools are unaffected.
 """
 
 from __future__ import annotations
@@ -18,8 +18,3 @@ _INSTALLED = re.compile(r"(?:.*/)?(?:site|dist)-packages/([^/.]+)")
 def installed_package(path: str) -> str | None:
     """Return the top-level package or module that a file belongs to, or None if the file is not installed."""
     return found[1] if (found := _INSTALLED.match(path)) else None
-
-
-def is_library_file(path: str, packages: tuple[str, ...]) -> bool:
-    """Return whether a file belongs to an installed package other than the application's ``packages``."""
-    return installed_package(path) not in (None, *packages)

@@ -82,7 +82,6 @@ class SamplingSettings(NamedTuple):
     has_memory: bool = False
     has_budget: bool = False  #: the uploader may lower the rates
     has_free_text: bool = True
-    packages: tuple[str, ...] = ()  #: see ``TextPolicy``
 
 
 class ProcessMessage(NamedTuple):

@@ -18,7 +18,6 @@ from phlareweb.agent.fallback.frames import IS_FREE_THREADED
 from phlareweb.agent.fallback.links import linked_task_stack
 from phlareweb.agent.labels import suspended_task_name
 from phlareweb.agent.loops import RunningLoops
-from phlareweb.agent.redaction import policy
 from phlareweb.agent.schemas import add_sample
 from phlareweb.agent.stacks import cut, frame_of, stack_of
 from phlareweb.agent.tasks import TaskNames
@@ -88,7 +87,7 @@ class TaskSampler:
                 stack = cut([frame_of(frame) for frame in _awaiting_frames(task.get_coro())][::-1])
                 stack = linked_task_stack(stack, context, labels.call)
                 if not labels.call and (labels.block.is_task_name or not labels.block.pairs):
-                    name = suspended_task_name(task.get_name(), dict(labels.block.pairs).get("task", ""), stack, policy)
+                    name = suspended_task_name(task.get_name(), dict(labels.block.pairs).get("task", ""))
                     labels = WorkLabels((("task", name),), span=labels.span)
                 # A call counts once: for its worker thread if it has one, or else for the tasks that the others await.
                 if stack and not (labels.call and labels.call.workers):

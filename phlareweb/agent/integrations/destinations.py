@@ -7,6 +7,7 @@ from functools import lru_cache
 
 from phlareweb.agent.delivery.call_profiles import status_name
 from phlareweb.agent.integrations.operations import Outcome, Timing
+from phlareweb.agent.integrations.own_hosts import is_own_host
 from phlareweb.agent.integrations.verified_hosts import CONNECTED, VerifiedHosts
 from phlareweb.agent.labels import BoundedNames
 from phlareweb.agent.queries import OUTGOING, Operation
@@ -18,7 +19,8 @@ from phlareweb.agent.weak import WeakIdentityMap
 MAX_DESTINATIONS = 200
 MAX_OUTCOMES = 2000
 OTHER_DESTINATIONS = "[other destinations]"
-#: Stands for a socket's path, and for text that is not known to be a host name, see ``verified_hosts``.
+#: Stands for a socket's path, for text that is not known to be a host name (``verified_hosts``), and for a host that
+#: may be a customer's (``own_hosts``).
 UNNAMED_HOST = "[unnamed host]"
 #: Stands for the several servers of one client, unless it is known which of them an attempt has reached.
 CLUSTER = "[cluster]"
@@ -58,7 +60,7 @@ def _host_name(host: str, port: int | None) -> str:
 
 def via_proxy(address: str, is_proxied: bool = True) -> str:
     """Note whether an address is reached through a proxy, and return it."""
-    if is_proxied:
+    if is_proxied and _is_own_address(address):
         _hosts.note_proxy(_addresses[address])
     return address
 
@@ -98,12 +100,19 @@ def status_of_error(error: BaseException | None) -> str:
 
 def outcome_at(system: str, address: str, status: str) -> str:
     """Return the frame of an attempt in ``DESTINATION_OUTCOMES``."""
-    return _outcomes[f"{system} {_public_address(address, status)}: {status}"]
+    return _outcomes[f"{system} {_public_address(system, address, status)}: {status}"]
 
 
-def _public_address(address: str, status: str) -> str:
+def _public_address(system: str, address: str, status: str) -> str:
+    if system == "http" and not _is_own_address(address):
+        return UNNAMED_HOST
     address = _addresses[address]
     return address if _hosts.verify(address, status) else UNNAMED_HOST
+
+
+@lru_cache(maxsize=4096)
+def _is_own_address(address: str) -> bool:
+    return address in (UNNAMED_HOST, OTHER_DESTINATIONS) or is_own_host(re.sub(r":\d+\Z", "", address))
 
 
 class Destinations:
@@ -130,13 +139,13 @@ class Destinations:
             status = 0
         ending = status_name(status) or status_of_error(error)
         timing.outcome = outcome_at("http", name, ending)
-        return self.call(_public_address(name, ending), error is not None or status >= 500, body, status >= 400)
+        return self.call(_public_address("http", name, ending), error is not None or status >= 500, body, status >= 400)
 
     def preparation(self, timing: Timing, _result: object, error: BaseException | None) -> Outcome:
         """Classify a step before :meth:`exchange`, whose detail is the name. If it fails, the call ends there."""
         if error is not None:
             return self.exchange(timing, timing.detail, None, error)
-        name = _public_address(timing.detail, CONNECTED)
+        name = _public_address("http", timing.detail, CONNECTED)
         return timing.duration_ns >= _MIN_READ_NS and (OUTGOING, self._names[name], 0, 0)
 
     def is_response(self, response: object) -> bool:

@@ -53,7 +53,7 @@ class VerifiedHosts:
         host = re.sub(r":\d+\Z", "", address)
         always_connects = address in self._proxied or re.fullmatch(_NUMBER, host) is not None
         is_resolved = _implies_resolution(status) and not always_connects
-        if status.startswith(_SUCCESSES) or is_resolved or re.fullmatch(_LITERAL, host) or _is_configured(host):
+        if status.startswith(_SUCCESSES) or is_resolved or re.fullmatch(_LITERAL, host) or is_configured(host):
             self._verified.add(address)
             return True
         return False
@@ -68,7 +68,7 @@ def _implies_resolution(status: str) -> bool:
 
 
 @lru_cache(maxsize=256)
-def _is_configured(host: str) -> bool:
+def is_configured(host: str) -> bool:
     """Return whether an environment variable has this host, as in ``DB_HOST=db`` or ``CACHE=redis://cache/0``."""
     for name, value in os.environ.copy().items():
         if url := re.fullmatch(_HOST_OF_URL, value):

@@ -1,4 +1,4 @@
-"""Of the names of threads and tasks, a library's lose their values, and the application's only their secrets."""
+"""Of the names of threads and tasks, only the words that are constants in the program are sent."""
 
 from __future__ import annotations
 
@@ -41,14 +41,24 @@ def start(work, flow):
     register(renamed := asyncio.Task(run(work)), flow, name="main")
     return renamed, asyncio.create_task(work(), name=f"step {flow}"), asyncio.Task(run(work), name=flow)
 """
+WORKERS = """
+import os, threading
+TITLE, DSN = "night-shift", os.environ["SECRET"]
+
+def start(wait, default=DSN.upper()):
+    for name in (TITLE, DSN, default, start.__name__, f"sync host=db password={DSN}"):
+        threading.Thread(target=wait, name=name).start()
+"""
 PROGRAM = """
 import asyncio, concurrent.futures, os, sys, threading, time
 sys.path.append(os.path.dirname(__file__) + "/site-packages")
-import anyio, flows
+import anyio, flows, workers
 from phlareweb import agent
 
 secret, region, done = os.environ["SECRET"], os.environ["REGION"], threading.Event()
 flows.Monitor(done.wait, secret).start()
+threading.Thread(target=done.wait, name=f"early {secret}").start()
+early_pool = concurrent.futures.ThreadPoolExecutor(thread_name_prefix=secret)
 if sys.argv[2] == "fallback":
     sys.modules["phlareweb.agent._native"] = None
 agent.start("shop", sys.argv[1])
@@ -65,10 +75,13 @@ async def main():
     await asyncio.gather(*tasks)
 
 flows.connect(done.wait, secret)
+workers.start(done.wait)
+early_pool.submit(done.wait)
+concurrent.futures.ThreadPoolExecutor().submit(done.wait)
 flows.Periodic().open(done.wait)
 threading.Thread(target=done.wait, name=f"poll https://shop:{secret}@{region}/feed?key={secret}").start()
 threading.Thread(target=done.wait).start()
-(renamed := threading.Thread(target=done.wait))._name = "janitor"
+(renamed := threading.Thread(target=done.wait))._name = secret
 renamed.start()
 concurrent.futures.ThreadPoolExecutor(thread_name_prefix=region).submit(done.wait)
 asyncio.run(main())
@@ -82,23 +95,26 @@ assert agent.stop()
 def sent_names(receiver: ProfileReceiver, folder: Path, recorder: str, **variables: str) -> list[set[str]]:
     (folder / "site-packages").mkdir()
     (folder / "site-packages" / "flows.py").write_text(LIBRARY)
+    (folder / "workers.py").write_text(WORKERS)
     (folder / "shop.py").write_text(PROGRAM)
     command = [sys.executable, str(folder / "shop.py"), receiver.url, recorder]
     done = run(command, SECRET="zqcanary", REGION="zqwest", **variables)
     assert done.returncode == 0, done.stderr
     assert "a hook has raised" not in done.stderr
-    assert [text for text in receiver.texts if "zqcanary" in text] == []
+    assert [text for text in receiver.texts if "zqcanary" in text.lower()] == []
     return [{sample.labels.get(label, "") for sample in receiver.samples} for label in ("thread", "task")]
 
 
 @pytest.mark.parametrize("recorder", ["native", "fallback"])
-def test_only_the_application_puts_values_into_names(receiver: ProfileReceiver, tmp_path: Path, recorder: str) -> None:
+def test_names_keep_only_their_constant_words(receiver: ProfileReceiver, tmp_path: Path, recorder: str) -> None:
     threads, tasks = sent_names(receiver, tmp_path, recorder)
 
     assert threads >= {"Monitor-_", "reader for _", "upload-___", "flows_heartbeat"}
-    assert threads >= {"MainThread", "janitor", "Thread-_ (wait)", "poll https://zqwest/feed", "zqwest__"}
+    assert threads >= {"MainThread", "Thread-_ (wait)", "ThreadPoolExecutor-___"}
+    assert threads >= {"night-shift", "start", "sync host=db password=_"}
     assert tasks >= {"step _", "main (flow: _)" if recorder == "native" else "_", "__main__.work"}
-    assert tasks >= {"mail _ zqwest", "direct-zqwest", "own-zqwest", "sync-zqwest", "report-zqwest"}
+    assert tasks >= {"mail _ _", "own-_", "sync-_"}
+    assert [name for name in threads | tasks if "zqwest" in name] == ["report-zqwest"], "`agent.call` is explicit"
     assert "<Rule _>" in receiver.texts
 
 

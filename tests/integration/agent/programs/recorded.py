@@ -86,8 +86,9 @@ def greenlets():
     def pause():
         gevent.sleep(WAIT_SECONDS)
 
-    both = [gevent.spawn(pause), gevent.spawn(pause)]
+    both = [gevent.Greenlet(pause), gevent.spawn(pause)]
     both[0].name = "poll-1"
+    both[0].start()
     gevent.joinall(both)
 
 
