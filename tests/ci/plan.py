@@ -1,19 +1,22 @@
 """Chooses the stages of a CI run: ``python3 -m tests.ci.plan [all | STAGE ...]`` prints their names.
 
-A stage is due unless it has passed with the same inputs. The history of the checkout plays no part.
+A stage is due unless it has passed with the same inputs within a day. So a change to other files that breaks it is
+found a day later. The history of the checkout plays no part.
 """
 
 from __future__ import annotations
 
 import hashlib
 import os
-import re
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.ci.stages import STAGES, Stage, is_within
+from tests.ci.stages import SHARED_INPUTS, STAGES, Stage, is_within
+
+PASS_VALID_SECONDS = 24 * 3600
 
 
 class Checkout:
@@ -28,29 +31,38 @@ class Checkout:
             self._digests[path] = f"{hashlib.sha256(content).hexdigest()} {os.access(path, os.X_OK)}"
 
     def record_of(self, stage: Stage) -> Path:
-        """Return the file that exists if ``stage`` has passed with these inputs."""
+        """Return the file that exists if ``stage`` has passed with these inputs. It has the duration in seconds."""
         inputs = [(path, digest) for path, digest in self._digests.items() if self._is_input(path, stage)]
         return _records(stage) / hashlib.sha256(repr(inputs).encode()).hexdigest()
 
     def _is_input(self, path: str, stage: Stage) -> bool:
-        if re.fullmatch(r"tests/(?:.*/)?test_\w+\.py", path):  # no other file imports these
-            return any(is_within(path, own) for own in stage.paths)
-        return not any(is_within(path, ignored) for ignored in stage.ignores)
+        return any(is_within(path, parent) for parent in (*SHARED_INPUTS, *stage.inputs, *stage.paths))
 
 
 def _records(stage: Stage) -> Path:
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "phlareweb-tests", "passed", stage.name)
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "phlareweb-tests", "passes", stage.name)
 
 
-def _last_pass_ns(stage: Stage) -> int:
-    return max((record.stat().st_mtime_ns for record in _records(stage).glob("*")), default=0)
+def _passed_at(record: Path | None) -> float:
+    """Return the Unix time of a pass, or 0 if there was none."""
+    return record.stat().st_mtime if record and record.exists() else 0.0
+
+
+def _last_record(stage: Stage) -> Path | None:
+    return max(_records(stage).glob("*"), key=_passed_at, default=None)
+
+
+def expected_minutes(stage: Stage) -> float:
+    """Return how long the stage took when it last passed on this machine, or else its stated duration."""
+    record = _last_record(stage)
+    return float(record.read_text()) / 60 if record else stage.minutes
 
 
 def due_stages() -> list[Stage]:
     """Return the due stages: the required ones, and then by the age of their last pass, so that none starves."""
-    checkout = Checkout()
-    due = [stage for stage in STAGES if not stage.is_fixed and not checkout.record_of(stage).exists()]
-    return sorted(due, key=lambda stage: (stage.may_be_postponed, _last_pass_ns(stage)))
+    checkout, oldest_valid = Checkout(), time.time() - PASS_VALID_SECONDS
+    due = [stage for stage in STAGES if not stage.is_fixed and _passed_at(checkout.record_of(stage)) < oldest_valid]
+    return sorted(due, key=lambda stage: (stage.may_be_postponed, _passed_at(_last_record(stage))))
 
 
 def choose(names: Sequence[str]) -> list[Stage]:

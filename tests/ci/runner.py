@@ -1,4 +1,4 @@
-"""Runs the stages of CI and records which passed. ``.ci/run`` calls this module after its set-up."""
+"""Runs the stages of CI, and records their passes and durations. ``.ci/run`` calls this module after its set-up."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 
-from tests.ci.plan import Checkout, choose, due_stages
+from tests.ci.plan import Checkout, choose, due_stages, expected_minutes
 from tests.ci.stages import Stage
 
 #: Of a run without arguments, including its set-up.
@@ -17,30 +17,37 @@ DEFAULT_BUDGET_MINUTES = 60
 
 
 def run_stages(
-    stages: Iterable[Stage], execute: Callable[[Stage], bool], minutes_left: Callable[[], float], *, may_record: bool
+    stages: Iterable[Stage],
+    execute: Callable[[Stage], bool],
+    elapsed_seconds: Callable[[], float],
+    budget_minutes: float,
+    *,
+    may_record: bool,
 ) -> list[Stage]:
-    """Execute the fixed and required stages, and the others that fit in the time left. Return those that failed."""
+    """Execute the fixed and required stages, and the others that fit in the budget. Return those that failed."""
     failed = []
     for stage in stages:
-        if stage.may_be_postponed and stage.minutes > minutes_left():
+        began = elapsed_seconds()
+        if stage.may_be_postponed and began / 60 + expected_minutes(stage) > budget_minutes:
             continue
         record = Checkout().record_of(stage)
-        if not execute(stage):
+        has_passed = execute(stage)
+        seconds = elapsed_seconds() - began
+        print(f"== {stage.name} took {seconds:.0f} s", flush=True)
+        if not has_passed:
             failed.append(stage)
             record.unlink(missing_ok=True)
         elif may_record and record == Checkout().record_of(stage):  # otherwise a file was edited meanwhile
             record.parent.mkdir(parents=True, exist_ok=True)
-            record.touch()
+            record.write_text(f"{seconds:.0f}\n")
     return failed
 
 
 def _execute(stage: Stage) -> bool:
     # By default, pytest deletes a run's temporary files three runs later, which takes half a minute.
     options = f"--durations=25 -o tmp_path_retention_count=100 {os.environ.get('PYTEST_ADDOPTS', '')}"
-    command, began = stage.command or f"make test-{stage.name}", time.monotonic()
-    exit_code = subprocess.call(command, shell=True, env={**os.environ, "PYTEST_ADDOPTS": options})
-    print(f"== {stage.name} took {time.monotonic() - began:.0f} s", flush=True)
-    return exit_code == 0
+    command = stage.command or f"make test-{stage.name}"
+    return subprocess.call(command, shell=True, env={**os.environ, "PYTEST_ADDOPTS": options}) == 0
 
 
 def main(setup_seconds: float, names: Sequence[str]) -> None:
@@ -49,7 +56,8 @@ def main(setup_seconds: float, names: Sequence[str]) -> None:
     failed = run_stages(
         choose(names),
         _execute,
-        lambda: budget_minutes - (time.monotonic() - began) / 60,
+        lambda: time.monotonic() - began,
+        budget_minutes,
         may_record=not (os.environ.get("PYTEST_ADDOPTS") or os.environ.get("ARGS")),  # these may deselect tests
     )
     with open(os.environ["NOT_TESTED_FILE"], encoding="utf-8") as lines:

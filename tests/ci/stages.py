@@ -22,14 +22,14 @@ class Stage:
     paths: tuple[str, ...] = ()  #: files and folders with its tests; see :func:`stage_of`
     markers: tuple[str, ...] = ()  #: if set, a test also needs one of these markers
     command: str = ""  #: by default ``make test-NAME``
-    #: If set, the stage runs by default only while it is due, and if the budget has this much time left. It is the
-    #: duration on two slow cores.
+    #: The files and folders that it is there to test. If set, the stage runs by default only while it is due. Its own
+    #: ``paths`` and ``SHARED_INPUTS`` count too.
+    inputs: tuple[str, ...] = ()
+    #: Its duration on two slow cores, until it has passed on this machine. It starts only if the budget has that left.
     minutes: int = 0
     #: Whether it also runs beyond the budget. These stages test the profiler and the write path, whose faults harm
     #: users' programs or lose their data.
     is_required: bool = False
-    #: Files and folders that cannot change its result. The test files of other stages never count.
-    ignores: tuple[str, ...] = ()
     #: Parallel pytest workers; 0 for one per core. Tests of real servers mostly wait.
     workers: int = 0
     #: Whether its markers are written in its test files, so that other files need not be imported.
@@ -38,7 +38,7 @@ class Stage:
     @property
     def is_fixed(self) -> bool:
         """Whether the stage is part of every default run."""
-        return not self.minutes
+        return not self.inputs
 
     @property
     def may_be_postponed(self) -> bool:
@@ -67,9 +67,11 @@ def _below(folder: str, names: str) -> tuple[str, ...]:
     return tuple(f"{folder}/{name}" for name in names.split())
 
 
-#: No stage that can be due reads these. Others run the commands of the README, the tutorial and the guides.
-_PROSE = (".github", "CONTRIBUTING.md", "SECURITY.md", *_below("docs", "README.md explanation images reference"))
-_MANUAL = (*_PROSE, "CHANGELOG.md", "README.md", "docs")
+#: What every stage is built from.
+SHARED_INPUTS = (
+    *(".ci", "Makefile", "pyproject.toml", "requirements.txt", "requirements-dev.txt", "setup.py"),
+    *_below("tests", "ci/stages.py conftest.py recordings settings.py support"),
+)
 
 #: In the order in which they run.
 STAGES = (
@@ -84,16 +86,19 @@ STAGES = (
     Stage(
         "pages",
         ("tests/browser",),
+        inputs=("static", "templates", "phlareweb/web", *_below("ingest", "api/access api/rest demo insights ui")),
         minutes=20,
-        ignores=_MANUAL,
         workers=4,
     ),
     Stage(
         "profiler",
         ("tests/integration/agent",),
+        inputs=(
+            *_below("phlareweb", "__init__.py agent config/variables.py entry.py host pytest_budget"),
+            *_below("ingest", "attach cli insights/calls insights/line_costs insights/process_state"),
+        ),
         minutes=20,
         is_required=True,
-        ignores=(*_MANUAL, "static"),
         workers=4,
     ),
     Stage(
@@ -102,8 +107,11 @@ STAGES = (
             "tests/integration",
             "clients api/test_openapi_conformance.py cli/test_profiler_files.py otlp/test_go_client_protocols.py",
         ),
+        inputs=(
+            *("README.md", "docs/tutorial.md", "phlareweb/agent", "phlareweb/gateway"),
+            *_below("ingest", "api cli profiles/formats profiles/pprof"),
+        ),
         minutes=15,
-        ignores=(*_PROSE, "CHANGELOG.md", "docs/how-to"),
         workers=5,
     ),
     Stage(
@@ -113,8 +121,8 @@ STAGES = (
             "test_alertmanager.py test_native_histogram_import.py test_native_histograms.py test_prometheus_parity.py "
             "test_prometheus_tools.py test_tsdb_import.py",
         ),
+        inputs=_below("ingest", "adapters/alerting alerting api/prometheus metrics promql storage/metrics"),
         minutes=8,
-        ignores=(*_MANUAL, "static"),
         workers=1,
     ),
     Stage(
@@ -126,21 +134,33 @@ STAGES = (
                 "test_database_failover.py test_deployment_restarts.py test_pgbouncer.py test_runbook.py",
             ),
         ),
+        inputs=(
+            *("README.md", "deploy", "docs/how-to", "manage.py", "phlareweb"),
+            *_below("ingest", "adapters/catalogue adapters/db jit maintenance management migrations operations"),
+        ),
         minutes=20,
-        ignores=(*_PROSE, "docs/tutorial.md"),
         workers=5,
     ),
     Stage(
         "hosts",
         ("tests/integration/hosts",),
         markers=("alone",),
+        inputs=(
+            *("deploy/systemd", "ring"),
+            *_below("ingest", "bootsteps.py distributor ingester querier query_executor storage/wal tasks.py wiring"),
+            *_below("ingest/adapters", "cluster read_path redis write_path"),
+        ),
         minutes=8,
         is_required=True,
-        ignores=(*_MANUAL, "static"),
         workers=4,
     ),
-    Stage("benchmarks", ("tests/bench",), minutes=12, ignores=_MANUAL),
-    Stage("newcomer", command="make newcomer", minutes=15, ignores=_MANUAL),
+    Stage("benchmarks", ("tests/bench",), inputs=("tests/bench",), minutes=12),
+    Stage(
+        "newcomer",
+        command="make newcomer",
+        inputs=("manage.py", "phlareweb/launcher", "phlareweb/up", "tests/ci/newcomer.py"),
+        minutes=15,
+    ),
 )
 #: Building the Collector takes minutes, so CI replays what it sends instead. ``make collector`` runs this stage.
 COLLECTOR = Stage("collector", ("tests/integration",), markers=("collector",), has_literal_markers=True)

@@ -1,15 +1,16 @@
-"""A stage is due unless it has passed with the same inputs."""
+"""A stage is due unless it has passed with the same inputs within a day."""
 
 from __future__ import annotations
 
 import math
 import os
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
-from tests.ci.plan import Checkout, choose, due_stages
+from tests.ci.plan import PASS_VALID_SECONDS, Checkout, choose, due_stages
 from tests.ci.runner import run_stages
 from tests.ci.stages import BY_NAME, STAGES
 
@@ -17,7 +18,8 @@ FIXED = [stage.name for stage in STAGES if stage.is_fixed]
 REQUIRED = ["profiler", "hosts"]
 OPTIONAL = [stage.name for stage in STAGES if stage.may_be_postponed]
 OTHERS = REQUIRED + OPTIONAL
-SOURCE = "ingest/jit/leaf.py"
+#: An input of every stage.
+SOURCE = "requirements.txt"
 
 
 @pytest.fixture(autouse=True)
@@ -37,18 +39,18 @@ def write(path, text="changed"):
     return True
 
 
-def run(*names, passes=lambda stage: True, budget_minutes=math.inf, may_record=True):
-    """Return the names of the stages that were executed. Each takes as long as it states."""
+def run(*names, passes=lambda stage: True, budget_minutes=math.inf, may_record=True, slowdown=1):
+    """Return the names of the stages that were executed. Each takes ``slowdown`` times as long as it states."""
     executed = []
 
     def execute(stage):
         executed.append(stage)
         return passes(stage)
 
-    def minutes_left():
-        return budget_minutes - sum(stage.minutes for stage in executed)
+    def elapsed_seconds():
+        return 60 * slowdown * sum(stage.minutes for stage in executed)
 
-    run_stages(choose(names), execute, minutes_left, may_record=may_record)
+    run_stages(choose(names), execute, elapsed_seconds, budget_minutes, may_record=may_record)
     return [stage.name for stage in executed]
 
 
@@ -65,7 +67,9 @@ def test_everything_runs_once_and_then_only_the_fixed_stages():
     ("path", "stages"),
     [
         (SOURCE, OTHERS),
-        ("a/folder/that/no/stage/names.py", OTHERS),
+        ("ingest/promql/engine.py", ["prometheus"]),
+        ("ingest/ui/home.py", ["pages"]),
+        ("ring/core/tokens.py", ["hosts"]),
         ("tests/conftest.py", OTHERS),
         ("tests/support/forms.py", OTHERS),
         ("tests/django/test_of_another_stage.py", []),
@@ -74,7 +78,7 @@ def test_everything_runs_once_and_then_only_the_fixed_stages():
         ("docs/explanation/scale.md", []),
     ],
 )
-def test_a_change_makes_every_stage_due_that_does_not_ignore_it(path, stages):
+def test_a_change_makes_every_stage_due_that_has_it_as_an_input(path, stages):
     run(*OTHERS)
     write(path)
     assert due() == set(stages)
@@ -112,11 +116,28 @@ def test_stages_beyond_the_budget_stay_due_and_are_first_in_the_next_run():
     assert run() == [*FIXED, *REQUIRED, *OPTIONAL[1:], first.name]
 
 
-@pytest.mark.parametrize("path", ["ingest/distributor/push.py", "phlareweb/agent/native/memory.c"])
-def test_no_budget_postpones_the_stages_of_the_write_path_and_the_profiler(path):
+def test_the_budget_goes_by_the_duration_on_this_machine():
+    run(*OTHERS, slowdown=2)
+    write("ingest/promql/engine.py")
+    stated_minutes = BY_NAME["prometheus"].minutes
+    assert run(budget_minutes=2 * stated_minutes - 1) == FIXED
+    assert run(budget_minutes=2 * stated_minutes) == [*FIXED, "prometheus"]
+
+
+def test_a_pass_expires_after_a_day():
+    run(*OTHERS)
+    expired = time.time() - PASS_VALID_SECONDS - 1
+    os.utime(Checkout().record_of(BY_NAME["pages"]), (expired, expired))
+    assert due() == {"pages"}
+
+
+@pytest.mark.parametrize(
+    ("path", "stage"), [("ingest/distributor/push.py", "hosts"), ("phlareweb/agent/native/memory.c", "profiler")]
+)
+def test_no_budget_postpones_the_stages_of_the_write_path_and_the_profiler(path, stage):
     run(*OTHERS)
     write(path)
-    assert run(budget_minutes=-1) == FIXED + REQUIRED
+    assert run(budget_minutes=-1) == [*FIXED, stage]
 
 
 def test_an_unknown_stage_is_rejected():

@@ -9,7 +9,7 @@ from collections import Counter
 
 import pytest
 
-from tests.ci.stages import BY_NAME, ROOT, STAGES
+from tests.ci.stages import BY_NAME, ROOT, SHARED_INPUTS, STAGES
 
 #: Collects all tests once. For each, prints the stages in which the hooks of conftest.py would collect and select it.
 _MEMBERSHIPS = """
@@ -73,5 +73,5 @@ def test_make_test_plays_some_seeds_and_every_ci_run_the_others(stages_by_test: 
 
 def test_every_path_of_a_stage_exists() -> None:
     """After a renaming, a stage would otherwise miss its tests."""
-    paths = [path for stage in BY_NAME.values() for path in (*stage.paths, *stage.ignores)]
+    paths = [path for stage in BY_NAME.values() for path in (*stage.paths, *stage.inputs, *SHARED_INPUTS)]
     assert [path for path in paths if not (ROOT / path).exists()] == []
