@@ -49,6 +49,9 @@ jobs:
           apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates git bzip2
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
+        with:
+          # The test of a rolling upgrade runs the preceding release from the history.
+          fetch-depth: ${{ matrix.stage == 'integration' && '0' || '1' }}
       - uses: actions/setup-node@v5
         with:
           node-version: "20"

@@ -6,18 +6,15 @@
 from __future__ import annotations
 
 import json
-import re
-import tomllib
-from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
 
 from phlareweb.config.variables import REMOVED_SETTINGS, Variables
 from tests.integration.contracts import surface
+from tests.integration.contracts.deviations import unexplained
 from tests.integration.contracts.player import (
     CURRENT_PROGRAMS,
-    HERE,
     PRECEDING,
     PRECEDING_VERSION,
     RELEASES,
@@ -30,19 +27,9 @@ from tests.integration.contracts.transcript import Transcript
 from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import ROOT, Cluster
 
-DEVIATIONS = tomllib.loads((HERE / "deviations.toml").read_text())
 RECORDED_SURFACE = json.loads((PRECEDING / "surface.json").read_text())
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
-
-
-def unexplained(version: str, breaks: Iterable[str]) -> list[str]:
-    """Return the differences from a release that ``deviations.toml`` gives no reason for."""
-    deviations = [one for one in DEVIATIONS["corrected"] if version in one["releases"]]
-    if version == PRECEDING_VERSION:
-        deviations += DEVIATIONS.get("changed", [])
-    patterns = [one["difference"] for one in deviations if one["reason"]]
-    return [line for line in breaks if not any(re.search(pattern, line) for pattern in patterns)]
 
 
 @pytest.fixture(scope="module")

@@ -30,7 +30,7 @@ class ManualCluster:
     def __init__(self, folder: Path, redis_url: str, **settings: str) -> None:
         self.folder, self.started_ms = folder, time.time_ns() // 1_000_000 - 1000
         endpoint = Cluster(folder)
-        self.request, self._port = endpoint.request, endpoint.port
+        self.request, self.port = endpoint.request, endpoint.port
         self.running: dict[str, LaunchedProcess] = {}
         self.environment = {
             **clean_environment(),
@@ -58,7 +58,7 @@ class ManualCluster:
         for name in names:
             role = {"PHLARE_ROLE": name}
             if name == "web":
-                command = ["-m", "phlareweb.web_main", "--host=127.0.0.1", f"--port={self._port}", "--workers=1"]
+                command = ["-m", "phlareweb.web_main", "--host=127.0.0.1", f"--port={self.port}", "--workers=1"]
             elif name == "beat":
                 command = ["-m", "phlareweb.celery_main", "beat", "--pidfile="]
             elif name == "worker":
