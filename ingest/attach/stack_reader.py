@@ -9,9 +9,10 @@ from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from ingest.attach.elf import symbol_offsets
-from ingest.attach.layouts import RUNTIME_HEADER_BYTES, StructLayout, layout_for
+from ingest.attach.layouts import RUNTIME_HEADER_BYTES, layout_for
 from ingest.attach.samples import Frame, Stack
 from phlareweb.agent.decoding.line_tables import line_at
+from phlareweb.agent.layout import Layout, RemoteLayout
 
 #: Deeper stacks lose their outermost frames. The server's default limit is 1000.
 MAX_DEPTH = 990
@@ -48,8 +49,9 @@ class StackReader:
     read.
     """
 
-    def __init__(self, memory: int, runtime: int, code_type: int, layout: StructLayout) -> None:
-        self._memory, self._runtime, self._code_type, self._layout = memory, runtime, code_type, layout
+    def __init__(self, memory: int, runtime: int, code_type: int, layout: Layout, remote: RemoteLayout) -> None:
+        self._memory, self._runtime, self._code_type = memory, runtime, code_type
+        self._layout, self._remote = layout, remote
         self._frames: dict[tuple[int, ...], Frame] = {}
 
     def close(self) -> None:
@@ -60,18 +62,18 @@ class StackReader:
         """Return the address of each ``PyThreadState``, keyed by thread id. The ids are from the process's own PID
         namespace.
         """
-        layout = self._layout
+        layout, remote = self._layout, self._remote
         return {
             self._pointer(state + layout.thread_native_id): state
-            for interpreter in self._linked_list(self._runtime + layout.runtime_interpreters, layout.interpreter_next)
-            for state in self._linked_list(interpreter + layout.interpreter_threads, layout.thread_next)
+            for interpreter in self._linked_list(self._runtime + remote.runtime_interpreters, remote.interpreter_next)
+            for state in self._linked_list(interpreter + remote.interpreter_threads, remote.thread_next)
         }
 
     def raw_frames(self, thread_state: int) -> list[RawFrame]:
         """Return a thread's frames, innermost first. The thread must not run during this call."""
         layout, frames = self._layout, list[RawFrame]()
         address = self._pointer(thread_state + layout.thread_frame)
-        if address and layout.cframe_frame is not None:
+        if address and layout.cframe_frame >= 0:
             address = self._pointer(address + layout.cframe_frame)
         for _ in range(2 * MAX_DEPTH):
             if not address or len(frames) == MAX_DEPTH:
@@ -92,11 +94,11 @@ class StackReader:
         return tuple(resolved[frame] for frame in reversed(frames) if resolved[frame].file != "__init__")
 
     def _resolve(self, frame: RawFrame) -> Frame:
-        layout = self._layout
+        layout, remote = self._layout, self._remote
         code = self._read(frame.code, layout.code_instructions)
         if _field(code, _OBJECT_TYPE) != self._code_type:
             raise OSError("not a code object")
-        name, file, table = (_field(code, at) for at in (layout.code_name, layout.code_file, layout.code_line_table))
+        name, file, table = (_field(code, at) for at in (remote.code_name, remote.code_file, remote.code_line_table))
         first_line = _INT.unpack_from(code, layout.code_first_line)[0]
         # The address alone is not a sufficient cache key, because another code object may reuse the address.
         key = (*frame, name, file, table, first_line)
@@ -147,13 +149,13 @@ def open_stack_reader(pid: int, cache: SymbolCache) -> StackReader | None:
     runtime, version, code_type = (symbols[name] for name in _SYMBOLS)
     memory = os.open(f"/proc/{pid}/mem", os.O_RDONLY)
     try:
-        layout = layout_for(_field(_read(memory, version, 8), 0), _read(memory, runtime, RUNTIME_HEADER_BYTES))
-        if layout is None:
+        layouts = layout_for(_field(_read(memory, version, 8), 0), _read(memory, runtime, RUNTIME_HEADER_BYTES))
+        if layouts is None:
             raise UnsupportedPythonError
     except BaseException:
         os.close(memory)
         raise
-    return StackReader(memory, runtime, code_type, layout)
+    return StackReader(memory, runtime, code_type, *layouts)
 
 
 def _python_symbols(pid: int, cache: SymbolCache) -> dict[str, int]:

@@ -1,7 +1,7 @@
-"""The field offsets that the C extension uses to read CPython's private structures, for 64-bit builds with the GIL.
+"""The offsets with which the C extension and ``phlare attach`` read CPython's structures, for 64-bit GIL builds.
 
-The offsets were computed with ``offsetof`` from each version's headers. Before sampling starts, a stack is read with
-these offsets and compared with ``sys._getframe()``. If the stacks differ, the pure-Python sampler is used instead.
+The offsets were computed with ``offsetof`` from each version's headers. Before the extension samples, it reads a stack
+with them and compares it with ``sys._getframe()``. If the stacks differ, the pure-Python sampler is used instead.
 """
 
 from __future__ import annotations
@@ -110,5 +110,71 @@ LAYOUTS = {
         code_instructions=208,
         ascii_data=40,
         unicode_data=56,
+    ),
+}
+
+
+class RemoteLayout(NamedTuple):
+    """The further offsets that only a reader in another process needs, because it cannot call CPython's API."""
+
+    runtime_interpreters: int  #: _PyRuntimeState.interpreters.head
+    interpreter_next: int  #: PyInterpreterState.next
+    interpreter_threads: int  #: PyInterpreterState.threads.head
+    thread_next: int  #: PyThreadState.next
+    code_file: int  #: PyCodeObject.co_filename
+    code_name: int  #: PyCodeObject.co_name
+    code_line_table: int  #: PyCodeObject.co_linetable
+
+
+#: These versions get security fixes only, so even their internal structures are stable.
+REMOTE_LAYOUTS = {
+    (3, 11): RemoteLayout(
+        runtime_interpreters=40,
+        interpreter_next=0,
+        interpreter_threads=16,
+        thread_next=8,
+        code_file=112,
+        code_name=120,
+        code_line_table=136,
+    ),
+    (3, 12): RemoteLayout(
+        runtime_interpreters=40,
+        interpreter_next=0,
+        interpreter_threads=72,
+        thread_next=8,
+        code_file=112,
+        code_name=120,
+        code_line_table=136,
+    ),
+}
+#: In later versions, a patch release may move those fields. ``_PyRuntime`` begins with ``_Py_DebugOffsets``, a table of
+#: offsets for debuggers that is stable within a minor version. These are the positions of the offsets in that table.
+DEBUG_OFFSET_POSITIONS = {
+    (3, 13): RemoteLayout(
+        runtime_interpreters=40,
+        interpreter_next=64,
+        interpreter_threads=72,
+        thread_next=168,
+        code_file=280,
+        code_name=288,
+        code_line_table=304,
+    ),
+    (3, 14): RemoteLayout(
+        runtime_interpreters=40,
+        interpreter_next=64,
+        interpreter_threads=72,
+        thread_next=192,
+        code_file=320,
+        code_name=328,
+        code_line_table=344,
+    ),
+    (3, 15): RemoteLayout(
+        runtime_interpreters=40,
+        interpreter_next=64,
+        interpreter_threads=72,
+        thread_next=192,
+        code_file=384,
+        code_name=392,
+        code_line_table=408,
     ),
 }
