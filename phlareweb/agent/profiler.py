@@ -298,4 +298,6 @@ def _uncaught_exception() -> BaseException | None:
     error = getattr(sys, "last_value", None)
     if not isinstance(error, BaseException) or hasattr(sys, "ps1"):
         return None
-    return error if error.__traceback__ is not None and error.__traceback__.tb_frame.f_back is None else None
+    if error.__traceback__ is None:  # the script itself could not be compiled
+        return error if isinstance(error, SyntaxError) else None
+    return error if error.__traceback__.tb_frame.f_back is None else None

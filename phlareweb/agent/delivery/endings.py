@@ -15,6 +15,8 @@ from phlareweb.agent.schemas import EARLIER_SAMPLE, STREAM_KIND, SampleKey
 
 #: The signals with which a user or a supervisor asks a process to end, and SIGPIPE, with which its reader does.
 _STOP_SIGNALS = ("SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGPIPE")
+#: Those that mean that the user has seen enough: Ctrl-C, and ``| head``.
+_USER_SIGNALS = ("SIGINT", "SIGPIPE")
 #: The signals that a process causes itself, at one instruction.
 _CRASH_SIGNALS = ("SIGSEGV", "SIGBUS", "SIGILL", "SIGFPE", "SIGABRT")
 #: Celery's workers exit with 15 when they are stopped and with 155 when they are recycled, and uWSGI's with 17 and 30.
@@ -47,6 +49,11 @@ class Ending(NamedTuple):
     def was_stopped(self) -> bool:
         """Whether the process ended because it was asked to."""
         return self.status is not None and self.status < 0 and _signal_name(-self.status) in _STOP_SIGNALS
+
+    @property
+    def is_failed_run(self) -> bool:
+        """Whether a job has not finished its work. Unlike a server, it fails if a supervisor stops it."""
+        return (self.is_out_of_memory or bool(self.status)) and self.name.removeprefix("signal ") not in _USER_SIGNALS
 
     @property
     def is_crash(self) -> bool:

@@ -64,7 +64,7 @@ class Run:
         """Return all profiles of the run, which has ended at ``last_stack``."""
         labels, duration_ns, totals = (("task", self.name), schemas.RUN_KIND), end_ns - self.start_ns, CallTotals()
         totals.add(labels, [duration_ns])
-        if (ending.is_out_of_memory or ending.status) and not ending.was_stopped:
+        if ending.is_failed_run:
             totals.add_failure(labels, duration_ns, ending.exception or ending.failure(last_stack))
         main_thread = self._costs.column(backlog.WALL)
         path = self._path if self._path.total() >= _MIN_PATH_SHARE * main_thread.total() else main_thread

@@ -1,7 +1,11 @@
-"""Splits the single route of a GraphQL API by operation. Strawberry, Graphene and Ariadne all run on graphql-core."""
+"""Splits the single route of a GraphQL API by operation, and sees the failures behind its status 200.
+
+Strawberry, Graphene and Ariadne all run on graphql-core.
+"""
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 from phlareweb.agent.integrations.requests import running_request
@@ -21,10 +25,19 @@ def _name_of(operation: Any) -> str:
     return next((str(name.value)[:_MAX_NAME_LENGTH] for name in names if name), OTHER_NAME)
 
 
+def _fail_request(_context: Any, error: Any) -> None:
+    """A resolver's exception fails the request. A ``GraphQLError`` is its message to the client, like a 4xx."""
+    located = sys.modules["graphql.error"].GraphQLError
+    cause = error.original_error if isinstance(error, located) else error
+    if cause is not None and not isinstance(cause, located) and (running := running_request()):
+        running.call.fail(cause)
+
+
 def _hook_execution(profiler: ProcessProfiler, module: Any) -> None:
+    executor = vars(module).get("Executor") or module.ExecutionContext  # version 3.3 renamed the class
+    wrap(executor, "handle_field_error", before=_fail_request)
     if not profiler.config.free_text:  # clients choose the names of operations
         return
-    executor = vars(module).get("Executor") or module.ExecutionContext  # version 3.3 renamed the class
     names = BoundedNames(MAX_OPERATIONS, "GraphQL operations")
 
     def name_request(context: Any) -> None:

@@ -65,6 +65,32 @@ def test_a_script_is_a_run_with_its_exit_status(
     assert leaves(receiver, "deaths") == [ending] * (status < 0 and bool(failure))
 
 
+@pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP", "SIGPIPE"])
+def test_a_job_that_is_stopped_has_failed_but_is_no_death(receiver: ProfileReceiver, name: str) -> None:
+    # Below the init, the signal is known on any kernel.
+    code = f"signal.signal(signal.{name}, signal.SIG_DFL); signal.raise_signal(signal.{name})"
+    run([*receiver.phlare_run("--init"), *python(code)])
+    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+
+    assert leaves(receiver, "failures") == [f"process ended: signal {name}"] * (name != "SIGPIPE")
+    assert leaves(receiver, "deaths") == []
+
+
+@pytest.mark.parametrize(
+    ("code", "failure", "lines"),
+    [("print(1)\nprint(1 +)", "SyntaxError", (2,))],
+)
+def test_a_failed_run_has_the_line_that_ended_it(
+    receiver: ProfileReceiver, tmp_path: Path, code: str, failure: str, lines: tuple[int, ...]
+) -> None:
+    (tmp_path / "job.py").write_text(code)
+    run([*receiver.phlare_run(), sys.executable, str(tmp_path / "job.py")])
+    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+
+    [sample] = receiver.select("failures")
+    assert (sample.functions[0], sample.lines[1:]) == (failure, lines)
+
+
 @pytest.mark.parametrize(("variable", "code"), [("1", ""), ("", "import faulthandler; faulthandler.enable()")])
 @pytest.mark.quick
 def test_a_crash_is_reported_beside_the_faulthandler(receiver: ProfileReceiver, variable: str, code: str) -> None:

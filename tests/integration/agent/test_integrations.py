@@ -196,6 +196,14 @@ def test_a_graphql_route_is_split_into_a_bounded_number_of_operations(receiver: 
     assert done.stderr.count("GraphQL operations is reached") == 1
 
 
+@pytest.mark.parametrize("free_text", ["0", "1"])
+def test_only_an_unexpected_exception_of_a_resolver_fails_a_request(receiver: ProfileReceiver, free_text: str) -> None:
+    receiver.profile([sys.executable, "integrated.py", "resolver_errors"], PHLARE_AGENT_FREE_TEXT=free_text)
+    wait_for_total(receiver, "calls", 4)
+
+    assert receiver.total("failures") == receiver.total("failures", "broken") == 1
+
+
 @pytest.mark.quick
 def test_own_calls_need_no_profiler() -> None:
     done = run([sys.executable, "integrated.py", "own_calls"])

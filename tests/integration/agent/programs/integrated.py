@@ -175,6 +175,22 @@ def operations(count):
     assert results == [graphql_sync(schema, named, {"cart": 7}).data] == [{"cart": 7}]
 
 
+def resolver_errors():
+    from flask import Flask
+    from graphql import GraphQLError, build_schema, graphql_sync
+
+    def forbidden(_info):
+        raise GraphQLError("Sign in first.")
+
+    def broken(_info):
+        raise KeyError("price")
+
+    app, schema = Flask(__name__), build_schema("type Query { fine: Int, forbidden: Int!, broken: Int }")
+    root = {"fine": 7, "forbidden": forbidden, "broken": broken}
+    app.get("/<field>")(lambda field: graphql_sync(schema, f"{{ {field} }}", root).formatted)
+    assert [app.test_client().get(f"/{field}").status_code for field in (*root, "unknown")] == [200] * 4
+
+
 def after_the_response():
     from starlette.background import BackgroundTask
     from starlette.responses import Response
