@@ -23,7 +23,6 @@ from phlareweb.agent import injected
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.program_name import (
     application_package,
-    folder_name,
     isolating_flag,
     program_name,
     project_folder,
@@ -121,11 +120,8 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _default_service(command: Sequence[str]) -> str:
-    if configured := _variable("PHLARE_AGENT_APPLICATION"):
-        return configured
-    if _variable("PHLARE_AGENT_NAMING").lower() == "folder":
-        return folder_name(command, os.path.abspath(os.curdir))
-    return _variable("OTEL_SERVICE_NAME") or program_name(command, os.path.abspath(os.curdir))
+    configured = _variable("PHLARE_AGENT_APPLICATION") or _variable("OTEL_SERVICE_NAME")
+    return configured or program_name(command, os.path.abspath(os.curdir))
 
 
 def _settings(options: argparse.Namespace, service: str, url: str) -> dict[str, str]:

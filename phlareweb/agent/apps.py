@@ -5,6 +5,7 @@ PHLARE_AGENT_URL.
 from __future__ import annotations
 
 import os
+import sys
 from typing import Any
 
 from django.apps import AppConfig
@@ -13,6 +14,7 @@ from django.core.checks import CheckMessage, Error, register
 
 from phlareweb.agent.config import Start
 from phlareweb.agent.delivery.channel import report_once
+from phlareweb.agent.delivery.program_name import with_role
 from phlareweb.config.variables import ProblemId
 
 _NOTICES = (ProblemId.UNKNOWN_VARIABLE, ProblemId.DOUBTFUL_VALUE)
@@ -28,7 +30,7 @@ class PhlareAgentConfig(AppConfig):
         """Install the profiler."""
         from phlareweb.agent import process
 
-        application = os.environ.get("DJANGO_SETTINGS_MODULE", "django").partition(".")[0]
+        application = with_role(os.environ.get("DJANGO_SETTINGS_MODULE", "django").partition(".")[0], sys.orig_argv)
         config, problems = process.configuration(application, str(getattr(settings, "BASE_DIR", "")))
 
         # The server's own settings report the problems of all its variables.

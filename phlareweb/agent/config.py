@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from phlareweb.agent.delivery.validation import is_server_url, parse_labels
+from phlareweb.agent.release import Checkout
 from phlareweb.config.variables import Problem, ProblemId, Variables
 
 #: As in pyproject.toml. The profiler may run in an environment that lacks its metadata.
@@ -30,13 +31,6 @@ class Start(StrEnum):
 
     FIRST_USE = "first-use"  #: at its first request or task, so that masters that only fork are not profiled
     AT_ONCE = "at-once"  #: when Django is set up; for scripts and custom loops
-
-
-class Naming(StrEnum):
-    """The rule for the default service name."""
-
-    PROGRAM = "program"  #: OTEL_SERVICE_NAME, or the name of the program
-    FOLDER = "folder"  #: the name of the script or the folder, as in 0.7.0
 
 
 class LockLabel(StrEnum):
@@ -71,8 +65,8 @@ class AgentConfig:
     queue_time: bool = True  #: measure the time in queues, and stamp tasks for it
     packages: tuple[str, ...] = ()  #: installed packages that are the application's own code
     lock_label: LockLabel = LockLabel.OPERATION
-    #: Labels that the user did not configure. Each is left out of profiles whose samples have a label of that name.
-    detected_labels: tuple[tuple[str, str], ...] = ()
+    detected_release: str = ""  #: from the variables of other tools, if the user has configured none
+    checkout: Checkout | None = None  #: gives the release if no variable does
     is_url_discovered: bool = False  #: no URL is configured, so ``url`` is used only while this user listens there
     is_injected: bool = False  #: ``phlare run`` starts the profiler, as opposed to the program's own code
 
@@ -107,7 +101,7 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         **_source_labels(env, folder),
         **custom,
     }
-    otel_service = env.variables.get("OTEL_SERVICE_NAME", "").strip() if naming(env) is Naming.PROGRAM else ""
+    otel_service = env.variables.get("OTEL_SERVICE_NAME", "").strip()
     free_text = env.env_bool("PHLARE_AGENT_FREE_TEXT", True)
     native_memory = env.env_bool("PHLARE_AGENT_NATIVE_MEMORY", False)
     return AgentConfig(
@@ -141,11 +135,6 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
             "PHLARE_AGENT_STALL_MS", DEFAULT_STALL_MS, unit="milliseconds", minimum=10, maximum=60_000
         ),
     )
-
-
-def naming(env: Variables) -> Naming:
-    """Read ``PHLARE_AGENT_NAMING``."""
-    return Naming(env.env_choice("PHLARE_AGENT_NAMING", Naming.PROGRAM, list(Naming)))
 
 
 def _custom_labels(env: Variables) -> dict[str, str]:

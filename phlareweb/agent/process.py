@@ -7,7 +7,7 @@ import sys
 from dataclasses import replace
 
 from phlareweb.agent import otel, spans
-from phlareweb.agent.config import AgentConfig, Naming, agent_config, doubtful_labels, naming
+from phlareweb.agent.config import AgentConfig, agent_config, doubtful_labels
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.program_name import application_package, program_name, project_folder
 from phlareweb.agent.delivery.protocol import LOCAL_URL_VARIABLE, PROJECT_VARIABLE
@@ -15,7 +15,7 @@ from phlareweb.agent.delivery.validation import is_server_url
 from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.integrations.registry import register_integrations
 from phlareweb.agent.profiler import ProcessProfiler
-from phlareweb.agent.release import detect_release
+from phlareweb.agent.release import read_checkout, release_of_other_tools
 from phlareweb.agent.uwsgi import defer_to_workers
 from phlareweb.config.variables import Problem, Variables
 
@@ -39,8 +39,8 @@ def configuration(application: str, folder: str = "") -> tuple[AgentConfig, list
         config = replace(config, packages=(detected,) if detected else ())
     if "version" not in dict(config.labels):
         folder = folder or os.environ.get(PROJECT_VARIABLE) or project_folder(sys.orig_argv, os.getcwd())
-        if release := detect_release(os.environ, folder):
-            config = replace(config, detected_labels=(("release", release), ("version", release)))
+        release = release_of_other_tools(os.environ)
+        config = replace(config, detected_release=release, checkout=None if release else read_checkout(folder))
     return config, [*env.problems, *env.unknown_variables(), *doubtful_labels(config)]
 
 
@@ -77,7 +77,7 @@ def profile_program(application: str = "", url: str = "", is_injected: bool = Fa
     try:
         if sys.platform != "linux":
             raise OSError("the profiler needs Linux")
-        config, problems = configuration(application or _default_service())
+        config, problems = configuration(application or program_name(sys.orig_argv or sys.argv, os.getcwd()))
         for problem in problems:
             report_once(f"{problem.message} {problem.hint}")
         if not (url or os.environ.get("PHLARE_AGENT_URL")):
@@ -92,12 +92,6 @@ def profile_program(application: str = "", url: str = "", is_injected: bool = Fa
             raise
         report_once(f"not profiled: {type(error).__name__}: {error}")
         return False
-
-
-def _default_service() -> str:
-    if naming(Variables(os.environ)) is Naming.FOLDER:
-        return os.path.splitext(os.path.basename(sys.argv[0] if sys.argv else ""))[0] or "python"
-    return program_name(sys.orig_argv or sys.argv, os.getcwd())
 
 
 def _local_server() -> str:

@@ -20,6 +20,7 @@ from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.program_name import is_server, is_test_run, run_name
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
 from phlareweb.agent.errors import is_own_error, suppress_own
+from phlareweb.agent.release import checkout_of_fork
 from phlareweb.agent.schemas import CELLS
 
 #: A message that exceeds the socket's buffer waits at most this long for the uploader to read it.
@@ -103,6 +104,7 @@ class Channel:
         self._origin_pid = os.getpid()
         self._uploader = _uploader()
         self._next_spawn = 0.0
+        self._checkout, self._checkout_pid = config.checkout, self._origin_pid
         self._has_budget = config.has_budget and not is_test_run(sys.orig_argv)
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
         name = run_name(sys.orig_argv)
@@ -123,6 +125,8 @@ class Channel:
         The uploader then accepts profiles from the process and from its forks. A program that starts the profiler
         itself waits until the uploader has responded, so that it learns whether profiling works.
         """
+        if self._checkout is not None and self._checkout_pid != _getpid():
+            self._checkout, self._checkout_pid = checkout_of_fork(self._checkout), _getpid()
         run, self._run = self._run if _getpid() == self._origin_pid else None, None
         with closing(self._send(self._message(Request.NOTHING, run=run), descriptors or {})) as connection:
             if not self._config.is_injected and _getpid() == self._origin_pid:
@@ -239,7 +243,7 @@ class Channel:
             [],
             request,
             self._source_loaded_ns,
-            config.detected_labels,
+            config.detected_release,
             config.is_injected,
             (),
             SamplingSettings(
@@ -254,6 +258,7 @@ class Channel:
             is_server=self.server_pid == _getpid(),
             pool=self._pools.get(_getpid()),
             profiler=config.description,
+            checkout=None if self._checkout is None else self._checkout[:],
         )._replace(**fields)
 
     def _spawn(self) -> None:

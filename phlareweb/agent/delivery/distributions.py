@@ -171,4 +171,4 @@ class PackageInventories:
 
 
 def _release_of(message: ProcessMessage) -> Hashable:
-    return message.destination, message.service, message.labels, message.detected_labels
+    return message.destination, message.service, message.labels, message.detected_release

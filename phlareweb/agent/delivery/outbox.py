@@ -17,7 +17,7 @@ from phlareweb.agent.delivery.endings import Ending, LastStacks, death_samples, 
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.platforms import may_fall_silent
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
-from phlareweb.agent.delivery.processes import ProcessTable, ProfiledProcess
+from phlareweb.agent.delivery.processes import RELEASE_LABELS, ProcessTable, ProfiledProcess
 from phlareweb.agent.delivery.profiles import (
     MAX_LABEL_SETS_PER_PROFILE,
     LabelPairs,
@@ -288,9 +288,9 @@ class Outbox:
             sender, encoded = window.senders[labels].message, []
             packages = self._packages.due_profiles(sender, profiles[0][0], time.monotonic())
             for profile, system_names in [*profiles, *((profile, {}) for profile in packages)]:
-                all_labels = _unused_labels(sender.detected_labels, profile) | dict(
-                    labels, __name__=profile.schema.name
-                )
+                hidden = _used_labels(profile).intersection(RELEASE_LABELS) if sender.detected_release else ()
+                all_labels = {name: value for name, value in labels if name not in hidden}
+                all_labels["__name__"] = profile.schema.name
                 encoded.append((all_labels, encode_pprof(profile, system_names, sender.packages)))
             yield encode_push_request(encoded)
 
@@ -328,7 +328,6 @@ def _batched(requests: Iterable[bytes], max_bytes: int) -> Iterator[bytes]:
         yield bytes(batch)
 
 
-def _unused_labels(labels: Iterable[tuple[str, str]], profile: ProcessProfile) -> dict[str, str]:
-    """Return the labels whose names no sample has. On the server, a series label would hide the program's own."""
-    used = {name for _, pairs in profile.samples for name, _ in pairs}
-    return {name: value for name, value in labels if name not in used}
+def _used_labels(profile: ProcessProfile) -> set[str]:
+    """Return the names of the samples' labels. On the server, a detected series label would hide the program's own."""
+    return {name for _, pairs in profile.samples for name, _ in pairs}

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from phlareweb.agent.delivery.cgroups import MemoryCgroup, locate_cgroup
+from phlareweb.agent.delivery.edits import CheckoutReleases
 from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.exit_watch import ExitWatch
@@ -35,7 +36,9 @@ from phlareweb.agent.delivery.resident_memory import (
 from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.delivery.runs import Run
 from phlareweb.agent.delivery.source_files import SourceRequest
+from phlareweb.agent.release import Checkout
 
+RELEASE_LABELS = ("release", "version")
 #: The longest duration of a snapshot. The server extends a snapshot until the next one.
 _SNAPSHOT_NS = 10**9
 #: Memory is measured between uploads if it has grown by this factor and size, so that a kill finds a recent figure.
@@ -173,6 +176,7 @@ class ProcessTable:
         self._host, self._slots = host, slots
         self._unread_senders = unread_senders
         self._by_pid: dict[int, ProfiledProcess] = {}
+        self._releases = CheckoutReleases()
         self._cgroups: dict[str, MemoryCgroup | None] = {}  #: by the content of ``/proc/<pid>/cgroup``
         #: Must remove a process that has ended without a last message, or has called exec. It then has no ending.
         self.on_gone: Callable[[ProfiledProcess, Ending | None], None] = lambda process, _ending: self.remove(process)
@@ -189,6 +193,9 @@ class ProcessTable:
         """Return the sender of ``message``. An unknown sender is added, and gets a process number."""
         service = message.service
         process = self._by_pid.get(message.pid) or self._add(message, source)
+        if message.checkout is not None:
+            release = self._releases.release_of(Checkout(*message.checkout), message.pid != message.origin_pid)
+            message = message._replace(detected_release=release)
         state = process_state(message.pid)
         process.stack_address, process.has_called_exec = state.stack_address if state else 0, False
         process.group = state.group if state else process.group
@@ -204,6 +211,8 @@ class ProcessTable:
             in_use = {other.slots[service] for other in self._by_pid.values() if service in other.slots}
             process.slots[service] = self._slots.acquire(service, in_use)
         labels = {**self._host, **dict(message.labels), "service_name": service, "process": str(process.slots[service])}
+        if message.detected_release:
+            labels |= dict.fromkeys(RELEASE_LABELS, message.detected_release)
         process.message, process.source, process.labels = (
             message._replace(profiles=[], running_calls=None),
             source,

@@ -17,7 +17,6 @@ _GENERIC_NAMES = frozenset(
     {"", "-", "__main__", "api", "app", "application", "asgi", "bash", "config", "main", "manage", "run", "server"}
     | {"sh", "src", "wsgi"}
 )
-_GENERIC_SCRIPTS = frozenset({"__main__", "app", "asgi", "main", "manage", "run", "server", "wsgi"})
 #: Servers that take the application as an argument.
 _SERVERS = frozenset({"daphne", "granian", "gunicorn", "hypercorn", "uvicorn", "waitress-serve"})
 _CELERY = frozenset({"celery", "celeryd"})
@@ -28,8 +27,8 @@ _RESIDENT_PROGRAMS = (
     | {"arq", "dramatiq", "dramatiq-gevent", "huey_consumer", "ipykernel_launcher", "ipython", "ipython3", "jupyter"}
     | {"jupyter-lab", "jupyter-notebook", "pyuwsgi", "rq", "rqworker", "supervisord", "taskiq", "uwsgi"}
 )
-_SERVER_COMMANDS = frozenset({"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runserver", "runworker"})
-_RESIDENT_COMMANDS = _SERVER_COMMANDS | {"shell", "shell_plus"}
+_WORKER_COMMANDS = frozenset({"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runworker"})
+_RESIDENT_COMMANDS = _WORKER_COMMANDS | {"runserver", "shell", "shell_plus"}
 _QUEUE_WORKERS = frozenset({"celeryd", "dramatiq", "dramatiq-gevent", "huey_consumer", "rqworker"})
 _TEST_RUNNERS = frozenset({"behave", "coverage", "nose2", "nox", "py.test", "pytest", "test", "tox", "unittest"})
 _WITH_COMMANDS = frozenset({"django", "django-admin", "manage"})
@@ -81,7 +80,19 @@ def program_name(command: Sequence[str], folder: str | os.PathLike[str]) -> str:
     if (name := _application(words, _APPLICATION, folder)) is None:
         invocation = _parse(words)
         name, folder = invocation.program, os.path.dirname(os.path.join(folder, invocation.script))
-    return os.path.basename(os.path.normpath(folder)) or "python" if name in _GENERIC_NAMES else name
+    if name in _GENERIC_NAMES:
+        name = os.path.basename(os.path.normpath(folder)) or "python"
+    return with_role(name, words)
+
+
+def with_role(project: str, command: Sequence[str]) -> str:
+    """Return a project's name, with ``-worker`` if the command runs its tasks.
+
+    Under one name, a web server and a worker would be one service, and each would hide the other's outage.
+    """
+    invocation = _parse([word.removesuffix(":") for word in command if word])  # also a title
+    is_distinct = project == invocation.program or "worker" in project
+    return f"{project}-worker" if _is_queue_worker(invocation) and not is_distinct else project
 
 
 def run_name(command: Sequence[str]) -> str:
@@ -103,11 +114,16 @@ def run_name(command: Sequence[str]) -> str:
 def is_server(command: Sequence[str]) -> bool:
     """Return whether a command is known to serve requests or tasks. ``celery inspect``, for example, does not."""
     invocation = _parse(command)
+    is_runserver = invocation.program in _WITH_COMMANDS and "runserver" in invocation.arguments[:1]
+    return invocation.program in _SERVERS or is_runserver or _is_queue_worker(invocation)
+
+
+def _is_queue_worker(invocation: _Invocation) -> bool:
     if invocation.program in _WITH_COMMANDS:
-        return not _SERVER_COMMANDS.isdisjoint(invocation.arguments[:1])
+        return not _WORKER_COMMANDS.isdisjoint(invocation.arguments[:1])
     if invocation.program in ("celery", "rq", "taskiq"):
         return "worker" in invocation.arguments
-    return invocation.program in _SERVERS | _QUEUE_WORKERS
+    return invocation.program in _QUEUE_WORKERS
 
 
 def is_test_run(command: Sequence[str]) -> bool:
@@ -122,18 +138,6 @@ def application_package(command: Sequence[str]) -> str:
     """
     package = _application(command, _CERTAIN_APPLICATION, os.curdir) or ""
     return "" if package in ("celery", "django") else package
-
-
-def folder_name(command: Sequence[str], folder: str) -> str:
-    """Return the name under ``PHLARE_AGENT_NAMING=folder``: that of a Python script, or else that of the folder."""
-    script = _parse(["python", *command[1:]]).script
-    paths = {word: os.path.normpath(os.path.join(folder, word)) for word in command[1:] if word.endswith(".py")}
-    scripts = [path for word, path in paths.items() if word == script or os.path.isfile(path)]
-    if scripts and os.path.basename(command[0]).startswith("python"):
-        folder, script = os.path.split(scripts[0])
-        if (name := script.removesuffix(".py")) not in _GENERIC_SCRIPTS:
-            return name
-    return os.path.basename(folder) or "python"
 
 
 def project_folder(command: Sequence[str], folder: str) -> str:

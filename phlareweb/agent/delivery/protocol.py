@@ -96,7 +96,7 @@ class ProcessMessage(NamedTuple):
     request: Request
     #: The Unix time after which the process loaded its code, if source text is to be sent. Otherwise 0.
     source_loaded_ns: int = 0
-    detected_labels: LabelPairs = ()  #: see ``AgentConfig.detected_labels``
+    detected_release: str = ""  #: see ``AgentConfig``; the uploader fills it in for a ``checkout``
     is_injected: bool = False
     #: The names of the file descriptors that are passed with the message, in order.
     descriptors: tuple[str, ...] = ()
@@ -118,6 +118,7 @@ class ProcessMessage(NamedTuple):
     timed_out_pid: int = 0  #: a worker that the sender is about to end, because it has exceeded a time limit
     kill_target: int = 0  #: a process to which the sender is about to send SIGKILL, or a negated process group
     is_stopping: bool = False  #: a signal has asked the server to stop
+    checkout: tuple[str, str, int] | None = None  #: the fields of a ``Checkout``
 
 
 def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:

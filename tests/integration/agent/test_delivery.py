@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import os
+import subprocess
 import sys
 import time
 from collections import Counter
@@ -14,7 +15,8 @@ import pytest
 from ingest.api.proto import push_pb2
 from phlareweb.agent.delivery.protocol import LOCAL_URL_VARIABLE
 from phlareweb.agent.delivery.spool import spool_folder
-from tests.integration.agent.receiver import ProfileReceiver, run
+from phlareweb.config.variables import REMOVED_SETTINGS
+from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import wait_for
 from tests.support.hosts.wrong_clock import wrong_clock
@@ -95,6 +97,37 @@ def test_a_detected_release_does_not_hide_a_label_of_the_program() -> None:
     assert {label.name for one in labelled for label in one.labels} & {"release", "version"} == {"release"}
 
 
+@pytest.mark.parametrize("is_preloaded", [False, True])
+def test_each_process_has_the_release_of_the_code_that_it_runs(
+    receiver: ProfileReceiver, tmp_path: Path, is_preloaded: bool
+) -> None:
+    git = "git -c user.name=test -c user.email=test@example.com"
+    (tmp_path / "shop.py").write_text("VERSION = 'one'")
+    subprocess.run(f"git init -q && git add . && {git} commit -qm one", shell=True, cwd=tmp_path, check=True)
+    code = f"""
+if {is_preloaded}: import shop
+for change in ("true", "echo \\"VERSION = 'two'\\" > shop.py && {git} commit -qam two"):
+    os.system(change)
+    if os.fork() == 0:
+        import shop; work(shop.VERSION); os._exit(0)
+    os.wait()
+os.system("echo \\"VERSION = 'edited'\\" > shop.py")
+os.system(sys.executable + " -c 'import shop; from phlareweb import agent; agent.call(shop.VERSION)(int)()'")
+assert agent.flush()
+"""
+    command = [*receiver.phlare_run(), *python(code)]
+    subprocess.run(command, cwd=tmp_path, env=environment(PYTHONDONTWRITEBYTECODE="1"), check=True)
+
+    log = ["git", "log", "--format=%h", "--abbrev=12"]
+    second, first = subprocess.check_output(log, cwd=tmp_path, text=True).split()
+    releases = {
+        (sample.labels["step"], sample.labels["release"]) for sample in receiver.samples if "step" in sample.labels
+    }
+    assert releases == ({("one", first)} if is_preloaded else {("one", first), ("two", second)})
+    [edited] = {sample.labels["release"] for sample in receiver.select("calls", task="edited")}
+    assert edited.startswith(f"{second}-dirty-")
+
+
 def test_pages_that_forks_share_count_once(receiver: ProfileReceiver) -> None:
     code = """
 table, pids, (ready, notify), (end, finish) = b"x" * (100 << 20), [os.getpid()], os.pipe(), os.pipe()
@@ -155,6 +188,13 @@ def test_mistyped_settings_are_reported_once(receiver: ProfileReceiver) -> None:
     label, variable = notices(done.stderr)
     assert "repeat the option" in label
     assert variable.endswith("Did you mean PHLARE_AGENT_LABELS?")
+
+
+@pytest.mark.parametrize("name", [name for name in REMOVED_SETTINGS if name.startswith("PHLARE_AGENT_")])
+def test_a_removed_setting_is_named(receiver: ProfileReceiver, name: str) -> None:
+    lines = notices(receiver.profile(python("work('one')"), **{name: "1"}).stderr)
+
+    assert f"phlare: {name} was removed and has no effect. {REMOVED_SETTINGS[name]}" in lines
 
 
 @pytest.mark.parametrize(

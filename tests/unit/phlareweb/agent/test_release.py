@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import random
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
-from phlareweb.agent.release import detect_release
+from phlareweb.agent.delivery.edits import CheckoutReleases, edit_digest
+from phlareweb.agent.release import Checkout, read_checkout, release_of_other_tools
 
 
-def test_variables_are_read_in_order(tmp_path: Path) -> None:
+def git(folder: Path, words: str) -> str:
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+    return subprocess.check_output(["git", *identity, *words.split()], cwd=folder, text=True)
+
+
+def test_variables_are_read_in_order() -> None:
     variables = {"OTEL_RESOURCE_ATTRIBUTES": "a=b, service.version = 1%2C0", "SENTRY_RELEASE": "2", "DD_VERSION": "3"}
-    found = [detect_release(dict(list(variables.items())[first:]), str(tmp_path)) for first in range(4)]
+    found = [release_of_other_tools(dict(list(variables.items())[first:])) for first in range(4)]
 
     assert found == ["1,0", "2", "3", ""]
 
@@ -20,14 +28,49 @@ def test_variables_are_read_in_order(tmp_path: Path) -> None:
 @pytest.mark.external
 @pytest.mark.parametrize("command", ["status", "pack-refs --all", "checkout --detach", "worktree add shop HEAD~"])
 def test_the_commit_is_the_one_that_git_reports(tmp_path: Path, command: str) -> None:
-    def git(words: str) -> str:
-        identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
-        return subprocess.check_output(["git", *identity, *words.split()], cwd=tmp_path, text=True)
-
     (tmp_path / "shop").mkdir()
-    git("init")
-    assert detect_release({}, str(tmp_path)) == ""
+    git(tmp_path, "init")
+    assert read_checkout(str(tmp_path)) is None
     for words in ("commit --allow-empty -m one", "branch a", "commit --allow-empty -m two", command):
-        git(words)
+        git(tmp_path, words)
 
-    assert detect_release({}, str(tmp_path / "shop")) == git("-C shop rev-parse HEAD")[:12]
+    checkout = read_checkout(str(tmp_path / "shop"))
+    assert checkout is not None
+    assert [checkout.folder, checkout.commit] == git(
+        tmp_path, "-C shop rev-parse --show-toplevel --short=12 HEAD"
+    ).split()
+
+
+@pytest.mark.external
+def test_two_trees_have_the_same_digest_exactly_if_they_have_the_same_code(tmp_path: Path) -> None:
+    choices, tracked = random.Random(0), ["job.py", "shop/my cart.py"]
+    code, others = [*tracked, "shop/new.py"], ["data.csv", "ignored.py", "env/site-packages/library.py"]
+    for name in (*code, *others):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+    for name in (*tracked, "data.csv"):
+        (tmp_path / name).write_text("0")
+    (tmp_path / ".gitignore").write_text("ignored.py")
+    for words in ("init", "add .", "commit -m one"):
+        git(tmp_path, words)
+
+    pairs = {(("0", "0", None), edit_digest(str(tmp_path)))}
+    for _ in range(60):
+        path, content = tmp_path / choices.choice(code + others), choices.choice(["0", "1", None])
+        path.unlink(missing_ok=True) if content is None else path.write_text(content)
+        is_staged = choices.random() < 0.5
+        git(tmp_path, "add --all" if is_staged else "reset")
+        contents = tuple((tmp_path / name).read_text() if (tmp_path / name).exists() else None for name in code)
+        pairs.add((contents, edit_digest(str(tmp_path))))
+
+    assert (("0", "0", None), "") in pairs
+    assert len(pairs) == len(dict(pairs)) == len({digest for _, digest in pairs}) > 8
+
+
+def test_a_process_keeps_its_release_while_the_tree_is_edited() -> None:
+    digests = iter(["", "abc123"])
+    releases = CheckoutReleases(lambda _folder: next(digests))
+    first, second = (Checkout("/shop", "c0ffee", time.monotonic_ns() + offset_ns) for offset_ns in (0, 1))
+
+    names = [releases.release_of(checkout, is_fork=False) for checkout in (first, second, first)]
+
+    assert names == ["c0ffee", "c0ffee-dirty-abc123", "c0ffee"]

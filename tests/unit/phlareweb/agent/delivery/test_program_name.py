@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.agent.delivery.program_name import application_package, folder_name, program_name, run_name
+from phlareweb.agent.delivery.program_name import application_package, program_name, run_name
 
 
 @pytest.mark.parametrize(
@@ -23,8 +23,12 @@ from phlareweb.agent.delivery.program_name import application_package, folder_na
         ("/srv/env/bin/python /srv/env/bin/gunicorn -w 4 -k gevent checkout.wsgi:application", "checkout"),
         ("gunicorn checkout.wsgi -k gevent -c conf.py", "checkout"),
         ("python -m uvicorn main:app --reload", "shop"),
-        ("celery -A checkout.tasks worker -c 4", "checkout"),
-        ("celery --app=checkout worker", "checkout"),
+        ("celery -A checkout.tasks worker -c 4", "checkout-worker"),
+        ("celery --app=checkout worker", "checkout-worker"),
+        ("celery -A mail_worker worker", "mail_worker"),
+        ("celery -A checkout inspect ping", "checkout"),
+        ("python manage.py rqworker", "shop-worker"),
+        ("rq worker", "rq"),
         ("pytest tests", "pytest"),
         ("black .", "black"),
         ("./job.py --all", "job"),
@@ -40,23 +44,18 @@ def test_name_comes_from_the_command(command: str, name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "title",
-    ["gunicorn: master [checkout.wsgi:application]", "[celeryd: worker@vm:MainProcess] -active- (-A checkout worker)"],
+    ("title", "name"),
+    [
+        ("gunicorn: master [checkout.wsgi:application]", "checkout"),
+        ("[celeryd: worker@vm:MainProcess] -active- (-A checkout worker)", "checkout-worker"),
+    ],
 )
-def test_name_comes_from_the_process_title(title: str) -> None:
-    assert program_name([title], Path("/")) == "checkout"
+def test_name_comes_from_the_process_title(title: str, name: str) -> None:
+    assert program_name([title], Path("/")) == name
 
 
 def test_process_without_hints_gets_a_fallback_name() -> None:
     assert program_name([], Path("/")) == "python"
-
-
-@pytest.mark.parametrize(
-    ("command", "name"),
-    [("python nightly.py", "nightly"), ("python shop/app.py", "shop"), ("python -m tools", "srv"), ("./worker", "srv")],
-)
-def test_the_earlier_rule_names_the_script_or_the_folder(command: str, name: str) -> None:
-    assert folder_name(command.split(), "/srv") == name
 
 
 @pytest.mark.parametrize(
@@ -100,13 +99,13 @@ def test_a_run_is_named_after_its_script_and_a_server_has_no_run(command: str, n
 def test_no_name_depends_on_arguments_or_on_the_spelling_of_options() -> None:
     options = ["", "-u", "-X zq", "-Xzq", "-BX zq", "-W zq.py", "-bW -m", "--check-hash-based-pycs never"]
     programs = {
-        **dict.fromkeys(["-c zq", "-czq", "-uc zq", "-uczq"], ("project", "python -c", "project")),
-        **dict.fromkeys(["-m a.b", "-ma.b", "-um a.b", "-uma.b"], ("a", "a.b", "project")),
-        **dict.fromkeys(["job.py", "-- job.py"], ("job", "job.py", "job")),
-        **dict.fromkeys(["-", "-- -"], ("project", "python -", "project")),
+        **dict.fromkeys(["-c zq", "-czq", "-uc zq", "-uczq"], ("project", "python -c")),
+        **dict.fromkeys(["-m a.b", "-ma.b", "-um a.b", "-uma.b"], ("a", "a.b")),
+        **dict.fromkeys(["job.py", "-- job.py"], ("job", "job.py")),
+        **dict.fromkeys(["-", "-- -"], ("project", "python -")),
     }
     arguments = ["zq", "zq.py", "-m zq", "-c zq", "--password zq", "uvicorn zq:zq", "celery -A zq"]
     for option, program, argument in product(options, programs, arguments):
         command = f"python {option} {program} {argument}".split()
-        names = program_name(command, "/project"), run_name(command), folder_name(command, "/project")
+        names = program_name(command, "/project"), run_name(command)
         assert (names, application_package(command)) == (programs[program], ""), command
