@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import promql_parser as ast
 from django.conf import settings
 
 from ingest.adapters.alerting import rule_records
 from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.promql.evaluate import Evaluator, Range, Value
+from ingest.promql.nodes import Expression
+from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, SeriesSource
-from ingest.promql.syntax import parse
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_metrics, get_promql_settings
@@ -33,7 +33,7 @@ def expression_result(tenant: str, expr: str, when: Range) -> Value:
     return evaluate_expression(tenant, get_metrics((tenant,)), parse(expr), when)
 
 
-def evaluate_expression(tenant: str, source: SeriesSource, expression: ast.Expr, when: Range) -> Value:
+def evaluate_expression(tenant: str, source: SeriesSource, expression: Expression, when: Range) -> Value:
     try:
         processes.get_ring().wait_until_ready(_RING_SECONDS)
         return Evaluator(source, when, get_promql_settings((tenant,))).evaluate(expression)

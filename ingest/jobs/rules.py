@@ -43,8 +43,8 @@ from ingest.operations.periodic import PeriodicRunner
 from ingest.polling_thread import PollingThread
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.promql.evaluate import Range, Value
+from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, Series
-from ingest.promql.syntax import parse
 from ingest.querier.profile_metrics import METRICS
 from ingest.querier.samples import joined
 from ingest.querier.types import UnavailableError

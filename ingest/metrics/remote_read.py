@@ -19,10 +19,11 @@ from ingest.metrics.histograms import Flags, Histograms, offsets_of
 from ingest.metrics.remote_histograms import written_histograms
 from ingest.profiles.budget import too_many_items
 from ingest.profiles.formats.message_fields import MalformedMessageError, walk
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import Matcher, charge_matcher
 from ingest.profiles.pprof.varint_kernels import BYTES, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.text.regex import RegexBudget
 
 #: Prometheus and Thanos send one query per request, with a few matchers.
 MAX_QUERIES: Final = 100
@@ -56,7 +57,8 @@ def read_request(message: bytes) -> Sequence[RemoteReadQuery] | Rejection:
             return too_many_items("queries", MAX_QUERIES)
         if any(len(_spans(message, start, end, 3)) > MAX_MATCHERS for start, end in queries):
             return too_many_items("matchers in a query", MAX_MATCHERS)
-        return [_query(message, start, end) for start, end in queries]
+        budget = RegexBudget()
+        return [_query(message, start, end, budget) for start, end in queries]
     except (MalformedMessageError, IndexError):
         return _NO_REQUEST
     except ValueError as error:  # invalid regular expression
@@ -73,24 +75,25 @@ def _spans(message: bytes, start: int, end: int, number: int) -> list[tuple[int,
     return list(islice(spans, max(MAX_QUERIES, MAX_MATCHERS) + 1))
 
 
-def _query(message: bytes, start: int, end: int) -> RemoteReadQuery:
+def _query(message: bytes, start: int, end: int, budget: RegexBudget) -> RemoteReadQuery:
     times = {1: 0, 2: 0}
     matchers = []
     for field, kind, first, last in walk(message, start, end):
         if kind == VARINT and field in times:
             times[field] = first - (first >> 63 << 64)  # an int64: negative times are in two's complement
         elif (field, kind) == (3, BYTES):
-            matchers.append(_matcher(message, first, last))
+            matchers.append(_matcher(message, first, last, budget))
     return RemoteReadQuery(times[1], times[2], tuple(matchers))
 
 
-def _matcher(message: bytes, start: int, end: int) -> Matcher:
+def _matcher(message: bytes, start: int, end: int, budget: RegexBudget) -> Matcher:
     operator, texts = 0, {2: "", 3: ""}
     for field, kind, first, last in walk(message, start, end):
         if kind == BYTES and field in texts:
             texts[field] = message[first:last].decode("utf-8", "surrogateescape")
         elif (field, kind) == (1, VARINT):
             operator = first
+    charge_matcher(budget, _OPERATORS[operator], texts[3])
     return Matcher(texts[2], _OPERATORS[operator], texts[3])
 
 

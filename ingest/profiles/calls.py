@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
-from ingest.profiles.labels.selector import Matcher, make_matcher, names_metrics, parse_selector
+from ingest.profiles.labels.selector import Matcher, make_matcher, names_metrics, parse_trusted_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.route_patterns import handler_title
 
@@ -104,7 +104,7 @@ def parse_call_metrics(text: str) -> tuple[tuple[Matcher, ...], ...] | Rejection
     for number, line in enumerate(text.splitlines(), 1):
         if not line.strip():
             continue
-        matchers = parse_selector(line)
+        matchers = parse_trusted_selector(line)
         if isinstance(matchers, Rejection):
             return Rejection(matchers.reason, f"line {number}: {matchers.message}")
         if not names_metrics(matchers):

@@ -7,12 +7,11 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
-import re2
+from ingest.text.regex import RegexBudget, compile_regex
 
 #: Maximum number of names and regular expressions per filter. Each include condition costs a pass over the stacks.
 MAX_CONDITIONS: Final = 64
 MAX_REGEX_CHARS: Final = 4096
-_MAX_REGEX_MEMORY_BYTES: Final = 1 << 20
 
 NameTest = Callable[[bytes], object]
 
@@ -38,7 +37,13 @@ class FrameFilter:
             raise ValueError(
                 f"the frame filter has {count} names and regular expressions, at most {MAX_CONDITIONS} are allowed"
             )
+        budget = RegexBudget()
         for pattern in regexes:
+            if len(pattern) > MAX_REGEX_CHARS:
+                raise ValueError(
+                    f"a regular expression has {len(pattern)} characters, at most {MAX_REGEX_CHARS} are allowed"
+                )
+            budget.charge(pattern)
             _compile_pattern(pattern)
 
     @property
@@ -58,14 +63,4 @@ def _tests(names: tuple[str, ...], regexes: tuple[str, ...]) -> list[NameTest]:
 
 @lru_cache(maxsize=MAX_CONDITIONS)
 def _compile_pattern(pattern: str) -> Any:
-    if len(pattern) > MAX_REGEX_CHARS:
-        raise ValueError(f"a regular expression has {len(pattern)} characters, at most {MAX_REGEX_CHARS} are allowed")
-    options = re2.Options()
-    options.max_mem = _MAX_REGEX_MEMORY_BYTES
-    options.log_errors = False
-    options.never_capture = True
-    try:
-        return re2.compile(pattern.encode(), options)
-    except re2.error as error:
-        cause = error.args[0].decode("utf-8", "replace") if isinstance(error.args[0], bytes) else error.args[0]
-        raise ValueError(f"regular expression {pattern[:200]!r} is not valid: {cause}") from error
+    return compile_regex(pattern, for_bytes=True)

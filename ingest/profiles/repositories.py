@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import Final
 
 from ingest.profiles.labels.relabel import Labels
-from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels
+from ingest.profiles.labels.selector import Matcher, parse_trusted_selector, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.source_links import Repository, page_pattern
 
@@ -73,7 +73,7 @@ def _parse_rule(line: str) -> RepositoryRule | str:
     written = _RULE.fullmatch(line)
     if written is None:
         return 'write a selector and a URL, such as {service_name="shop"} https://github.com/acme/shop'
-    matchers = parse_selector(written[1])
+    matchers = parse_trusted_selector(written[1])
     if isinstance(matchers, Rejection):
         return matchers.message.rstrip(".")
     if page_pattern(written[2]) is None:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from ingest.profiles.labels.relabel import Labels
-from ingest.profiles.labels.selector import Matcher, names_metrics, parse_selector, select_labels, selector_text
+from ingest.profiles.labels.selector import Matcher, names_metrics, parse_trusted_selector, select_labels, selector_text
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.units import no_duration, parse_duration, parse_stored_duration
@@ -132,7 +132,7 @@ def _parse_rule(line: str) -> RetentionRule | str:
     period_ns = round(seconds * 1_000_000) * (NS_PER_SECOND // 1_000_000)
     if period_ns > MAX_RETENTION_NS:
         return f"the period must be at most {MAX_RETENTION_NS // NS_PER_DAY}d"
-    matchers = parse_selector(written)
+    matchers = parse_trusted_selector(written)
     if isinstance(matchers, Rejection):
         return matchers.message
     selector = selector_text(matchers)

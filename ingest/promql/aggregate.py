@@ -26,6 +26,7 @@ from ingest.promql.series import (
     Labels,
     QueryError,
     Scalar,
+    SizeCheck,
     Vector,
     some_of,
     with_label,
@@ -44,8 +45,10 @@ _REDUCING: Final[Mapping[str, int]] = {
 #: Aggregations that can be computed page by page, and the operation that combines the partial results.
 FOLDED: Final[Mapping[str, str]] = {"sum": "sum", "min": "min", "max": "max", "count": "sum", "group": "group"}
 _MAX_COUNT: Final = 2**62
+#: Building a label set takes as much memory as this many values.
+_VALUES_PER_LABEL_SET: Final = 10
 #: Aggregations that do no arithmetic, and so treat floats and histograms alike.
-_OF_ANY_VALUE: Final = frozenset({"count", "count_values", "group", "limit_ratio", "limitk"})
+_OF_ANY_VALUE: Final = frozenset({"count", "group", "limit_ratio", "limitk"})
 
 
 def grouping(names: Sequence[str], *, are_dropped: bool) -> Grouping:
@@ -90,9 +93,7 @@ class Members:
         return by_row
 
 
-def aggregate(
-    operation: str, parameter: Scalar | str | None, vector: Vector, group_of: Grouping, notes: Notes
-) -> Vector:
+def aggregate(operation: str, parameter: Scalar | None, vector: Vector, group_of: Grouping, notes: Notes) -> Vector:
     """Apply an aggregation operator to a vector. Raises QueryError if the parameter is invalid."""
     if vector.histograms is None or operation in _OF_ANY_VALUE:
         return _aggregate(operation, parameter, vector, group_of)
@@ -151,11 +152,7 @@ def _with_totals(
     return floats.where(~has_histograms).with_histograms(cells, sums.histograms, sums.is_compatible)
 
 
-def _aggregate(operation: str, parameter: Scalar | str | None, vector: Vector, group_of: Grouping) -> Vector:
-    if operation == "count_values":
-        assert isinstance(parameter, str)
-        return _count_values(parameter, vector, group_of)
-    assert not isinstance(parameter, str)
+def _aggregate(operation: str, parameter: Scalar | None, vector: Vector, group_of: Grouping) -> Vector:
     if operation in ("topk", "bottomk", "limitk", "limit_ratio"):
         assert parameter is not None
         return _select_series(operation, parameter, vector, group_of)
@@ -199,7 +196,8 @@ def _select_series(operation: str, parameter: Scalar, vector: Vector, group_of: 
     if np.isnan(parameter).any():
         raise QueryError("Ratio value is NaN" if operation == "limit_ratio" else "Parameter value is NaN")
     if operation == "limit_ratio":
-        mask = np.array([_falls_into(labels, parameter) for labels in vector.labels]).reshape(vector.present.shape)
+        flags = [_falls_into(labels, parameter) for labels in vector.labels]
+        mask = np.array(flags, np.bool_).reshape(vector.present.shape)
         present = vector.present & mask
         return vector.where(mask).selected(np.flatnonzero(present.any(axis=1)))
     members = Members(vector, group_of)
@@ -224,11 +222,12 @@ def _falls_into(labels: Labels, ratio: Scalar) -> Flags:
     return np.where(ratio >= 0, place < ratio, place >= 1 + ratio)
 
 
-def _count_values(name: str, vector: Vector, group_of: Grouping) -> Vector:
+def count_values(name: str, vector: Vector, group_of: Grouping, check_size: SizeCheck) -> Vector:
     """Evaluate ``count_values``: count each group's members per value, and put the value in the label ``name``."""
     if not name or any("\ud800" <= character <= "\udfff" for character in name):
         raise QueryError(f"invalid label name {name!r}")
     found, value_of = np.unique(vector.values[vector.present], return_inverse=True)
+    check_size(len(found), vector.present.shape[1])
     texts = [number_text(value) for value in found]
     if (placed := vector.histograms_at(vector.present)) is not None:
         _, firsts, distinct = np.unique(placed.table.digests(), return_index=True, return_inverse=True)
@@ -238,9 +237,11 @@ def _count_values(name: str, vector: Vector, group_of: Grouping) -> Vector:
     labels: dict[Labels, int] = {}
     groups = [group_of(labels) for labels in vector.labels]
     pairs, pair_of = np.unique(np.stack([rows, value_of.ravel()]), axis=1, return_inverse=True)
+    check_size(pairs.shape[1], _VALUES_PER_LABEL_SET)
     targets = [
         labels.setdefault(with_label(groups[row], name, texts[value]), len(labels)) for row, value in pairs.T.tolist()
     ]
+    check_size(len(labels), vector.present.shape[1])
     counts = np.zeros((len(labels), vector.present.shape[1]))
     np.add.at(counts, (np.array(targets, np.intp)[pair_of.ravel()], steps), 1)
     return Vector(list(labels), counts, counts > 0)

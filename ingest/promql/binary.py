@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
 import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.histogram_operators import Operand, with_histograms
+from ingest.promql.nodes import Matching
 from ingest.promql.notes import Notes
 from ingest.promql.series import (
     F64,
     Flags,
     Labels,
     QueryError,
+    SizeCheck,
     Vector,
     empty_vector,
     only,
     stacked,
-    with_label,
     without,
 )
 
@@ -45,20 +45,9 @@ COMPARISONS: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
 SETS: Final = frozenset({"and", "or", "unless"})
 
 
-@dataclass(frozen=True, slots=True)
-class Matching:
-    """Rule by which an operator matches the series of two vectors."""
-
-    names: Sequence[str] = ()
-    is_on: bool = False  #: true for ``on``, false for ``ignoring``
-    many: str = ""  #: the "many" side: ``left``, ``right``, or empty for one-to-one
-    included: Sequence[str] = ()  #: labels copied from the "one" side
-    fill_left: float | None = None  #: default value where this side has no match
-    fill_right: float | None = None
-
-    def key(self, labels: Labels) -> Labels:
-        """Return the labels that two series must share in order to match."""
-        return only(labels, self.names) if self.is_on else without(labels, (*self.names, METRIC_NAME_LABEL))
+def _match_key(labels: Labels, matching: Matching) -> Labels:
+    """Return the labels that two series must share in order to match."""
+    return only(labels, matching.names) if matching.is_on else without(labels, (*matching.names, METRIC_NAME_LABEL))
 
 
 def between_numbers(operator: str, left: F64, right: F64) -> F64:
@@ -96,7 +85,7 @@ def _result(named: Vector, operator: str, left: Operand, right: Operand, notes: 
 def _by_key(vector: Vector, matching: Matching) -> dict[Labels, list[int]]:
     found: dict[Labels, list[int]] = defaultdict(list)
     for row, labels in enumerate(vector.labels):
-        found[matching.key(labels)].append(row)
+        found[_match_key(labels, matching)].append(row)
     return found
 
 
@@ -122,7 +111,14 @@ def _is_matched(vector: Vector, other: Vector, matching: Matching) -> Flags:
 
 
 def between_vectors(
-    operator: str, left: Vector, right: Vector, matching: Matching, notes: Notes, *, as_number: bool
+    operator: str,
+    left: Vector,
+    right: Vector,
+    matching: Matching,
+    notes: Notes,
+    check_size: SizeCheck,
+    *,
+    as_number: bool,
 ) -> Vector:
     """Apply an operator to the matching series of two vectors.
 
@@ -146,6 +142,7 @@ def between_vectors(
                     raise QueryError(
                         "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
                     )
+    check_size(sum(len(rows) * len(ones.get(key, ())) for key, rows in others.items()), len(has_both))
     pairs = [(row, match) for key, rows in others.items() for match in ones.get(key, ()) for row in rows]
     if not pairs:
         return empty_vector(left.present.shape[1])
@@ -167,10 +164,9 @@ def between_vectors(
 def _joined(labels: Labels, of_one: Labels, matching: Matching) -> Labels:
     if not matching.many:
         return only(labels, matching.names) if matching.is_on else without(labels, matching.names)
-    taken = dict(of_one)
-    for name in matching.included:
-        labels = with_label(labels, name, taken.get(name, ""))
-    return labels
+    if not matching.included:
+        return labels
+    return tuple(sorted((*without(labels, matching.included), *only(of_one, matching.included))))
 
 
 def _duplicates(key: Labels, found: Sequence[Labels], side: str) -> str:

@@ -9,7 +9,6 @@ from itertools import pairwise
 from typing import Any, Final
 
 import numpy as np
-import promql_parser as ast
 
 from ingest.metrics.histograms import HINT, NO_HINT, RESET, Histograms
 from ingest.promql import (
@@ -19,10 +18,13 @@ from ingest.promql import (
     histogram_math,
     histogram_ranges,
     label_functions,
+    nodes,
     range_functions,
     value_functions,
 )
-from ingest.promql.aggregate import FOLDED, aggregate, aggregate_pages, grouping, number_text
+from ingest.promql.aggregate import FOLDED, aggregate, aggregate_pages, count_values, grouping, number_text
+from ingest.promql.formatting import format_expression
+from ingest.promql.nodes import Expression
 from ingest.promql.notes import Notes
 from ingest.promql.pages import pages_of, summed
 from ingest.promql.range_functions import Windows, windows_of
@@ -42,16 +44,8 @@ from ingest.promql.series import (
     stacked,
     with_label,
 )
-from ingest.promql.syntax import (
-    AGGREGATIONS,
-    bare,
-    conditions,
-    fixed_labels,
-    fixed_time_ms,
-    matching,
-    metric_name,
-    milliseconds,
-)
+from ingest.promql.signatures import AGGREGATIONS
+from ingest.promql.syntax import bare, conditions, fixed_labels, metric_name
 from ingest.scheduling.account import reserve_memory
 from ingest.scheduling.cancellation import check_wanted
 from ingest.time_units import MS_PER_SECOND
@@ -95,6 +89,10 @@ DEFAULTS: Final = Settings()
 _FIRST_PARTS: Final = 8
 #: Peak memory per series and step of a vector: its value and its window, and the temporary copies of an operation.
 _BYTES_PER_VALUE: Final = 48
+#: Memory per series and step of a finished operand: its value, and whether it is present.
+_BYTES_PER_HELD_VALUE: Final = 9
+#: The finished operands of a query may have this many times the values of one vector.
+_MAX_HELD_VECTORS: Final = 3
 #: Name suffixes of counters. The rate of any other metric may be meaningless.
 _OF_COUNTERS: Final = ("_total", "_sum", "_count", "_bucket")
 
@@ -114,9 +112,11 @@ class Evaluator:
         self._settings = settings
         self._seconds = seconds
         self._until = seconds() + settings.max_seconds
+        #: The values of the operands that wait while the current subexpression is evaluated.
+        self._held_values = 0
         self.notes = Notes()
 
-    def evaluate(self, expression: ast.Expr, known: Vector | None = None) -> Value:
+    def evaluate(self, expression: Expression, known: Vector | None = None) -> Value:
         """Evaluate the expression at every step.
 
         ``known`` contains cached results for the first steps, and must leave at least one step to evaluate. Raises
@@ -127,21 +127,21 @@ class Evaluator:
         steps = self.when.steps[known.values.shape[1] :]
         return self._joined([known, self._of_steps(expression, steps)])
 
-    def _of_steps(self, expression: ast.Expr, steps: I64) -> Value:
+    def _of_steps(self, expression: Expression, steps: I64) -> Value:
         try:
-            return self._at(expression, steps)
+            return self._whole(expression, steps)
         except TooManySamplesError:
             if len(steps) == 1:
                 raise
         return self._joined(list(self._in_parts(expression, steps)))
 
-    def _in_parts(self, expression: ast.Expr, steps: I64) -> Iterator[Value]:
+    def _in_parts(self, expression: Expression, steps: I64) -> Iterator[Value]:
         """Evaluate the query in batches of consecutive steps. The batch size adapts to the source's sample limit."""
         at, size, may_grow = 0, max(1, len(steps) // _FIRST_PARTS), True
         while at < len(steps):
             self._check_time()
             try:
-                value = self._at(expression, steps[at : at + size])
+                value = self._whole(expression, steps[at : at + size])
             except TooManySamplesError:
                 if size == 1:
                     raise
@@ -150,6 +150,12 @@ class Evaluator:
             yield value
             at += size
             size *= 2 if may_grow else 1
+
+    def _whole(self, expression: Expression, steps: I64) -> Value:
+        try:
+            return self._at(expression, steps)
+        finally:
+            self._held_values = 0
 
     def _check_time(self) -> None:
         check_wanted()
@@ -181,7 +187,7 @@ class Evaluator:
             numbers[place, first:last], before = np.where(own.flags, own.rows + before, -1), before + len(table)
         return Vector(list(rows), values, present, IndexedHistograms(numbers, Histograms.joined(tables)))
 
-    def samples(self, expression: ast.Expr) -> Series:
+    def samples(self, expression: Expression) -> Series:
         """Return the raw samples of a range vector, such as ``x[5m]`` or ``x[5m:30s]``, at the query's last step."""
         [windows] = self._windows(expression, self.when.steps[-1:], at_once=True)
         low, high = windows.low[:, 0], windows.high[:, 0]
@@ -193,58 +199,73 @@ class Evaluator:
 
     # ------------------------------------------------------------------------------------------------ expressions
 
-    def _at(self, node: Any, steps: I64) -> Value:
+    def _at(self, node: Expression, steps: I64) -> Value:
         check_wanted()
+        held_values = self._held_values
+        value: Value
         match node:
-            case ast.NumberLiteral():
-                return np.full(len(steps), node.val)
-            case ast.StringLiteral():
-                return str(node.val)
-            case ast.ParenExpr():
-                return self._at(node.expr, steps)
-            case ast.VectorSelector():
-                return self._stacked(self._latest(node, steps))
-            case ast.UnaryExpr():
-                value = self._at(node.expr, steps)
+            case nodes.NumberLiteral():
+                value = np.full(len(steps), node.value)
+            case nodes.StringLiteral():
+                value = node.value
+            case nodes.Parentheses():
+                value = self._at(node.operand, steps)
+            case nodes.VectorSelector():
+                value = self._stacked(self._latest(node, steps))
+            case nodes.Negation():
+                value = self._at(node.operand, steps)
                 assert not isinstance(value, str)
-                return _negated(value) if str(node).startswith("-") else value
-            case ast.BinaryExpr():
-                return self._binary(node, steps)
-            case ast.AggregateExpr():
-                return self._aggregation(node, steps)
-            case ast.Call():
-                return self._call(node.func.name, list(node.args), steps)
-        raise QueryError(f"{node} is a range vector: wrap it in a function such as rate()")
+                value = _negated(value)
+            case nodes.BinaryOperation():
+                value = self._binary(node, steps)
+            case nodes.Aggregation():
+                value = self._aggregation(node, steps)
+            case nodes.Call():
+                value = self._call(node.name, node.arguments, steps)
+            case _:
+                raise QueryError(f"{format_expression(node)} is a range vector: wrap it in a function such as rate()")
+        # The node's operands are released now, and its result is held until its parent is done.
+        self._held_values = held_values + (value.values.size if isinstance(value, Vector) else len(value))
+        if self._held_values > (limit := _MAX_HELD_VECTORS * self._settings.max_values):
+            raise QueryError(
+                f"the operands of the query have more than {limit} values together; choose fewer series or a "
+                "longer step"
+            )
+        return value
 
-    def _vector(self, node: Any, steps: I64) -> Vector:
+    def _vector(self, node: Expression, steps: I64) -> Vector:
         value = self._at(node, steps)
         if isinstance(value, Vector):
             return value
-        raise QueryError(f"expected an instant vector, got {node}")
+        raise QueryError(f"expected an instant vector, got {format_expression(node)}")
 
-    def _scalar(self, node: Any, steps: I64) -> Scalar:
+    def _scalar(self, node: Expression, steps: I64) -> Scalar:
         value = self._at(node, steps)
         if isinstance(value, np.ndarray):
             return value
-        raise QueryError(f"expected a number, got {node}")
+        raise QueryError(f"expected a number, got {format_expression(node)}")
 
-    def _text(self, node: Any, steps: I64) -> str:
+    def _text(self, node: Expression, steps: I64) -> str:
         value = self._at(node, steps)
         if isinstance(value, str):
             return value
-        raise QueryError(f"expected a string, got {node}")
+        raise QueryError(f"expected a string, got {format_expression(node)}")
 
-    def _binary(self, node: ast.BinaryExpr, steps: I64) -> Value:
-        left, right = self._at(node.lhs, steps), self._at(node.rhs, steps)
-        operator = str(node.op)
+    def _binary(self, node: nodes.BinaryOperation, steps: I64) -> Value:
+        left, right = self._at(node.left, steps), self._at(node.right, steps)
+        operator = node.operator
         assert not isinstance(left, str)
         assert not isinstance(right, str)
-        as_number = bool(node.modifier and node.modifier.return_bool)
+        as_number = node.returns_bool
         if isinstance(left, Vector) and isinstance(right, Vector):
-            pairs = matching(node.modifier)
+            pairs = node.matching
+            if operator == "or":
+                self._check_size(len(left.labels) + len(right.labels), len(steps))
             if operator in binary.SETS:
                 return binary.of_sets(operator, left, right, pairs)
-            return binary.between_vectors(operator, left, right, pairs, self.notes, as_number=as_number)
+            return binary.between_vectors(
+                operator, left, right, pairs, self.notes, self._check_size, as_number=as_number
+            )
         if isinstance(left, Vector):
             assert not isinstance(right, Vector)
             return binary.with_number(operator, left, right, self.notes, is_left=False, as_number=as_number)
@@ -252,34 +273,34 @@ class Evaluator:
             return binary.with_number(operator, right, left, self.notes, is_left=True, as_number=as_number)
         return binary.between_numbers(operator, left, right)
 
-    def _aggregation(self, node: ast.AggregateExpr, steps: I64) -> Vector:
-        parameter = None if node.param is None else self._at(node.param, steps)
+    def _aggregation(self, node: nodes.Aggregation, steps: I64) -> Vector:
+        parameter = None if node.parameter is None else self._at(node.parameter, steps)
         assert not isinstance(parameter, Vector)
-        if str(node.op) == "quantile" and isinstance(parameter, np.ndarray):
+        if node.operator == "quantile" and isinstance(parameter, np.ndarray):
             self._check_quantile(parameter)
-        if str(node.op) == "limit_ratio" and isinstance(parameter, np.ndarray):
+        if node.operator == "limit_ratio" and isinstance(parameter, np.ndarray):
             self._check_ratio(parameter)
-        by = node.modifier
-        names = [] if by is None else list(by.labels)
-        are_dropped = by is not None and by.type == ast.AggModifierType.Without
+        names, are_dropped = node.labels, node.is_without
         group_of = grouping(names, are_dropped=are_dropped)
-        if str(node.op) == "sum" and isinstance(selector := bare(node.expr), ast.VectorSelector):
+        if isinstance(parameter, str):
+            return count_values(parameter, self._vector(node.operand, steps), group_of, self._check_size)
+        if node.operator == "sum" and isinstance(selector := bare(node.operand), nodes.VectorSelector):
             source = summed(self._source, conditions(selector), lambda name: (name in names) != are_dropped)
             return aggregate_pages(
                 "sum", self._latest(selector, steps, source=source), group_of, self.notes, self._stacked
             )
-        if str(node.op) in FOLDED:
-            return aggregate_pages(str(node.op), self._parts(node.expr, steps), group_of, self.notes, self._stacked)
-        return aggregate(str(node.op), parameter, self._vector(node.expr, steps), group_of, self.notes)
+        if node.operator in FOLDED:
+            return aggregate_pages(node.operator, self._parts(node.operand, steps), group_of, self.notes, self._stacked)
+        return aggregate(node.operator, parameter, self._vector(node.operand, steps), group_of, self.notes)
 
-    def _parts(self, node: Any, steps: I64) -> Iterable[Vector]:
+    def _parts(self, node: Expression, steps: I64) -> Iterable[Vector]:
         """Evaluate a vector expression, as one or more pages of series. Pages are computed lazily where possible."""
         node = bare(node)
-        if isinstance(node, ast.VectorSelector):
+        if isinstance(node, nodes.VectorSelector):
             return self._latest(node, steps)
-        if isinstance(node, ast.Call) and node.func.name in range_functions.OF_ONE_RANGE:
-            name = node.func.name
-            return (_drop_metric_names(name, windows) for windows in self._of_range(name, node.args[0], steps))
+        if isinstance(node, nodes.Call) and node.name in range_functions.OF_ONE_RANGE:
+            name = node.name
+            return (_drop_metric_names(name, windows) for windows in self._of_range(name, node.arguments[0], steps))
         return [self._vector(node, steps)]
 
     def _stacked(self, parts: Iterable[Vector]) -> Vector:
@@ -297,7 +318,7 @@ class Evaluator:
     # -------------------------------------------------------------------------------------------------- selectors
 
     def _latest(
-        self, node: ast.VectorSelector, steps: I64, *, are_times: bool = False, source: SeriesSource | None = None
+        self, node: nodes.VectorSelector, steps: I64, *, are_times: bool = False, source: SeriesSource | None = None
     ) -> Iterator[Vector]:
         """Evaluate an instant selector page by page. At each step, a series has the value of its latest sample.
 
@@ -319,27 +340,27 @@ class Evaluator:
             histograms = series.histograms and _without_resets(series.histograms.at(windows.high - 1, is_there))
             yield Vector(series.labels, values, is_there, histograms)
 
-    def _windows(self, node: Any, steps: I64, *, at_once: bool = False) -> Iterator[Windows]:
+    def _windows(self, node: Expression, steps: I64, *, at_once: bool = False) -> Iterator[Windows]:
         """Yield a range vector's windows at each step, page by page."""
         node = bare(node)
-        if isinstance(node, ast.SubqueryExpr):
+        if isinstance(node, nodes.Subquery):
             yield self._subquery(node, steps)
             return
-        if not isinstance(node, ast.MatrixSelector):
-            raise QueryError(f"expected a range such as x[5m], got {node}")
-        selector, length_ms = node.vector_selector, milliseconds(node.range)
+        if not isinstance(node, nodes.MatrixSelector):
+            raise QueryError(f"expected a range such as x[5m], got {format_expression(node)}")
+        selector, length_ms = node.selector, node.range_ms
         ends = self._shifted_times(selector, steps)
         self._check_window(ends, length_ms)
         for series in self._pages(self._source, selector, ends, length_ms, at_once=at_once):
             yield windows_of(series.without_stale(), ends, length_ms, steps)
 
-    def _of_floats(self, node: Any, steps: I64, function: Callable[[Windows], Vector]) -> Vector:
+    def _of_floats(self, node: Expression, steps: I64, function: Callable[[Windows], Vector]) -> Vector:
         """Evaluate a range function that supports only floats. Histograms are ignored."""
         floats = (histogram_ranges.floats_of(windows, self.notes) for windows in self._windows(node, steps))
         return self._stacked(map(function, floats)).unnamed()
 
     def _pages(
-        self, source: SeriesSource, node: ast.VectorSelector, ends: I64, length_ms: int, *, at_once: bool = False
+        self, source: SeriesSource, node: nodes.VectorSelector, ends: I64, length_ms: int, *, at_once: bool = False
     ) -> Iterator[Series]:
         """Yield a selector's series, with the samples that its windows need, in one or more pages."""
         selection = conditions(node), int(ends[0]) - length_ms, int(ends[-1])
@@ -358,7 +379,7 @@ class Evaluator:
                 "longer step"
             )
             raise QueryError(message)
-        reserve_memory(series * steps * _BYTES_PER_VALUE)
+        reserve_memory(series * steps * _BYTES_PER_VALUE + self._held_values * _BYTES_PER_HELD_VALUE)
 
     def _check_window(self, ends: I64, length_ms: int) -> None:
         """Check how far a selector reads beyond the length of the query's range, through its window and subqueries."""
@@ -366,16 +387,16 @@ class Evaluator:
         if window_ms := subqueries_ms + length_ms:
             self._settings.check_window(int(ends[-1]) - window_ms, int(ends[-1]))
 
-    def _subquery(self, node: ast.SubqueryExpr, steps: I64) -> Windows:
+    def _subquery(self, node: nodes.Subquery, steps: I64) -> Windows:
         ends = self._shifted_times(node, steps)
-        length_ms = milliseconds(node.range)
-        step_ms = milliseconds(node.step) or self._settings.subquery_step_ms
+        length_ms = node.range_ms
+        step_ms = node.step_ms or self._settings.subquery_step_ms
         first = (int(ends[0]) - length_ms) // step_ms + 1  # subquery steps are aligned to multiples of the step
         self._check_size(1, (int(ends[-1]) - first * step_ms) // step_ms)
         inner = _steps(first * step_ms, int(ends[-1]), step_ms)
         if not len(inner):
             return windows_of(Series([], np.zeros(1, np.int64), inner, np.zeros(0)), ends, length_ms, steps)
-        value = self._at(node.expr, inner)
+        value = self._at(node.operand, inner)
         assert not isinstance(value, str)
         vector = value if isinstance(value, Vector) else _as_vector(value)
         offsets = np.concatenate(([0], np.cumsum(vector.present.sum(axis=1))))
@@ -384,15 +405,16 @@ class Evaluator:
         series = Series(vector.labels, offsets, times, vector.values[vector.present], histograms)
         return windows_of(series, ends, length_ms, steps)
 
-    def _shifted_times(self, node: Any, steps: I64) -> I64:
+    def _shifted_times(self, node: nodes.VectorSelector | nodes.Subquery, steps: I64) -> I64:
         """Return the evaluation timestamps after applying the node's ``@`` and ``offset``."""
         if node.at is not None:
-            steps = np.full(len(steps), fixed_time_ms(node.at, self.when.start_ms, self.when.end_ms), np.int64)
-        return steps - milliseconds(node.offset)
+            at_ms = self.when.start_ms if node.at == "start" else self.when.end_ms if node.at == "end" else node.at
+            steps = np.full(len(steps), at_ms, np.int64)
+        return steps - node.offset_ms
 
     # -------------------------------------------------------------------------------------------------- functions
 
-    def _call(self, name: str, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call(self, name: str, arguments: Sequence[Expression], steps: I64) -> Value:
         if name in range_functions.OF_ONE_RANGE:
             return _drop_metric_names(name, self._stacked(self._of_range(name, arguments[0], steps)))
         if name in value_functions.OF_VALUES:
@@ -402,13 +424,13 @@ class Evaluator:
             return Vector(vector.labels, value_functions.of_time(name, vector.values), vector.present).unnamed()
         if name in histogram_functions.OF_HISTOGRAMS:
             return histogram_functions.of_histograms(name, self._vector(arguments[0], steps))
-        known: Callable[[Sequence[Any], I64], Value] | None = getattr(self, f"_call_{name}", None)
+        known: Callable[[Sequence[Expression], I64], Value] | None = getattr(self, f"_call_{name}", None)
         if known is None:
             raise QueryError(f"the function {name} is not supported")
         with np.errstate(all="ignore"):
             return known(arguments, steps)
 
-    def _of_range(self, name: str, node: Any, steps: I64) -> Iterator[Vector]:
+    def _of_range(self, name: str, node: Expression, steps: I64) -> Iterator[Vector]:
         """Evaluate a single-argument range function page by page. The results still have their metric names."""
         for windows in self._windows(node, steps):
             if name in ("rate", "increase") and windows.labels and windows.histograms is None:
@@ -417,14 +439,14 @@ class Evaluator:
                 found = histogram_ranges.of_range(name, windows, self.notes)
             yield found
 
-    def _check_counter(self, node: Any) -> None:
-        if isinstance(node, ast.MatrixSelector):
-            name = metric_name(node.vector_selector)
+    def _check_counter(self, node: Expression) -> None:
+        if isinstance(node, nodes.MatrixSelector):
+            name = metric_name(node.selector)
             if name and not name.endswith(_OF_COUNTERS):
                 ends = "/".join(_OF_COUNTERS)
                 self.notes.inform(f'metric might not be a counter, name does not end in {ends}: "{name}"')
 
-    def _quantile(self, node: Any, steps: I64) -> Scalar:
+    def _quantile(self, node: Expression, steps: I64) -> Scalar:
         part = self._scalar(node, steps)
         self._check_quantile(part)
         return part
@@ -438,7 +460,7 @@ class Evaluator:
             used = number_text(np.sign(value))
             self.notes.warn(f"ratio value should be between -1 and 1, got {number_text(value)}, capping to {used}")
 
-    def _of_values(self, name: str, arguments: Sequence[Any], steps: I64) -> Vector:
+    def _of_values(self, name: str, arguments: Sequence[Expression], steps: I64) -> Vector:
         vector = self._vector(arguments[0], steps).floats()
         numbers = [self._scalar(argument, steps) for argument in arguments[1:]]
         present = vector.present
@@ -450,65 +472,65 @@ class Evaluator:
             values = value_functions.OF_VALUES[name](vector.values, *numbers)
         return Vector(vector.labels, values, present).unnamed()
 
-    def _call_time(self, _: Sequence[Any], steps: I64) -> Value:
+    def _call_time(self, _: Sequence[Expression], steps: I64) -> Value:
         return steps / MS_PER_SECOND
 
-    def _call_pi(self, _: Sequence[Any], steps: I64) -> Value:
+    def _call_pi(self, _: Sequence[Expression], steps: I64) -> Value:
         return np.full(len(steps), np.pi)
 
-    def _call_start(self, _: Sequence[Any], steps: I64) -> Value:
+    def _call_start(self, _: Sequence[Expression], steps: I64) -> Value:
         return np.full(len(steps), self.when.start_ms / MS_PER_SECOND)
 
-    def _call_end(self, _: Sequence[Any], steps: I64) -> Value:
+    def _call_end(self, _: Sequence[Expression], steps: I64) -> Value:
         return np.full(len(steps), self.when.end_ms / MS_PER_SECOND)
 
-    def _call_step(self, _: Sequence[Any], steps: I64) -> Value:
+    def _call_step(self, _: Sequence[Expression], steps: I64) -> Value:
         return np.full(len(steps), self.when.step_ms / MS_PER_SECOND)
 
-    def _call_range(self, _: Sequence[Any], steps: I64) -> Value:
+    def _call_range(self, _: Sequence[Expression], steps: I64) -> Value:
         return np.full(len(steps), (self.when.end_ms - self.when.start_ms) / MS_PER_SECOND)
 
-    def _call_min_of(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_min_of(self, arguments: Sequence[Expression], steps: I64) -> Value:
         return value_functions.lesser(self._scalar(arguments[0], steps), self._scalar(arguments[1], steps))
 
-    def _call_max_of(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_max_of(self, arguments: Sequence[Expression], steps: I64) -> Value:
         return value_functions.greater(self._scalar(arguments[0], steps), self._scalar(arguments[1], steps))
 
-    def _call_vector(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_vector(self, arguments: Sequence[Expression], steps: I64) -> Value:
         return _as_vector(self._scalar(arguments[0], steps))
 
-    def _call_scalar(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_scalar(self, arguments: Sequence[Expression], steps: I64) -> Value:
         vector = self._vector(arguments[0], steps).floats()
         if not len(vector.labels):
             return np.full(len(steps), np.nan)
         found = vector.values[vector.present.argmax(axis=0), np.arange(len(steps))]
         return np.where(vector.present.sum(axis=0) == 1, found, np.nan)
 
-    def _call_timestamp(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_timestamp(self, arguments: Sequence[Expression], steps: I64) -> Value:
         node = arguments[0]
         node = bare(node)
-        if isinstance(node, ast.VectorSelector):
+        if isinstance(node, nodes.VectorSelector):
             return self._stacked(self._latest(node, steps, are_times=True)).unnamed()
         vector = self._vector(node, steps)
         times = np.broadcast_to(steps / MS_PER_SECOND, vector.present.shape)
         return Vector(vector.labels, times, vector.present).unnamed()
 
-    def _call_absent(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_absent(self, arguments: Sequence[Expression], steps: I64) -> Value:
         return _absence(fixed_labels(arguments[0]), self._vector(arguments[0], steps).present.any(axis=0))
 
-    def _call_absent_over_time(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_absent_over_time(self, arguments: Sequence[Expression], steps: I64) -> Value:
         filled = [windows.filled.any(axis=0) for windows in self._windows(arguments[0], steps)]
         return _absence(fixed_labels(arguments[0]), np.logical_or.reduce(filled))
 
-    def _call_quantile_over_time(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_quantile_over_time(self, arguments: Sequence[Expression], steps: I64) -> Value:
         part = self._quantile(arguments[0], steps)
         return self._of_floats(arguments[1], steps, lambda windows: range_functions.quantile_over_time(part, windows))
 
-    def _call_predict_linear(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_predict_linear(self, arguments: Sequence[Expression], steps: I64) -> Value:
         seconds = self._scalar(arguments[1], steps)
         return self._of_floats(arguments[0], steps, lambda windows: range_functions.predict_linear(windows, seconds))
 
-    def _call_double_exponential_smoothing(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_double_exponential_smoothing(self, arguments: Sequence[Expression], steps: I64) -> Value:
         factors = [self._scalar(argument, steps) for argument in arguments[1:]]
         return self._of_floats(
             arguments[0], steps, lambda windows: range_functions.double_exponential_smoothing(windows, *factors)
@@ -516,32 +538,32 @@ class Evaluator:
 
     _call_holt_winters = _call_double_exponential_smoothing
 
-    def _call_label_replace(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_label_replace(self, arguments: Sequence[Expression], steps: I64) -> Value:
         target, replacement, source, regex = (self._text(argument, steps) for argument in arguments[1:])
         vector = self._vector(arguments[0], steps)
         return label_functions.label_replace(vector, target, replacement, source, regex)
 
-    def _call_label_join(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_label_join(self, arguments: Sequence[Expression], steps: I64) -> Value:
         target, separator, *sources = (self._text(argument, steps) for argument in arguments[1:])
         return label_functions.label_join(self._vector(arguments[0], steps), target, separator, sources)
 
-    def _call_sort(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_sort(self, arguments: Sequence[Expression], steps: I64) -> Value:
         return self._sorted(self._vector(arguments[0], steps).floats(), 1)
 
-    def _call_sort_desc(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_sort_desc(self, arguments: Sequence[Expression], steps: I64) -> Value:
         return self._sorted(self._vector(arguments[0], steps).floats(), -1)
 
     def _sorted(self, vector: Vector, sign: int) -> Vector:
         """Sort an instant query's result by value. Range query results are always ordered by labels."""
         return vector.selected(np.argsort(sign * vector.values[:, 0], kind="stable")) if self._can_sort() else vector
 
-    def _call_sort_by_label(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_sort_by_label(self, arguments: Sequence[Expression], steps: I64) -> Value:
         return self._sorted_by_label(arguments, steps, descending=False)
 
-    def _call_sort_by_label_desc(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_sort_by_label_desc(self, arguments: Sequence[Expression], steps: I64) -> Value:
         return self._sorted_by_label(arguments, steps, descending=True)
 
-    def _sorted_by_label(self, arguments: Sequence[Any], steps: I64, *, descending: bool) -> Value:
+    def _sorted_by_label(self, arguments: Sequence[Expression], steps: I64, *, descending: bool) -> Value:
         vector = self._vector(arguments[0], steps)
         names = [self._text(argument, steps) for argument in arguments[1:]]
         return label_functions.sorted_by_label(vector, names, descending=descending) if self._can_sort() else vector
@@ -552,11 +574,11 @@ class Evaluator:
             self.notes.warn("sort is ineffective for range queries since results are always ordered by labels")
         return self.when.step_ms == 0
 
-    def _call_histogram_quantile(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_histogram_quantile(self, arguments: Sequence[Expression], steps: I64) -> Value:
         part = self._quantile(arguments[0], steps)
         return histogram_functions.histogram_quantile(part, self._vector(arguments[1], steps), self.notes)
 
-    def _call_histogram_quantiles(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_histogram_quantiles(self, arguments: Sequence[Expression], steps: I64) -> Value:
         vector, name = self._vector(arguments[0], steps), self._text(arguments[1], steps)
         if classic_histograms.has_label(vector, name):
             raise QueryError(f"the label {name} of histogram_quantiles() exists already")
@@ -569,7 +591,7 @@ class Evaluator:
             found = stacked([found, Vector(labels, quantile.values, quantile.present)])
         return found
 
-    def _call_histogram_fraction(self, arguments: Sequence[Any], steps: I64) -> Value:
+    def _call_histogram_fraction(self, arguments: Sequence[Expression], steps: I64) -> Value:
         low, high = (self._scalar(argument, steps) for argument in arguments[:2])
         return histogram_functions.histogram_fraction(low, high, self._vector(arguments[2], steps), self.notes)
 
@@ -583,7 +605,7 @@ def function_names() -> list[str]:
         value_functions.OF_TIMES,
         histogram_functions.OF_HISTOGRAMS,
     )
-    return sorted(AGGREGATIONS.union(methods, *tables))
+    return sorted(set(AGGREGATIONS).union(methods, *tables))
 
 
 def _extremes_outside(values: Scalar, low: float, high: float) -> list[float]:

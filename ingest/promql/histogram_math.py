@@ -17,13 +17,17 @@ from ingest.metrics.histograms import (
     THRESHOLD,
     ZERO,
     Histograms,
+    offsets_of,
 )
 from ingest.promql import histogram_kernels as kernels
+from ingest.promql.batches import cancellable_batches
 from ingest.promql.series import F64, I64, MAX_BUCKETS, Flags, check_buckets
 
 #: Scales the terms of a mean so that their sum cannot overflow. As a power of two, it causes no rounding.
 _SMALL: Final = 2.0**-32
 _AMOUNTS: Final = [ZERO, COUNT, SUM]
+#: The kernel adds about this many buckets between two checks for cancellation.
+_BUCKETS_PER_BATCH: Final = 5_000_000
 
 
 class HistogramSums(NamedTuple):
@@ -39,17 +43,19 @@ def add_up(table: Histograms, terms: I64, weights: F64, low: I64, high: I64) -> 
 
     ``terms`` are row numbers in ``table``, and window i is the non-empty slice ``terms[low[i]:high[i]]``. A sum has the
     coarsest schema and the widest zero bucket among its histograms. The sum is a gauge histogram if any of its terms is
-    a gauge histogram. Raises TooManySamplesError.
+    a gauge histogram. Raises TooManySamplesError and QueryCancelledError.
     """
     heads, offsets = np.zeros((len(low), HEAD_NUMBERS)), np.zeros(len(low) + 1, np.int64)
     outcomes, sizes = np.zeros(len(low), np.int64), table.sizes
     capacity = min(int(sizes[terms[high - 1]].sum() + 2 * sizes.max(initial=1)), MAX_BUCKETS)
-    keys, counts, done = np.empty(capacity), np.empty(capacity), 0
-    given = table.heads, table.offsets, table.keys, table.counts, terms, weights, low, high
-    while (done := kernels.add_up(*given, done, heads, offsets, keys, counts, np.empty(capacity), outcomes)) < len(low):
-        check_buckets(capacity + 1)
-        capacity = min(2 * capacity, MAX_BUCKETS)
-        keys, counts = np.resize(keys, capacity), np.resize(counts, capacity)
+    keys, counts, lost, done = np.empty(capacity), np.empty(capacity), np.empty(capacity), 0
+    buckets_before = offsets_of(sizes[terms] + HEAD_NUMBERS)
+    for batch in cancellable_batches(buckets_before[high] - buckets_before[low], _BUCKETS_PER_BATCH):
+        given = table.heads, table.offsets, table.keys, table.counts, terms, weights, low[: batch.stop], high
+        while (done := kernels.add_up(*given, done, heads, offsets, keys, counts, lost, outcomes)) < batch.stop:
+            check_buckets(capacity + 1)
+            capacity = min(2 * capacity, MAX_BUCKETS)
+            keys, counts, lost = np.resize(keys, capacity), np.resize(counts, capacity), np.empty(capacity)
     found = Histograms(heads, offsets, keys[: offsets[-1]], counts[: offsets[-1]])
     return HistogramSums(found.compacted(), outcomes != kernels.INCOMPATIBLE, outcomes == kernels.RECONCILED)
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
 from typing import Final
 
 import numpy as np
 
 from ingest.promql import window_kernels as kernels
+from ingest.promql.batches import cancellable_batches
 from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Labels, QueryError, Scalar, Series, Vector
-from ingest.scheduling.cancellation import check_wanted
 from ingest.time_units import MS_PER_SECOND
 
 #: A kernel visits about this many samples between two checks for cancellation, which takes a fraction of a second.
@@ -37,16 +36,21 @@ class Windows:
         """Return which windows have samples."""
         return self.high > self.low
 
-    def batches(self) -> Iterator[slice]:
-        """Yield ranges of series for a kernel that visits every sample of every window. Raises QueryCancelledError."""
+    def batches(self) -> Iterator[tuple[slice, slice]]:
+        """Yield ranges of series and steps for a kernel that visits every sample of every window.
+
+        A batch is either whole series or some steps of one series, so it is contiguous. Raises QueryCancelledError.
+        """
+        everything = slice(None)
         if len(self.values) * len(self.ends_ms) <= _SAMPLES_PER_BATCH:
-            yield slice(None)
+            yield everything, everything
             return
-        batch_numbers = np.cumsum(self.high.sum(axis=1) - self.low.sum(axis=1)) // _SAMPLES_PER_BATCH
-        starts = np.flatnonzero(np.diff(batch_numbers, prepend=-1)).tolist()
-        for start, stop in pairwise([*starts, len(batch_numbers)]):
-            check_wanted()
-            yield slice(start, stop)
+        for rows in cancellable_batches(self.high.sum(axis=1) - self.low.sum(axis=1), _SAMPLES_PER_BATCH):
+            if rows.stop - rows.start > 1:
+                yield rows, everything
+            else:
+                sizes = self.high[rows.start] - self.low[rows.start]
+                yield from ((rows, steps) for steps in cancellable_batches(sizes, _SAMPLES_PER_BATCH))
 
     def result(self, values: F64, present: Flags) -> Vector:
         """Wrap per-window values in a vector, with the metric names intact."""
@@ -65,8 +69,10 @@ def windows_of(series: Series, ends_ms: I64, length_ms: int, steps_ms: I64) -> W
 def reduced(windows: Windows, operation: int) -> F64:
     """Apply a kernel reduction to each window. Empty windows give 0."""
     result = np.zeros(windows.low.shape)
-    for rows in windows.batches():
-        kernels.reduce_windows(operation, windows.values, windows.low[rows], windows.high[rows], result[rows])
+    for rows, steps in windows.batches():
+        kernels.reduce_windows(
+            operation, windows.values, windows.low[rows, steps], windows.high[rows, steps], result[rows, steps]
+        )
     return result
 
 
@@ -93,10 +99,11 @@ def _taking(place: Callable[[Windows], I64], *, times: bool = False) -> Callable
 def _increase(*, is_counter: bool, is_rate: bool) -> Callable[[Windows], Vector]:
     def increase(windows: Windows) -> Vector:
         values, present = np.zeros(windows.low.shape), np.zeros(windows.low.shape, np.bool_)
-        for rows in windows.batches():
+        for rows, steps in windows.batches():
+            low, high, ends_ms = windows.low[rows, steps], windows.high[rows, steps], windows.ends_ms[steps]
             kernels.increases(
-                windows.times_ms, windows.values, windows.low[rows], windows.high[rows], windows.ends_ms,
-                windows.length_ms, is_counter, values[rows], present[rows],
+                windows.times_ms, windows.values, low, high, ends_ms, windows.length_ms, is_counter,
+                values[rows, steps], present[rows, steps],
             )  # fmt: skip
         return windows.result(values / (windows.length_ms / MS_PER_SECOND) if is_rate else values, present)
 
@@ -124,9 +131,10 @@ def _last_step(*, is_rate: bool) -> Callable[[Windows], Vector]:
 def _regression(windows: Windows, origins_ms: I64) -> tuple[F64, F64, Flags]:
     slopes, intercepts = np.zeros(windows.low.shape), np.zeros(windows.low.shape)
     present = np.zeros(windows.low.shape, np.bool_)
-    for rows in windows.batches():
-        low, high, results = windows.low[rows], windows.high[rows], (slopes[rows], intercepts[rows], present[rows])
-        kernels.regressions(windows.times_ms, windows.values, low, high, origins_ms[rows], *results)
+    for rows, steps in windows.batches():
+        low, high = windows.low[rows, steps], windows.high[rows, steps]
+        results = slopes[rows, steps], intercepts[rows, steps], present[rows, steps]
+        kernels.regressions(windows.times_ms, windows.values, low, high, origins_ms[rows, steps], *results)
     return slopes, intercepts, present
 
 
@@ -174,8 +182,10 @@ OF_ONE_RANGE: Final[Mapping[str, Callable[[Windows], Vector]]] = {
 def quantile_over_time(part: Scalar, windows: Windows) -> Vector:
     """Return the quantile of each window."""
     values = np.zeros(windows.low.shape)
-    for rows in windows.batches():
-        kernels.quantiles(windows.values, windows.low[rows], windows.high[rows], part, values[rows])
+    for rows, steps in windows.batches():
+        kernels.quantiles(
+            windows.values, windows.low[rows, steps], windows.high[rows, steps], part[steps], values[rows, steps]
+        )
     return windows.result(values, windows.filled)
 
 
@@ -195,7 +205,9 @@ def double_exponential_smoothing(windows: Windows, factor: Scalar, trend: Scalar
         if not ((given >= 0) & (given <= 1)).all():
             raise QueryError(f"invalid {name} factor: it has to be between 0 and 1")
     values, present = np.zeros(windows.low.shape), np.zeros(windows.low.shape, np.bool_)
-    for rows in windows.batches():
-        low, high = windows.low[rows], windows.high[rows]
-        kernels.smoothed(windows.values, low, high, factor, trend, values[rows], present[rows])
+    for rows, steps in windows.batches():
+        low, high = windows.low[rows, steps], windows.high[rows, steps]
+        kernels.smoothed(
+            windows.values, low, high, factor[steps], trend[steps], values[rows, steps], present[rows, steps]
+        )
     return windows.result(values, present)

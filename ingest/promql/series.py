@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol
 
@@ -17,6 +17,8 @@ F64 = npt.NDArray[np.float64]
 I64 = npt.NDArray[np.int64]
 Flags = npt.NDArray[np.bool_]
 Scalar = F64  #: one number for each step
+#: Takes the series and the steps of a vector that is about to be built. Reserves its memory, or raises QueryError.
+SizeCheck = Callable[[int, int], None]
 
 #: The bit pattern of Prometheus' staleness marker. Other NaNs are ordinary values.
 STALE: Final = np.uint64(0x7FF0_0000_0000_0002)
@@ -29,7 +31,15 @@ class QueryError(Exception):
 
 
 class QuerySyntaxError(QueryError):
-    """The text is not valid PromQL."""
+    """The text is not valid PromQL, because of the characters from ``start`` to ``end`` (exclusive).
+
+    That span is empty if the query ends too early.
+    """
+
+    def __init__(self, problem: str, query: str, start: int, end: int) -> None:
+        line, column = query.count("\n", 0, start) + 1, start - query.rfind("\n", 0, start)
+        super().__init__(f"invalid query: {problem} (line {line}, column {column} of the query)")
+        self.problem, self.start, self.end = problem, start, end
 
 
 class TooManySamplesError(QueryError):

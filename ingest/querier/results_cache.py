@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 import numpy as np
-import promql_parser as ast
 
 from ingest.promql.evaluate import DEFAULTS, Evaluator, Range, Value
+from ingest.promql.nodes import Expression
 from ingest.promql.series import Vector
 from ingest.promql.syntax import reach_ms, reads_profiles, selectors
 from ring.core.cache import SizeBoundedCache
@@ -95,7 +95,7 @@ class ResultsCache:
         self._cache = SizeBoundedCache[Hashable, _CacheEntry](max_bytes)
 
     def evaluate(
-        self, tenant: str, query: str, parse: Callable[[str], ast.Expr], evaluator: Evaluator
+        self, tenant: str, query: str, parse: Callable[[str], Expression], evaluator: Evaluator
     ) -> tuple[Value, int]:
         """Evaluate a query, and return its value and the number of steps served from the cache.
 
@@ -105,7 +105,7 @@ class ResultsCache:
         key = tenant, query, when.step_ms, when.start_ms % when.step_ms
         cached = self._cache.get(key)
         expression = None if cached else parse(query)
-        back_ms = cached.reach_ms if cached else _reach_ms(expression)
+        back_ms = cached.reach_ms if cached else expression and _reach_ms(expression)
         state = known = None
         if back_ms is not None:
             state = self._states(tenant, when.start_ms - back_ms, when.end_ms, cached.state.mark if cached else 0)
@@ -130,7 +130,7 @@ class ResultsCache:
         return value, steps
 
 
-def _reach_ms(expression: ast.Expr | None) -> int | None:
+def _reach_ms(expression: Expression) -> int | None:
     """Return how many milliseconds the expression looks back from each step.
 
     Returns None if the expression cannot be cached, for example because it reads data other than stored metric samples.

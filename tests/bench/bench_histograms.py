@@ -20,8 +20,8 @@ from ingest.metrics.remote_write import read_version_1
 from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.labels.selector import Matcher
 from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.parser import parse
 from ingest.promql.series import Series
-from ingest.promql.syntax import parse
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics.block import SampleBlock, write_samples

@@ -33,6 +33,7 @@ from ingest.profiles.labels.selector import (
     matchers_to_json,
     names_metrics,
     parse_selector,
+    parse_trusted_selector,
     selector_text,
 )
 from ingest.profiles.reasons import Rejection
@@ -181,7 +182,7 @@ def deletion_document(row: ProfileDeletion) -> dict[str, Any]:
 
 @lru_cache(maxsize=MAX_DELETIONS)
 def _matchers(selector: str) -> str:
-    found = parse_selector(selector)
+    found = parse_trusted_selector(selector)
     assert not isinstance(found, Rejection), "the selector is valid, because selector_text produced it"
     return matchers_to_json(found)
 

@@ -17,8 +17,9 @@ from ingest.alerting.rules.hanging_calls import handler_key, hanging_expression
 from ingest.alerting.rules.templates import Subject, expand, expand_pieces
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Range, Value
+from ingest.promql.parser import parse
 from ingest.promql.series import STALE, Labels, QueryError, Series, Vector
-from ingest.promql.syntax import metric_name, parse, selectors
+from ingest.promql.syntax import metric_name, selectors
 
 #: How far back missed evaluations are repeated. Ingesters accept samples up to 30 minutes old, and the query offset
 #: uses up part of those 30 minutes.
@@ -142,7 +143,10 @@ def _replaced_until_ms(rule: Rule, removed: States) -> int:
 def _metrics_read(rule: Rule) -> frozenset[str]:
     """Return the names of the metrics that a rule reads. An empty name means any metric."""
     has_template_queries = any("query" in text for _, text in (*rule.labels, *rule.annotations))
-    return frozenset([""] if has_template_queries else map(metric_name, selectors(parse(rule.expr))))
+    try:
+        return frozenset([""] if has_template_queries else map(metric_name, selectors(parse(rule.expr))))
+    except QueryError:  # reported when the rule is evaluated
+        return frozenset()
 
 
 def _reads_buffered_samples(rule: Rule, waiting: Sequence[_Result]) -> bool:

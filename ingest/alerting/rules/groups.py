@@ -5,20 +5,21 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from datetime import timedelta
 from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
-import promql_parser
 import yaml
 
 from ingest.alerting.rules.template_syntax import TemplateSyntaxError
 from ingest.alerting.rules.templates import compile_template
+from ingest.promql.formatting import duration_text
+from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, QuerySyntaxError
-from ingest.promql.syntax import parse, reads_profiles
+from ingest.promql.syntax import reads_profiles
 from ingest.text.bounded_yaml import MAX_NODES
 from ingest.text.plain_yaml import NO_BREAK_HINT, NO_BREAK_SPACE, InvalidYamlError, compose
+from ingest.text.regex import RegexBudget
 from ingest.text.units import no_count, no_duration, parse_count, parse_duration
 
 #: Sorted (name, value) pairs: labels or annotations.
@@ -117,22 +118,24 @@ def _reads_profiles(expr: str) -> bool:
 def parse_file(text: str) -> tuple[Group, ...]:
     """Return the groups of a rule file. Raises InvalidRulesError."""
     node = _compose_yaml(text, max_nodes=MAX_CHARS)  # only the operator loads files, and not in a web process
-    return () if node is None else _file(node)
+    return () if node is None else _file(node, None)
 
 
 def parse_groups(text: str) -> tuple[Group, ...]:
     """Parse a single group, or a rule file with at least one group. Raises InvalidRulesError."""
     node = _compose_yaml(text)
     is_file = isinstance(node, yaml.MappingNode) and any(key.value == "groups" for key, _ in node.value)
-    groups = () if node is None else _file(node) if is_file else (_group(node),)
+    budget = RegexBudget()
+    groups = () if node is None else _file(node, budget) if is_file else (_group(node, budget),)
     if not groups:
         raise InvalidRulesError("There is no rule group.")
     return groups
 
 
-def _file(node: yaml.Node) -> tuple[Group, ...]:
+def _file(node: yaml.Node, budget: RegexBudget | None) -> tuple[Group, ...]:
+    """Parse a file. Without a ``budget`` for the whole file, each expression has its own."""
     fields = _fields(node, _FILE, "a file of rules")
-    groups = [_group(group) for group in _items(fields.get("groups"), "groups")]
+    groups = [_group(group, budget) for group in _items(fields.get("groups"), "groups")]
     for name, count in Counter(group.name for group in groups).items():
         if count > 1:
             raise InvalidRulesError(f"The group {name!r} occurs {count} times.")
@@ -156,7 +159,7 @@ def _compose_yaml(text: str, max_nodes: int = MAX_NODES) -> yaml.Node | None:
         raise InvalidRulesError(str(error)) from error
 
 
-def _group(node: yaml.Node) -> Group:
+def _group(node: yaml.Node, budget: RegexBudget | None) -> Group:
     fields = _fields(node, _GROUP, "a group")
     rules = _items(fields.get("rules"), "rules")
     if len(rules) > MAX_RULES:
@@ -171,7 +174,7 @@ def _group(node: yaml.Node) -> Group:
         raise _fault(fields["interval"], "interval must be at least one second")
     return Group(
         _name(fields, "name", node),
-        tuple(_rule(rule) for rule in rules),
+        tuple(_rule(rule, budget) for rule in rules),
         interval_ms,
         _duration(fields.get("query_offset", fields.get("evaluation_delay"))),
         limit,
@@ -190,7 +193,7 @@ def _template_chars(node: yaml.Node) -> int:
     return chars
 
 
-def _rule(node: yaml.Node) -> Rule:
+def _rule(node: yaml.Node, budget: RegexBudget | None) -> Rule:
     fields = _fields(node, _RULE, "a rule")
     if ("alert" in fields) == ("record" in fields):
         raise _fault(node, "a rule must have either the field alert or the field record")
@@ -205,7 +208,7 @@ def _rule(node: yaml.Node) -> Rule:
         raise _fault(node, f"{name} has no expr")
     expr = _text(fields["expr"])  # not stripped, or sync tools would always see a difference and resend it
     try:
-        parse(expr)
+        parse(expr, budget)
     except QuerySyntaxError as error:
         raise _fault(fields["expr"], f"{name}: {' '.join(str(error).split())}") from error
     return Rule(
@@ -337,11 +340,6 @@ def _rule_document(rule: Rule) -> dict[str, Any]:
     return document | {
         name: dict(texts) for name, texts in (("labels", rule.labels), ("annotations", rule.annotations)) if texts
     }
-
-
-def duration_text(milliseconds: int) -> str:
-    """Format a duration in Prometheus syntax, such as ``1h30m``."""
-    return promql_parser.display_duration(timedelta(milliseconds=milliseconds))
 
 
 class _Dumper(yaml.CSafeDumper):  # type: ignore[misc]

@@ -16,7 +16,8 @@ from ingest.profiles.call_types import WALL_TIME
 from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_METHOD, LABEL_ROUTE, LABEL_TASK, LABEL_VARIANT
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, selector_text
-from ingest.promql.syntax import conditions, parse, selectors
+from ingest.promql.parser import parse
+from ingest.promql.syntax import conditions, selectors
 
 #: The label by which the rules of the alert form (static/phlare/pages/alerts/alert_presets.js) name what they measure.
 MEASURE_LABEL: Final = "phlare_measure"

@@ -12,12 +12,12 @@ import xxhash
 
 from ingest.alerting.rules.alert_groups import common_pairs
 from ingest.alerting.rules.alerts import ESCALATION_LABEL, INCIDENT_LABEL, Alert, AlertState
-from ingest.alerting.rules.groups import duration_text
 from ingest.alerting.rules.hanging_calls import MEASURE_LABEL
 from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.templates import Piece
 from ingest.profiles.calls import handler_of
 from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.promql.formatting import duration_text
 from ingest.text.chat_text import Escape, escape_for, fit_lines, max_characters_for
 from ingest.text.units import counted
 

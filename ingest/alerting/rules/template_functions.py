@@ -13,9 +13,9 @@ from typing import Any, Final
 from urllib.parse import quote_plus
 
 import msgspec
-import re2
 
 from ingest.alerting.rules.template_times import duration_text, time_text
+from ingest.text.regex import RegexBudget, compile_regex
 from ingest.text.units import parse_duration
 
 #: Maximum length of any string that a template produces. Otherwise a short template could exhaust memory.
@@ -183,12 +183,8 @@ def index(found: Any, *keys: Any) -> object:
 
 
 def _regex(pattern: Any) -> Any:
-    options = re2.Options()
-    options.log_errors = False
-    try:
-        return re2.compile(str(pattern), options)
-    except re2.error as error:
-        raise ValueError(f"{str(pattern)[:100]!r} is not a valid regular expression") from error
+    RegexBudget().charge(str(pattern))
+    return compile_regex(str(pattern))
 
 
 def replace_all(pattern: Any, replacement: Any, text: Any) -> str:

@@ -17,6 +17,7 @@ from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.querier.types import Selection
+from ingest.text.regex import RegexBudget
 
 #: Maximum number of profile, span or trace ids per request.
 _MAX_IDS = 10_000
@@ -49,8 +50,9 @@ def selection_of(call: RpcCall, request: Any) -> Selection:
 def all_of(selectors: Iterable[str]) -> tuple[Matcher, ...]:
     """Parse several selectors into one list of matchers, all of which must match."""
     matchers: list[Matcher] = []
+    budget = RegexBudget()
     for text in selectors:
-        parsed = parse_selector(text)
+        parsed = parse_selector(text, budget)
         if isinstance(parsed, Rejection):
             raise rejection_error(parsed)
         matchers.extend(parsed)

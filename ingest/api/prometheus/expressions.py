@@ -6,7 +6,6 @@ import re
 from contextlib import ExitStack
 from typing import Any
 
-import promql_parser as ast
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.fields import BooleanField
@@ -16,10 +15,11 @@ from ingest.api.prometheus import responses, serializers
 from ingest.api.prometheus.view import LIMIT, RANGE, TIME, BadParameterError, PrometheusView, both
 from ingest.api.sources import check_complete, gap_sentence
 from ingest.clock import unix_ms
-from ingest.promql.error_location import locate_error
 from ingest.promql.evaluate import Evaluator, Range
-from ingest.promql.series import QuerySyntaxError
-from ingest.promql.syntax import conditions, is_ordered, is_range, parse, selectors
+from ingest.promql.formatting import format_expression
+from ingest.promql.nodes import Expression
+from ingest.promql.parser import parse
+from ingest.promql.syntax import conditions, is_ordered, is_range, selectors
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
 from ingest.scheduling.account import note_query
@@ -50,14 +50,6 @@ class _ExpressionView(PrometheusView):
         """Serve a request."""
         with ExitStack() as self._request_scope:
             return super().dispatch(request, *args, **kwargs)
-
-    def handle_exception(self, exc: Exception) -> HttpResponse:
-        """Add the location of a syntax error to the error response."""
-        if isinstance(exc, QuerySyntaxError) and (
-            found := locate_error(self.request_parameters(self.request).get("query", ""))
-        ):
-            return responses.failure(400, "bad_data", str(exc), location=found._asdict())
-        return super().handle_exception(exc)
 
     def evaluator(self, query: str, when: Range) -> Evaluator:
         """Return the evaluator for the request, and note its expression for the operator."""
@@ -146,7 +138,7 @@ class RangeQueryView(_ExpressionView):
     post = both(get)
 
 
-def _drawable(query: str) -> ast.Expr:
+def _drawable(query: str) -> Expression:
     expression = parse(query)
     if is_range(expression):
         raise BadParameterError("a range query cannot return a range vector; wrap it in a function such as rate()")
@@ -177,7 +169,7 @@ class FormatView(PrometheusView):
     )
     def get(self, request: Request) -> HttpResponse:
         """Return an expression in pretty-printed form."""
-        return responses.success(parse(self.request_parameters(request).get("query", "")).prettify())
+        return responses.success(format_expression(parse(self.request_parameters(request).get("query", ""))))
 
     post = both(get)
 

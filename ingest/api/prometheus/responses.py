@@ -17,7 +17,7 @@ from ingest.api.http.json_responses import json_response
 from ingest.metrics.histograms import COUNT, SUM, Histograms, offsets_of
 from ingest.promql.aggregate import number_text
 from ingest.promql.evaluate import Range, Value
-from ingest.promql.series import F64, Flags, Labels, Series, Vector
+from ingest.promql.series import F64, Flags, Labels, QuerySyntaxError, Series, Vector
 from ingest.scheduling.account import reserve_memory
 from ingest.scheduling.cancellation import check_wanted
 from ingest.time_units import MS_PER_SECOND
@@ -54,8 +54,17 @@ def truncation(found: Sequence[Any], limit: int) -> Sequence[str]:
 
 def failure(status: int, kind: str, message: str, **fields: Any) -> HttpResponse:
     """Return an error response with ``kind`` as its ``errorType``, and any additional ``fields``."""
-    clean = message.encode("utf-8", "replace").decode()
-    return json_response({"status": "error", "errorType": kind, "error": clean, **fields}, status=status)
+    return json_response({"status": "error", "errorType": kind, "error": _encodable(message), **fields}, status=status)
+
+
+def syntax_failure(error: QuerySyntaxError) -> HttpResponse:
+    """Return the response to an invalid query, with the location of the error."""
+    location = {"start": error.start, "end": error.end, "message": _encodable(error.problem)}
+    return failure(400, "bad_data", str(error), location=location)
+
+
+def _encodable(message: str) -> str:
+    return message.encode("utf-8", "replace").decode()
 
 
 def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -> dict[str, Any]:

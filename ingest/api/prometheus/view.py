@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-import promql_parser as ast
 from django.http import HttpRequest, HttpResponse
 from django.template.response import SimpleTemplateResponse
 from drf_spectacular.utils import OpenApiParameter, extend_schema
@@ -21,11 +20,14 @@ from ingest.api.rest.view import ApiView
 from ingest.clock import unix_ms
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Reason
+from ingest.promql.nodes import VectorSelector
 from ingest.promql.pages import Alternatives
+from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, QuerySyntaxError
-from ingest.promql.syntax import conditions, parse
+from ingest.promql.syntax import conditions
 from ingest.querier.samples import AllMetrics
 from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.text.regex import RegexBudget
 from ingest.text.units import no_time, parse_time_ns
 from ingest.time_units import MS_PER_DAY, NS_PER_MS
 from ingest.wiring.metrics import check_length, get_metrics
@@ -62,7 +64,9 @@ class PrometheusView(ApiView):
 
     def handle_exception(self, exc: Exception) -> HttpResponse:
         """Convert an exception into an error response."""
-        if isinstance(exc, BadParameterError | QuerySyntaxError):
+        if isinstance(exc, QuerySyntaxError):
+            return responses.syntax_failure(exc)
+        if isinstance(exc, BadParameterError):
             return responses.failure(400, "bad_data", str(exc))
         if isinstance(exc, UnavailableError):
             return responses.failure(503, "unavailable", str(exc))
@@ -103,7 +107,8 @@ class PrometheusView(ApiView):
     def selection(self, request: Request) -> tuple[Alternatives, int, int]:
         """Return the selectors and the range of a listing. The default time range is the last day."""
         chosen = self.request_parameters(request).getlist("match[]") or ["{}"]
-        return [group for text in chosen for group in parse_series_selector(text)], *self.bounds(request)
+        budget = RegexBudget()
+        return [group for text in chosen for group in parse_series_selector(text, budget)], *self.bounds(request)
 
     def bounds(self, request: Request, length_ms: int = MS_PER_DAY) -> tuple[int, int]:
         """Return the range of the request in Unix milliseconds, by default the last day.
@@ -117,15 +122,15 @@ class PrometheusView(ApiView):
         return start_ms, end_ms
 
 
-def parse_series_selector(text: str) -> Sequence[Sequence[Matcher]]:
+def parse_series_selector(text: str, budget: RegexBudget | None = None) -> Sequence[Sequence[Matcher]]:
     """Parse a series selector into alternative lists of matchers.
 
     A series is selected if it satisfies every matcher in at least one of the lists.
     """
     if text.replace(" ", "") == "{}":
         return [[]]
-    expression = parse(text)
-    if not isinstance(expression, ast.VectorSelector):
+    expression = parse(text, budget)
+    if not isinstance(expression, VectorSelector):
         raise BadParameterError(f"{text[:200]} is not a series selector")
     return conditions(expression)
 

@@ -15,8 +15,8 @@ from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
 from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, SeriesSource, Vector
-from ingest.promql.syntax import parse
 from ingest.querier.types import QueryRejectedError
 from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
 

@@ -10,7 +10,6 @@ import re
 from dataclasses import replace
 
 import numpy as np
-import re2
 from numpy.typing import NDArray
 
 from ingest.profiles.formats.converted import ConvertedProfile
@@ -37,6 +36,7 @@ from ingest.profiles.pprof.rewrite import has_field, with_time
 from ingest.profiles.pprof.varint_kernels import VARINT
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64
+from ingest.text.regex import RegexBudget, compile_regex
 
 _DROP_FRAMES, _KEEP_FRAMES = 7, 8
 #: Extracts the part of a name that pprof matches against ``drop_frames``: the name without a leading dot and without
@@ -119,14 +119,12 @@ def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
 
 def _dropped_functions(names: list[str], drop: str, keep: str) -> NDArray[np.bool_]:
     """Return a mask of the dropped functions. The mask has an extra False entry at the end, for undefined functions."""
-    options = re2.Options()
-    options.log_errors = False
     try:
-        is_dropped, is_retained = (re2.compile(text, options).fullmatch for text in (drop, keep))
-    except re2.error:
-        raise malformed(
-            f"drop_frames {drop[:100]!r} or keep_frames {keep[:100]!r} is not a regular expression"
-        ) from None
+        for pattern in (drop, keep):
+            RegexBudget().charge(pattern)
+        is_dropped, is_retained = (compile_regex(pattern).fullmatch for pattern in (drop, keep))
+    except ValueError as error:
+        raise malformed(f"drop_frames or keep_frames: {error}") from None
     bare_names = (found[1] for found in map(_BARE_NAME.match, names) if found)
     return np.array([*(bool(name and is_dropped(name) and not is_retained(name)) for name in bare_names), False])
 

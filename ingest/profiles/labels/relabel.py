@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-import re2
+from ingest.text.regex import RegexBudget, compile_regex
 
 #: Duplicated from :mod:`ingest.profiles.stacks.columns`, which would import numpy in every process that reads settings.
 Labels = tuple[tuple[str, str], ...]
@@ -27,7 +27,6 @@ Labels = tuple[tuple[str, str], ...]
 #: Maximum length of a value that a rule produces.
 MAX_VALUE_CHARS = 1 << 16
 MAX_REGEX_CHARS = 4096
-_MAX_REGEX_MEMORY_BYTES = 1 << 20
 
 DEFAULT_SEPARATOR = ";"
 DEFAULT_REGEX = "(.*)"
@@ -64,16 +63,8 @@ def _compile_pattern(text: str) -> Any:
     """Compile a regular expression. Raises ``ValueError`` if it is invalid or too long."""
     if len(text) > MAX_REGEX_CHARS:
         raise ValueError(f"regular expression has {len(text)} characters, at most {MAX_REGEX_CHARS} are allowed")
-    options = re2.Options()
-    options.max_mem = _MAX_REGEX_MEMORY_BYTES
-    options.log_errors = False
-    options.dot_nl = True
-    try:
-        return re2.compile(text, options)
-    except (re2.error, UnicodeEncodeError) as error:
-        cause = error.args[0] if error.args else ""
-        cause = cause.decode("utf-8", "replace") if isinstance(cause, bytes) else cause
-        raise ValueError(f"regular expression {text[:200]!r} is not valid: {cause}") from error
+    RegexBudget().charge(text)
+    return compile_regex(text, dot_matches_newline=True)
 
 
 def _prefix(regex: str) -> str:
@@ -243,14 +234,16 @@ def explain(rules: Sequence[RelabelRule], labels: Labels) -> tuple[RelabelStep, 
 
 
 def _expand_template(template: tuple[str | int, ...], found: Any) -> str:
-    texts: list[str] = []
-    groups = found.re.groups
+    """Expand a template, but stop after MAX_VALUE_CHARS characters, because it can repeat a long group many times."""
+    text, groups = "", found.re.groups
     for part in template:
+        if len(text) >= MAX_VALUE_CHARS:
+            break
         if isinstance(part, str):
-            texts.append(part)
+            text += part
         elif part <= groups:
-            texts.append(found.group(part) or "")
-    return "".join(texts)
+            text += found.group(part) or ""
+    return text
 
 
 def _set(labels: dict[str, str], name: str, value: str) -> None:

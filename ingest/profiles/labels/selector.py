@@ -7,7 +7,7 @@
 * Regular expressions are RE2 and fully anchored, and a dot also matches a newline.
 * A missing label counts as empty, so ``x=""`` selects the series without ``x``.
 
-Selectors are untrusted input, so their length, the number of matchers and the memory of a regular expression are
+Selectors are untrusted input, so their length, the number of matchers and the cost of regular expressions are
 limited, and RE2 matches in linear time. Errors are returned as rejections that give the 1-based position and what was
 expected.
 """
@@ -19,33 +19,28 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any
-
-import re2
 
 from ingest.profiles.labels.relabel import Labels
+from ingest.profiles.labels.string_literal import QUOTES, TextSyntaxError, read_string
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.text.regex import RegexBudget, compile_regex
 
 MAX_SELECTOR_CHARS = 131_072
 MAX_MATCHERS = 64
 #: Enough for a Grafana variable with about two thousand pods.
 MAX_REGEX_CHARS = 65_536
-MAX_REGEX_MEMORY_BYTES = 8 << 20
 
 METRIC_NAME_LABEL = "__name__"
 
 #: Ordered so that no operator comes after its own prefix.
 OPERATORS = ("=~", "!~", "!=", "=")
 
-_QUOTES = ('"', "'", "`")
 _IDENTIFIER = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 #: A bare word that is not a valid selector is most likely a service name.
 _WORD = re.compile(r"[\w./-]+")
 _METRIC_NAME = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _SPACE = re.compile(r"[ \t\r\n]*")
 _REGEX_SPECIAL = re.compile(r"[\\.+*?()\[\]{}^$]")
-_SIMPLE_ESCAPES = {"a": 7, "b": 8, "f": 12, "n": 10, "r": 13, "t": 9, "v": 11, "\\": 92}
-_HEX_ESCAPES = {"x": 2, "u": 4, "U": 8}
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,12 +69,23 @@ class Matcher:
         return self._test("")
 
 
-def make_matcher(name: str, op: str, value: str) -> Matcher | Rejection:
-    """Return the matcher, or ``Rejection(bad_selector)`` when its operator or its regular expression is not valid."""
+def make_matcher(name: str, op: str, value: str, budget: RegexBudget | None = None) -> Matcher | Rejection:
+    """Return the matcher, or ``Rejection(bad_selector)`` when its operator or its regular expression is not valid.
+
+    A regular expression that a user wrote needs a ``budget``.
+    """
     try:
+        if budget:
+            charge_matcher(budget, op, value)
         return Matcher(name, op, value)
     except ValueError as error:
         return Rejection(Reason.BAD_SELECTOR, str(error))
+
+
+def charge_matcher(budget: RegexBudget, op: str, value: str) -> None:
+    """Charge the regular expression that a matcher would compile, if any. Raises ``ValueError``."""
+    if op in ("=~", "!~") and len(value) <= MAX_REGEX_CHARS and _REGEX_SPECIAL.search(value):
+        budget.charge(value)
 
 
 def none_of(name: str, values: Iterable[str]) -> list[Matcher]:
@@ -108,32 +114,42 @@ def names_metrics(matchers: Iterable[Matcher]) -> bool:
     return any(matcher.name == METRIC_NAME_LABEL and matcher.op in ("=", "=~") for matcher in matchers)
 
 
-def parse_selector(text: str) -> tuple[Matcher, ...] | Rejection:
+def parse_selector(text: str, budget: RegexBudget | None = None) -> tuple[Matcher, ...] | Rejection:
     """Parse a selector into its matchers, in source order, or return ``Rejection(bad_selector)``.
 
-    An empty string is invalid. ``{}`` is valid and has no matchers.
+    An empty string is invalid. ``{}`` is valid and has no matchers. The selectors of one request share a ``budget``.
     """
+    return _parse(text, budget or RegexBudget())
+
+
+def parse_trusted_selector(text: str) -> tuple[Matcher, ...] | Rejection:
+    """Like :func:`parse_selector`, for a stored selector or an operator's setting, which no budget may invalidate."""
+    return _parse(text, None)
+
+
+def _parse(text: str, budget: RegexBudget | None) -> tuple[Matcher, ...] | Rejection:
     if len(text) > MAX_SELECTOR_CHARS:
         return Rejection(
             Reason.BAD_SELECTOR, f"selector has {len(text)} characters, at most {MAX_SELECTOR_CHARS} are allowed"
         )
     try:
-        return _Parser(text).selector()
-    except _SyntaxError as error:
+        return _Parser(text, budget).selector()
+    except TextSyntaxError as error:
         help_text = f'; for a service write {{service_name="{text.strip()}"}}' if _WORD.fullmatch(text.strip()) else ""
         return Rejection(Reason.BAD_SELECTOR, f"selector, character {error.at + 1}: {error}{help_text}")
 
 
 def selector_text(matchers: Iterable[Matcher]) -> str:
     """Format matchers as a selector in canonical form, independent of their order."""
-    conditions = {
-        f"{_quoted_name(matcher.name)}{matcher.op}{json.dumps(matcher.value, ensure_ascii=False)}"
-        for matcher in matchers
-    }
-    return "{" + ", ".join(sorted(conditions)) + "}"
+    return "{" + ", ".join(sorted(set(map(matcher_text, matchers)))) + "}"
 
 
-def _quoted_name(name: str) -> str:
+def matcher_text(matcher: Matcher) -> str:
+    return f"{quoted_name(matcher.name)}{matcher.op}{json.dumps(matcher.value, ensure_ascii=False)}"
+
+
+def quoted_name(name: str) -> str:
+    """Return a label name as a selector has it: in quotes unless it is an identifier."""
     return name if _IDENTIFIER.fullmatch(name) else json.dumps(name, ensure_ascii=False)
 
 
@@ -175,32 +191,16 @@ def _compile_regex(pattern: str) -> Callable[[str], bool]:
     if _REGEX_SPECIAL.search(pattern) is None:
         # Queries built by forms are mostly plain alternatives, for which a set is exact and much faster.
         return frozenset(pattern.split("|")).__contains__
-    options = re2.Options()
-    options.max_mem = MAX_REGEX_MEMORY_BYTES
-    options.log_errors = False
-    options.dot_nl = True
-    try:
-        fullmatch: Callable[[str], Any] = re2.compile(pattern, options).fullmatch
-    except (re2.error, UnicodeEncodeError) as error:
-        cause = error.args[0] if error.args else ""
-        cause = cause.decode("utf-8", "replace") if isinstance(cause, bytes) else cause
-        raise ValueError(f"regular expression {pattern[:200]!r} is not valid: {cause}") from error
+    fullmatch = compile_regex(pattern, dot_matches_newline=True).fullmatch
     return lambda candidate: fullmatch(candidate) is not None
-
-
-class _SyntaxError(Exception):
-    """A syntax error in a selector. ``at`` is the position of the error."""
-
-    def __init__(self, at: int, message: str) -> None:
-        super().__init__(message)
-        self.at = at
 
 
 class _Parser:
     """A recursive-descent selector parser. ``at`` is the position of the next character."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, budget: RegexBudget | None) -> None:
         self.text = text
+        self.budget = budget
         self.at = 0
         self.matchers: list[Matcher] = []
         self.has_metric_name = False  # set by a bare metric name, after which no matcher may use __name__
@@ -233,7 +233,7 @@ class _Parser:
                 self.at += 1
                 return
             if len(self.matchers) >= MAX_MATCHERS:
-                raise _SyntaxError(self.at, f"at most {MAX_MATCHERS} matchers are allowed")
+                raise TextSyntaxError(self.at, f"at most {MAX_MATCHERS} matchers are allowed")
             self.matchers.append(self._matcher())
             self._skip_space()
             if self._peek() == ",":
@@ -244,14 +244,14 @@ class _Parser:
     def _matcher(self) -> Matcher:
         """Parse ``name op "value"``, or a quoted metric name alone."""
         start = self.at
-        quoted = self._peek() in _QUOTES
+        quoted = self._peek() in QUOTES
         name = self._string() if quoted else self._label_name()
         if not name:
-            raise _SyntaxError(start, "a label name must not be empty")
+            raise TextSyntaxError(start, "a label name must not be empty")
         self._skip_space()
         is_metric_name = quoted and self._peek() in (",", "}")
         if self.has_metric_name and (is_metric_name or name == METRIC_NAME_LABEL):
-            raise _SyntaxError(start, "the metric name is given twice")
+            raise TextSyntaxError(start, "the metric name is given twice")
         if is_metric_name:
             self.has_metric_name = True
             return Matcher(METRIC_NAME_LABEL, "=", name)
@@ -261,11 +261,11 @@ class _Parser:
         self.at += len(op)
         self._skip_space()
         start = self.at
-        if self._peek() not in _QUOTES:
+        if self._peek() not in QUOTES:
             raise self._expected("a quoted string")
-        matcher = make_matcher(name, op, self._string())
+        matcher = make_matcher(name, op, self._string(), self.budget)
         if isinstance(matcher, Rejection):
-            raise _SyntaxError(start, matcher.message)
+            raise TextSyntaxError(start, matcher.message)
         return matcher
 
     def _label_name(self) -> str:
@@ -278,67 +278,8 @@ class _Parser:
 
     def _string(self) -> str:
         """Parse a string in any of the three quoting styles. The parser must be positioned on the opening quote."""
-        start = self.at
-        quote = self.text[start]
-        self.at += 1
-        if quote == "`":
-            end = self.text.find("`", self.at)
-            if end < 0:
-                raise _SyntaxError(start, "the string is not closed, expected `")
-            raw = self.text[self.at : end]
-            self.at = end + 1
-            return self._utf8(start, raw.encode("utf-8", "surrogatepass"))
-        parts = bytearray()
-        while True:
-            char = self._peek()
-            if char in ("", "\n"):
-                raise _SyntaxError(start, f"the string is not closed on its line, expected {quote}")
-            self.at += 1
-            if char == quote:
-                return self._utf8(start, bytes(parts))
-            parts += self._escape(quote) if char == "\\" else char.encode("utf-8", "surrogatepass")
-
-    def _escape(self, quote: str) -> bytes:
-        """Parse a Go-style escape sequence. The parser must be positioned just after the backslash."""
-        start = self.at - 1
-        char = self._peek()
-        self.at += 1
-        if char in _SIMPLE_ESCAPES:
-            return bytes([_SIMPLE_ESCAPES[char]])
-        if char == quote:
-            return quote.encode()
-        if char in _HEX_ESCAPES:
-            code = self._digits(start, self.at, _HEX_ESCAPES[char], 16)
-            if char == "x":
-                return bytes([code])
-            if code > 0x10FFFF or 0xD800 <= code <= 0xDFFF:
-                raise _SyntaxError(start, "the escape sequence is not a Unicode character")
-            return chr(code).encode()
-        if char and char in "01234567":
-            code = self._digits(start, self.at - 1, 3, 8)
-            if code > 255:
-                raise _SyntaxError(start, "an octal escape sequence must be at most \\377")
-            return bytes([code])
-        raise _SyntaxError(
-            start,
-            f"unknown escape sequence, expected one of \\a \\b \\f \\n \\r \\t \\v \\\\ \\{quote} \\x \\u \\U \\000",
-        )
-
-    def _digits(self, start: int, first: int, count: int, base: int) -> int:
-        """Parse exactly ``count`` digits from position ``first``."""
-        digits = self.text[first : first + count]
-        allowed = "01234567" if base == 8 else "0123456789abcdefABCDEF"
-        if len(digits) < count or any(digit not in allowed for digit in digits):
-            raise _SyntaxError(start, f"the escape sequence needs {count} digits of base {base}")
-        self.at = first + count
-        return int(digits, base)
-
-    def _utf8(self, start: int, raw: bytes) -> str:
-        r"""Decode a string literal. ``\x`` and octal escapes can produce invalid UTF-8, which is a syntax error."""
-        try:
-            return raw.decode()
-        except UnicodeDecodeError:
-            raise _SyntaxError(start, "the string is not valid UTF-8") from None
+        value, self.at = read_string(self.text, self.at)
+        return value
 
     def _peek(self) -> str:
         """Return the next character, or an empty string at the end."""
@@ -348,7 +289,9 @@ class _Parser:
         found = _SPACE.match(self.text, self.at)
         self.at = found.end() if found is not None else self.at
 
-    def _expected(self, what: str) -> _SyntaxError:
+    def _expected(self, what: str) -> TextSyntaxError:
         """Return an "expected ..., found ..." error for the current position."""
         char = self._peek()
-        return _SyntaxError(self.at, f"expected {what}, found {char!r}" if char else f"expected {what}, found the end")
+        return TextSyntaxError(
+            self.at, f"expected {what}, found {char!r}" if char else f"expected {what}, found the end"
+        )

@@ -68,7 +68,7 @@ def test_range_query_values_match_the_profiles(shared_cluster: Cluster, now: int
         ("query", {"query": "sum("}, 400, "bad_data"),
         ("query", {"query": "profile_function_self"}, 422, "execution"),
         ("query", {"query": "time() @ 1e300"}, 400, "bad_data"),
-        ("query", {"query": "profile_value @ 1e300"}, 422, "execution"),
+        ("query", {"query": "profile_value @ 1e300"}, 400, "bad_data"),
         ("query", {"query": "1", "time": "yesterday-ish"}, 400, "bad_data"),
         ("query_range", {"query": "1", "step": "0"}, 400, "bad_data"),
         ("query_range", {"query": "up[5m:30s]"}, 400, "bad_data"),

@@ -9,7 +9,7 @@ from ingest.insights.process_state.metrics import ProcessStateMetrics
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.limits import Limits
 from ingest.promql.evaluate import Evaluator, Range
-from ingest.promql.syntax import parse
+from ingest.promql.parser import parse
 from ingest.querier.history import FunctionHistory, HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.time_units import MS_PER_HOUR

@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 
 from ingest.promql.evaluate import Evaluator, Range, Settings
+from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, Series, TooManySamplesError
-from ingest.promql.syntax import parse
 
 
 class Stored:

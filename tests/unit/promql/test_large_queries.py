@@ -13,9 +13,9 @@ import pytest
 
 from ingest.api.prometheus import responses
 from ingest.promql import range_functions
-from ingest.promql.evaluate import Evaluator, Range
-from ingest.promql.series import Series
-from ingest.promql.syntax import parse
+from ingest.promql.evaluate import Evaluator, Range, Settings
+from ingest.promql.parser import parse
+from ingest.promql.series import QueryError, Series
 from ingest.scheduling.account import QueryAccount
 from ingest.scheduling.cancellation import reading_while
 from ingest.scheduling.errors import QueryCancelledError
@@ -30,6 +30,12 @@ BATCHED = (
     "predict_linear(x[9m], 60)",
     "quantile_over_time(0.3, x[9m])",
     "double_exponential_smoothing(x[9m], 0.5, 0.2)",
+    # One series, with parameters that differ between steps.
+    "avg_over_time(sum(x)[9m:10s])",
+    "rate(sum(x)[9m:10s])",
+    "predict_linear(sum(x)[9m:10s], time())",
+    "quantile_over_time(time() / 1800, sum(x)[9m:10s])",
+    "double_exponential_smoothing(sum(x)[9m:10s], time() / 1800, 1 - time() / 1800)",
 )
 
 
@@ -88,6 +94,27 @@ def test_a_cancelled_query_does_not_format_its_result() -> None:
     value = Evaluator(UNEVEN, UNEVEN.every_minute).evaluate(parse("x"))
     with pytest.raises(QueryCancelledError), reading_while(lambda: False):
         responses.over_time(value, UNEVEN.every_minute)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ('count_values("value", x)', "too many values"),
+        ("x" + " + (x" * 9 + ")" * 9, "operands of the query"),
+        ("x or " + " or ".join(f'label_replace(x, "copy", "{n}", "", "")' for n in range(3)), "too many values"),
+        # At each step only one series is on either side, but over the range each could match each.
+        ("topk(1, x) * on () group_left topk(1, x)", "too many values"),
+        ("label_join(" * 9 + "x" + ', "pod", "", "pod", "pod", "pod", "pod")' * 9, "more than 65536 characters"),
+    ],
+)
+def test_a_result_that_outgrows_its_input_is_rejected(text: str, message: str) -> None:
+    evaluator = Evaluator(UNEVEN, UNEVEN.every_minute, Settings(max_values=2 * 40 * 31))
+    with pytest.raises(QueryError, match=message):
+        evaluator.evaluate(parse(text))
+
+
+def test_operands_that_are_done_with_do_not_count_towards_the_limit() -> None:
+    Evaluator(UNEVEN, UNEVEN.every_minute, Settings(max_values=40 * 31)).evaluate(parse("x" + " + x" * 20))
 
 
 class RecordingPool(MemoryPool):

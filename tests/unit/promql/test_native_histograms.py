@@ -14,8 +14,8 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.promql import histogram_math, series
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.pages import PagedSource
+from ingest.promql.parser import parse
 from ingest.promql.series import Series, TooManySamplesError, Vector
-from ingest.promql.syntax import parse
 from tests.support.promql.histograms import Histogram, listed, table_of, values_of
 from tests.support.promql.scripts import LoadedSeries
 

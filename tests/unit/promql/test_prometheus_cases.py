@@ -14,9 +14,9 @@ from numba.core.dispatcher import Dispatcher
 from ingest.promql import histogram_kernels, window_kernels
 from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.notes import Notes
+from ingest.promql.parser import parse
 from ingest.promql.range_functions import OF_ONE_RANGE
 from ingest.promql.series import Labels, QueryError, Scalar, Series, Vector
-from ingest.promql.syntax import parse
 from tests.support.promql.histograms import Histogram, values_of
 from tests.support.promql.scripts import Case, LoadedSeries, Point, cases, is_number, labelled, points
 
@@ -25,11 +25,6 @@ CORPUS = Path(os.environ.get("PHLARE_CORPUS_DIR") or ROOT.parent / "shared" / "c
 SCRIPTS = sorted((CORPUS.parent / "promql").glob("*.test"))
 #: The tolerance that Prometheus uses in its own tests.
 TOLERANCE = 1e-6
-#: Cases whose result differs, with the reason.
-OTHERS = dict.fromkeys(
-    ("functions.test:523", "aggregators.test:481"),
-    "the parser takes a byte such as 0xff, which is no text, for the character with that number",
-)
 
 #: An annotation that we do not emit. Prometheus emits it only where it happens to check for resets while reading.
 UNSAID = re.compile("conflicting counter resets")
@@ -121,7 +116,7 @@ def test_results_match_prometheus() -> None:
     verdicts = list(judged())
     assert len(verdicts) > 1350
     wrong = {case.place: f"{case.query} gives {why}"[:600] for case, why in verdicts if why is not None}
-    assert wrong.keys() == OTHERS.keys(), "\n".join(f"{place}: {why}" for place, why in wrong.items())
+    assert not wrong, "\n".join(f"{place}: {why}" for place, why in wrong.items())
 
 
 def test_no_query_waits_for_the_compiler() -> None:

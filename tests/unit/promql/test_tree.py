@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ingest.promql.syntax import parse
+from ingest.promql.parser import parse
 from ingest.promql.tree import tree
 
 

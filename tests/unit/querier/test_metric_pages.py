@@ -11,8 +11,8 @@ import pytest
 
 from ingest.profiles.labels.selector import matchers_to_json
 from ingest.promql.evaluate import Evaluator, Range, Settings
+from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, TooManySamplesError
-from ingest.promql.syntax import parse
 from ingest.querier import samples as querying
 from ingest.querier.samples import StoredSamples
 from ingest.querier.types import MissingSource, QueryResult, SourceReport, UnavailableError, accepting_gaps

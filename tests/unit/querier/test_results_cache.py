@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from ingest.promql.evaluate import Evaluator, Range
+from ingest.promql.parser import parse
 from ingest.promql.series import Series
-from ingest.promql.syntax import parse
 from ingest.querier.results_cache import MAX_AGE_SECONDS, DataVersion, ResultsCache
 
 MINUTE_MS = 60_000

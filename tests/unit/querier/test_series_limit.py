@@ -15,7 +15,7 @@ from ingest.profiles.record.record import decode_packed
 from ingest.profiles.retention_rules import periods_of
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.promql.evaluate import Evaluator, Range
-from ingest.promql.syntax import parse
+from ingest.promql.parser import parse
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.ports import BlockTotals, ReadSet
 from ingest.querier.profile_metrics import METRICS, ProfileMetrics

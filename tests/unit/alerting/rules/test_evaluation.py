@@ -15,8 +15,8 @@ from ingest.alerting.rules.groups import parse_group
 from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_alertmanager, for_webhook
 from ingest.promql.evaluate import Evaluator, Range, Value
+from ingest.promql.parser import parse
 from ingest.promql.series import STALE, QueryError, Series
-from ingest.promql.syntax import parse
 
 MINUTE_MS = 60_000
 START_MS = 1_800_000_000_000

@@ -54,8 +54,12 @@ def test_rule_identity_survives_changes_of_expression_and_position() -> None:
 @pytest.mark.parametrize(
     ("old", "new", "words"),
     [
-        ("(job)", "((job)", "Line 8, column 15: job:requests:rate5m: invalid query: unclosed left parenthesis."),
-        ("load > 2", "((load", "Line 10, column 15: Slow: invalid query: unclosed"),
+        (
+            "(job)",
+            "((job)",
+            'Line 8, column 15: job:requests:rate5m: invalid query: unexpected "(", expected a label name',
+        ),
+        ("load > 2", "((load", "Line 10, column 15: Slow: invalid query: unexpected end of query"),
         ("for: 5m", "for: soon", "Line 13, column 14: 'soon' is not a duration"),
         ("for: 5m", "for: 99999999999999999999y", "longer than a year"),
         ("interval: 1m30s", "interval: 1ms", "at least one second"),

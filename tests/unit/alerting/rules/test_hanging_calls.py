@@ -14,7 +14,7 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.call_types import WALL_TIME
 from ingest.profiles.process_state import RUNNING_CALLS
 from ingest.promql.evaluate import Evaluator, Range, Value
-from ingest.promql.syntax import parse
+from ingest.promql.parser import parse
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.service import Querier
 from tests.support.findings.simulated_process import PAY, Call, SimulatedProcess, at_line, steady, tenant_of

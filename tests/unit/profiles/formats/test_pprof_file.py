@@ -70,7 +70,7 @@ def test_an_inlined_function_is_dropped_without_the_function_around_it() -> None
 
 
 def test_an_invalid_expression_is_rejected() -> None:
-    assert "not a regular expression" in rejection_of(with_filters(["main"], "(").SerializeToString()).message
+    assert "is not valid" in rejection_of(with_filters(["main"], "(").SerializeToString()).message
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,7 @@ def test_a_modulus_is_a_number() -> None:
             json.dumps([{"target_label": "a", "regex": "a" * 4097}]), "at most 4096", id="an expression too long"
         ),
         pytest.param(
-            "[{target_label: a, regex: '((a{100}){100}){100}'}]", "is not valid", id="an expression that takes too much"
+            "[{target_label: a, regex: '((a{100}){100}){100}'}]", "too complex", id="an expression that takes too much"
         ),
         pytest.param("[{regex: a}]", "replace needs a target_label", id="a replacement of nothing"),
         pytest.param("[{action: lowercase, source_labels: [a]}]", "lowercase needs a target_label", id="lowercase"),

@@ -110,7 +110,7 @@ def test_a_selector_is_read(text: str, expected: tuple[Matcher, ...]) -> None:
         pytest.param(r'{a=~"(a)\\1"}', 5, "invalid escape", id="a back reference"),
         pytest.param('{a=~"(?=x)"}', 5, "invalid perl operator", id="a look-ahead"),
         pytest.param('{a=~"a)|(b"}', 5, "is not valid", id="an expression that breaks out of its anchors"),
-        pytest.param('{a=~"((a{100}){100}){100}"}', 5, "invalid repetition", id="an expression that would explode"),
+        pytest.param('{a=~"((a{100}){100}){100}"}', 5, "too complex", id="an expression that would explode"),
         pytest.param('x{__name__="y"}', 3, "metric name is given twice", id="a name before and in the braces"),
         pytest.param('{"x","y"}', 6, "metric name is given twice", id="two quoted names"),
     ],
