@@ -131,7 +131,7 @@ SHAPES: dict[str, Callable[[int], str]] = {
     "brackets": lambda count: "(" * count + "x" + ")" * count,
     "signs": lambda count: "-" * count + "x",
     "matchers": lambda count: "x{" + ",".join(f'a{n}=~"b{n}.*"' for n in range(count)) + "}",
-    "subqueries": lambda count: "rate(" * (count // 5) + "x" + "[1m:])" * (count // 5),
+    "subqueries": lambda count: "rate(" * (count // 5) + "x" * 100 + "[1m:])" * (count // 5),
 }
 
 
