@@ -317,8 +317,8 @@ class Batcher:
             # Replica sets are in ring order, which differs between keys.
             replicas = write.replicas
             absent = tuple(sorted(replicas.absent)) if replicas.absent else ()
-            # Profiles, floats and histograms use separate payloads: an older ingester rejects a payload with an unknown
-            # kind.
+            # Profiles, floats and histograms use separate payloads, because an ingester rejects a whole payload that
+            # has a record of an unknown kind.
             kind = write.record[:_KIND_BYTES] if write.record.startswith(SAMPLES_MAGIC) else b""
             by_set.setdefault((tuple(sorted(replicas.instances)), absent, kind), []).append(write)
         payloads: dict[str, _Payload | None] = {}

@@ -42,7 +42,6 @@ class BlockRecord(models.Model):
         default=0,
         help_text="When the state last changed, in Unix milliseconds of the database clock. 0 if it never changed.",
     )
-    # The next fields have database defaults, because ingesters of older versions do not set them.
     level = models.PositiveSmallIntegerField(
         default=1,
         db_default=1,
@@ -112,7 +111,6 @@ class RollupRecord(models.Model):
     state = models.CharField(max_length=16, choices=[(state.value, state.value) for state in BlockState])
     state_since_ms = models.BigIntegerField()
     is_superseded = models.BooleanField()
-    # The next three fields have database defaults, because workers of older versions do not set them.
     flamegraphs_bytes = models.BigIntegerField(
         default=0,
         db_default=0,

@@ -22,7 +22,6 @@ class MetricBlockRecord(models.Model):
     )
     state_since_ms = models.BigIntegerField(default=0)
     is_superseded = models.BooleanField(default=False)
-    # The remaining fields have database defaults, because ingesters of older versions do not set them.
     level = models.PositiveSmallIntegerField(
         default=1,
         db_default=1,

@@ -63,7 +63,7 @@ class WorkerRecords:
 def worker_duties(records: WorkerRecords, config: IngestConfig, are_ticks_down: bool) -> tuple[DutyStatus, ...]:
     """Return the status of the workers' duties. They are periodic, so work is always waiting.
 
-    Without a recent tick on record, nothing is known unless ``are_ticks_down``: older workers record none.
+    Without a recent tick on record, nothing is known unless ``are_ticks_down``.
     """
     has_recent_tick = records.last_tick is not None and records.last_tick <= tick_patience_seconds(config)
     watched_seconds = records.ticking_since if has_recent_tick or are_ticks_down else None
@@ -72,7 +72,7 @@ def worker_duties(records: WorkerRecords, config: IngestConfig, are_ticks_down: 
         ages = [times[duty] for times in (records.successes, records.assignments) if duty in times]
         if duty not in records.assignments and not JOBS[duty].is_enabled(config):
             return 0.0
-        if watched_seconds is None or not ages:  # an older worker may not have this duty
+        if watched_seconds is None or not ages:  # the preceding release may not have this duty
             return None
         return min(watched_seconds, max(min(ages), records.stalls.get(duty, 0.0)))
 

@@ -26,8 +26,8 @@ DELETIONS_FOLDER: Final = f"{METADATA_FOLDER}/deletions"
 JOURNAL_FOLDER: Final = f"{METADATA_FOLDER}/journal"
 #: A marker file in the data directory during an incomplete restore. It blocks the server and backups.
 RESTORE_MARK: Final = "restoring"
-#: A database that is being recovered has a negative sequence number, which is lower than that of any bucket. Earlier
-#: releases use this one. Lower ones encode the outdated number, so that an interrupted recovery can be repeated.
+#: A database that is being recovered has a negative sequence number, which is lower than that of any bucket. Numbers
+#: below this one encode the outdated number, so that an interrupted recovery can be repeated.
 RECOVERING: Final = -1
 
 

@@ -96,11 +96,10 @@ def parse_retention_rules(text: str) -> tuple[RetentionRule, ...] | Rejection:
     return tuple(rules)
 
 
-def legacy_period_error(text: str) -> str | None:
-    """Return an error message for the first retention period that uses the legacy format, or None if there is no such
-    period.
+def missing_unit_error(text: str) -> str | None:
+    """Return an error message for the first retention period without a unit, or None if there is none.
 
-    The legacy format is a bare number of seconds, and may still occur in stored rules.
+    Only new input is checked. Stored rules, also those in the bucket, may have a bare number of seconds.
     """
     for number, line in enumerate(filter(None, map(str.strip, text.split("\n"))), start=1):
         period = line.rpartition(" ")[2]

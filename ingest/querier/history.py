@@ -410,8 +410,8 @@ def _step_of(sums: HourSums, query: HistoryQuery) -> int:
 def _with_weights(found: Sequence[HourSums]) -> list[HourSums]:
     """Fill in the time weight and coverage of a gauge's hourly sums where missing. ``found`` is from one roll-up.
 
-    Roll-ups written by early versions have neither value. Each hour of such a roll-up is treated as fully covered by
-    the profiles of a single process.
+    A roll-up may lack both columns. Each hour of such a roll-up is treated as fully covered by the profiles of
+    a single process.
     """
     profiles = {(sums.service, sums.labels, sums.time_ns): sums.profiles for sums in found if sums.is_whole}
     return [

@@ -49,7 +49,7 @@ def block_totals(
     query = CallsQuery(matchers, request.labels, request.by_leaf)
     try:
         found = read_calls(open_object(bucket, key, bucket.size(key)), query, times_ns[0] // NS_PER_HOUR, steps)
-    except ObjectNotFoundError:  # written by version 0.8 or earlier
+    except ObjectNotFoundError:  # the file is optional
         found = None
     except (ArrowException, OSError, LookupError, ValueError, StorageError) as error:
         log.warning("rollup_left_out", key=key, problem=str(error))

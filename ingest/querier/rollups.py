@@ -71,13 +71,13 @@ class StoredFlameGraphs:
     key: str  #: object key in the bucket
     size_bytes: int
     has_block: bool  #: whether queries see the block
-    costs_key: str  #: key of the block's cost file, which earlier versions did not write
+    costs_key: str  #: key of the block's cost file, which a roll-up may lack
     times_ns: tuple[int, int]  #: timestamps of the oldest and the newest profile
     deletions: tuple[Deletion, ...] = ()  #: if the block is deleted: deletions that the file may not reflect
 
     @property
     def calls_key(self) -> str:
-        """The key of the block's file with totals by route, which earlier versions did not write."""
+        """The key of the block's file with totals by route, which a roll-up may lack."""
         return f"{self.key.rpartition('/')[0]}/{CALLS_1H}"
 
 
@@ -349,7 +349,7 @@ class RollupQuerier:
             if query.request.weighting is None:
                 return _added_cells(file, cells, query.request.estimates)
             if rows is not None and file.gauge_version < GAUGE_VERSION:
-                return "has gauge weights that were computed by an earlier version of phlareweb"
+                return "has only estimated gauge weights"
             known = [_with_times(cell, query.interval_ns) for cell in cells]
             there = Coverage.union(cell.present for cell in known if cell.present is not None)
             return _Sums(count, *merge_weighted(file.gauge_trees(known)), there.to_bytes())
@@ -409,7 +409,7 @@ def _merged(trees: Iterable[tuple[StackProfile, float]], is_gauge: bool) -> tupl
 def _with_times(cell: RollupCell, interval_ns: int) -> RollupCell:
     """Return a gauge's roll-up cell, filling in its time weight and coverage if they are missing.
 
-    Roll-ups written by early versions have neither value. Such a cell is treated as fully covered by profiles that are
+    A roll-up may lack both columns. Such a cell is treated as fully covered by profiles that are
     ``interval_ns`` apart. If ``interval_ns`` is 0, all profiles are assumed to come from a single process.
     """
     if cell.present is not None:

@@ -225,7 +225,7 @@ class LineTable:
         page = self.scope.page
         links = page.destination_links if named and file == DESTINATION_FILE else {}
         count = row.now.part(counted)
-        is_known = file == STATEMENT_FILE or bool(row.before.part(counted))  # older profilers count only queries
+        is_known = file == STATEMENT_FILE or bool(row.before.part(counted))  # some profiles count only queries
         counts = (leaf.now.part(counted) for leaf in named if leaf.now.costs)
         repeated = max(counts, default=0 if row.shown.site in NAMED_ROWS else count)
         return {

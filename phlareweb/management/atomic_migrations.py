@@ -21,7 +21,7 @@ def schema_transaction() -> Iterator[None]:
 
 
 def record_interrupted_migrations() -> None:
-    """Record the migrations that a release up to 0.9.0 applied completely, but was killed before recording."""
+    """Record the migrations that were applied completely, but not recorded because the process was killed."""
     executor = MigrationExecutor(connection)
     graph, applied = executor.loader.graph, executor.loader.applied_migrations
     for key, node in graph.node_map.items():

@@ -30,7 +30,7 @@ class Instance:
         MAIN_REDIS  #: name of the Redis that holds the queue ``addr``; never a URL, which may contain a password
     )
     #: Shuffle shards write to a substitute, because the instance joins or leaves. It then updates ``registered_ms`` or
-    #: ``read_only_updated_ms``, so that readers of every version include the substitute. Up to 0.11.0, none does that.
+    #: ``read_only_updated_ms``, so that readers include the substitute.
     is_bypassed: bool = False
     flag_changed_ms: int | None = None  #: last change of ``read_only``, if LEAVING has moved ``read_only_updated_ms``
 

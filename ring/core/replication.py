@@ -27,12 +27,12 @@ class Replication(NamedTuple):
 
     @property
     def batch_suffix(self) -> str:
-        """The end of a batch id, such as ``~3z``. Older ingesters would reject a message with another argument."""
+        """The end of a batch id, such as ``~3z``."""
         return f"~{self.factor}{'z' if self.is_zone_aware else ''}"
 
     @classmethod
     def of_batch(cls, batch_id: str) -> Replication | None:
-        """Parse :attr:`batch_suffix`. Return None for a batch from a release up to 0.10.0, which has none."""
+        """Parse :attr:`batch_suffix`. Return None for a batch id without one."""
         suffix = batch_id.partition("~")[2]
         factor = suffix.removesuffix("z")
         return cls(int(factor), factor != suffix) if factor.isdecimal() else None

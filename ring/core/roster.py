@@ -48,7 +48,7 @@ class RosterMember:
     tokens_checksum: int | None = None  #: None until it has joined the ring
     replications: frozenset[Replication] = frozenset()  #: of its writes that may not be uploaded; empty = no such data
     repair: Repair | None = None
-    #: Earlier incarnations, oldest first. They order two records without a clock. Version 0.11.0 drops this field.
+    #: Earlier incarnations, oldest first. They order two records without a clock.
     predecessors: tuple[str, ...] = ()
 
     @property
@@ -71,7 +71,7 @@ class Roster:
     #: Tombstones, so that an old copy does not restore these members. One that returns may store pushes that were
     #: queued before it left, so its tombstone retains its position and receives repairs.
     departed: Mapping[str, RosterMember] = field(default_factory=dict)
-    #: The id and version of the copy that was merged after Redis last went back in time. Version 0.13.0 drops this.
+    #: The id and version of the copy that was merged after Redis last went back in time.
     restored_from: tuple[str, int] | None = None
 
     # --------------------------------------------------------------------------------------------------- reading

@@ -1,8 +1,8 @@
 """Records in the bucket which folders each sequence number stands for, so that a recovery need not list the bucket.
 
 The journal is a ring of ``SLOTS`` objects, so it needs neither listing nor cleaning. It is only a shortcut. A number
-may have no entry, because its slot was reused, its process died, or an earlier release took it. Anything may then have
-changed. All functions raise BucketError.
+may have no entry, because its slot was reused, its process died, or it is older than the journal. Anything may then
+have changed. All functions raise BucketError.
 """
 
 from __future__ import annotations

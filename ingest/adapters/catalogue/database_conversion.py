@@ -1,7 +1,7 @@
 """Restores a backup of SQLite into PostgreSQL, or one of PostgreSQL into SQLite.
 
-The target gets the schema that the backup's migrations describe, and then every row with its id. So a backup of an
-earlier release is converted as it is, and migrated afterwards like any restored database.
+The target gets the schema that the backup's migrations describe, and then every row with its id. So a backup with an
+older schema is converted as it is, and migrated afterwards like any restored database.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ Each deletion has a *position*, and each row has a *watermark* in its column ``d
 
 Compaction derives the watermark from the deletions that it has applied, and a new deletion lowers the watermarks that
 would cover it. Both hold one lock until they commit. Positions may therefore be in any order. They are derived from the
-creation time only so that the rows and processes of earlier releases, which stored a time here, remain valid.
+creation time only so that rows whose watermark is a time remain valid.
 
 The functions that use the database raise django.db.DatabaseError.
 """
@@ -24,7 +24,7 @@ from ingest.models import BlockRecord, InstallationRecord, MetricBlockRecord, Pr
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.parts.deletions import Deletion
 
-#: Earlier releases allowed this long between reading the clock and committing a deletion.
+#: A watermark that is a time allows this long between reading the clock and committing a deletion.
 _POSITION_OFFSET: Final = 60_000
 
 PositionedDeletions = Sequence[tuple[int, Deletion]]

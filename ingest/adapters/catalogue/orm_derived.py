@@ -22,7 +22,7 @@ class OrmDerived(DerivedCatalogue):
 
     def request_rebuild(self, damaged: DerivedData) -> None:
         if isinstance(damaged, ListedRollup):
-            # Compaction replaces the roll-ups of earlier versions.
+            # Compaction replaces the roll-ups that have estimated gauge weights.
             RollupRecord.objects.filter(ulid=damaged.ulid).update(gauge_version=0)
         else:
             # An expired lease has a worker delete the files. It also keeps a running update from listing them again.

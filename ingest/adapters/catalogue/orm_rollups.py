@@ -127,7 +127,7 @@ def stale_rollups(days: Sequence[range]) -> QuerySet:
 
     Only those of ``days`` are examined, unless some roll-up is outdated.
 
-    A roll-up is outdated if an earlier version weighted its gauges, if it is damaged, or if its row was recovered from
+    A roll-up is outdated if its gauge weights are estimates, if it is damaged, or if its row was recovered from
     the bucket. A recovered block may be visible beside the blocks that it had replaced, so the roll-ups that overlap an
     outdated one are stale too. Compacting them together removes the duplicates.
 
@@ -163,7 +163,7 @@ def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
     then have failed.
 
     The function handles all replaced blocks of the tenant, not only the source blocks of this job. That is necessary
-    because workers of earlier versions replace blocks without superseding their roll-ups.
+    because a catalogue may have replaced blocks whose roll-ups were never superseded.
     """
     replaced = BlockRecord.objects.filter(tenant=tenant, is_superseded=True).exclude(state=BlockState.KEPT)
     # Include MARKED roll-ups, because a longer retention period would restore them.

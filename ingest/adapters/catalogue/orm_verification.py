@@ -13,8 +13,7 @@ from ingest.maintenance.verification.service import CatalogueRow, VerificationCa
 from ingest.models import BlockRecord, MetricBlockRecord
 from ingest.storage.block.meta import BlockMeta
 
-#: Columns that are compared with a block's meta.json. Earlier versions did not write the other columns, such as the
-#: level.
+#: Columns that are compared with a block's meta.json. The other columns, such as the level, may only have a default.
 _DESCRIBED: Mapping[type[BlockRecord] | type[MetricBlockRecord], tuple[str, ...]] = {
     BlockRecord: ("tenant", "min_time_ns", "max_time_ns", "series", "profiles", "rows", "samples", "size_bytes"),
     MetricBlockRecord: ("tenant", "min_time_ns", "max_time_ns", "size_bytes"),

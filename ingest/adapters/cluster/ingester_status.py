@@ -79,7 +79,7 @@ def writes_duty(ingester: str, status: Mapping[str, Any], age_seconds: float, ma
 
 
 def uploads_duty(ingester: str, status: Mapping[str, Any], age_seconds: float) -> DutyStatus:
-    """Return the state of an ingester's uploads. It is unknown for an ingester of an older version."""
+    """Return the state of an ingester's uploads. It is unknown if the status is empty."""
     deadline = status.get("upload_deadline_seconds") or deadline_seconds(Duty.UPLOADS, settings.INGEST)
     success_age_seconds = _add_age(status.get("upload_age_seconds"), age_seconds)
     waiting_seconds = _add_age(status.get("upload_wait_seconds"), age_seconds)

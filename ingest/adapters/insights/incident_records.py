@@ -42,7 +42,7 @@ class Delivery:
 
     @property
     def firing(self) -> set[int]:
-        """The numbers of the alerts that the receiver takes to be firing. Version 0.11 records only the time."""
+        """The numbers of the alerts that the receiver takes to be firing. A row with only a time means the first."""
         bits = self.escalation or int(self.sent_ms > 0)
         return {number for number in range(bits.bit_length()) if bits >> number & 1}
 

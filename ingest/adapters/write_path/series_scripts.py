@@ -4,8 +4,7 @@ Series are stored as 64-bit numbers in sets. Each time window has its own *gener
 most a few hundred members, so that Redis uses its compact encoding of 8 bytes per member; a large set takes seven times
 as much. The number of sets in a generation is derived from the series limit when the generation starts, up to 4 096.
 
-The series within the limit and those in the reserve are two *pools* with the same layout. Releases up to 0.13.0 share
-the first pool, and know nothing of the other keys. Below the tenant's key:
+The series within the limit and those in the reserve are two *pools* with the same layout. Below the tenant's key:
 
 - the key itself, and ``reserve``: a pool's ``count`` in this window, its count ``before``, and the number of series
   that are ``fresh``, which means in this window only;
@@ -85,9 +84,8 @@ local function store(pool, change)
   apply(pool, change)
 end
 
--- `count` is larger only if an older release, which counts no services, registered series in the previous window.
 local function active(counts)
-  return math.max(counts.count, counts.before + counts.fresh)
+  return counts.before + counts.fresh
 end
 
 local counts_key, before_key = KEYS[1] .. ':services:' .. current, KEYS[1] .. ':services:' .. previous

@@ -39,7 +39,7 @@ def hanging_expression(rule: Rule) -> str:
     """Return PromQL for the routes and tasks whose alerts must stay active, or "" if the form did not write the rule.
 
     These are the handlers whose stuck calls alone would break the rule's threshold, and those that have running calls
-    but finished none in five minutes. Profilers before 0.10 report no running calls, but sample their wall time.
+    but finished none in five minutes. In profiles without running calls, sampled wall time shows them.
     """
     pattern = _FORM_EXPRESSIONS.get(measure := dict(rule.labels).get(MEASURE_LABEL, ""))
     if pattern is None or (form := pattern.fullmatch(rule.expr)) is None:

@@ -75,7 +75,7 @@ class ReleaseAssessment(msgspec.Struct, frozen=True):
     profiles: int  #: the release's number of profiles at the last comparison; 0 before the first
     finding: Finding | None = None
     is_withdrawn: bool = False  #: the release no longer runs, so its finding is not shown
-    #: The findings after the first. Separate from ``finding``, which earlier versions read.
+    #: The findings after the first. Separate from ``finding``, as in the stored rows.
     further: tuple[Finding, ...] = ()
     before: str = ""  #: the previous release
     is_waiting: bool = False  #: the release is too young, or has too few profiles for a verdict

@@ -28,12 +28,12 @@ class Incident(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     quiet_ms: int = 0  #: when its last finding disappeared
     closed_ms: int = 0  #: from then on it cannot reopen, and the closing message is due
     escalations_ms: tuple[int, ...] = ()  #: when further messages became due
-    announced_harm: Harm | None = None  #: the greatest in any message; None if version 0.11 has sent it
+    announced_harm: Harm | None = None  #: the greatest in any message; None if the stored incident lacks it
     announced_deaths: tuple[str, ...] = ()  #: the services whose deaths a message has reported
-    #: The greatest harm of each service that a message has named. Empty if an earlier version has sent it.
+    #: The greatest harm of each service that a message has named. Empty if the stored incident lacks it.
     announced_services: dict[str, Harm] = {}
     newly_broken: tuple[str, ...] = ()  #: the services because of which the latest further message became due
-    #: The keys of the broken symptoms that a message has covered. None if an earlier version has sent it.
+    #: The keys of the broken symptoms that a message has covered. None if the stored incident lacks them.
     announced_failures: tuple[str, ...] | None = None
     is_unobserved: bool = False  #: it closed without proof of a recovery
     is_intended: bool = False  #: a user has closed it, because the work was retired or changed on purpose

@@ -214,7 +214,7 @@ def _advance_incident(incident: Incident, has_recovered: Callable[[Symptom], boo
         return _record_announcement(replace(incident, fired_ms=now_ms, fired_labels=incident.labels))
     if incident.announced_harm is None and ("severity", "critical") in incident.fired_labels:
         return _record_announcement(incident)
-    if not incident.announced_services:  # an earlier version has announced it
+    if not incident.announced_services:  # it was stored without this field
         incident = replace(incident, announced_services=_named_services(incident))
     if incident.announced_failures is None:  # likewise
         incident = replace(incident, announced_failures=_named_failures(incident))

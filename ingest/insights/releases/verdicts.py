@@ -41,7 +41,7 @@ class ReleaseVerdict(msgspec.Struct, frozen=True):
     comparison: Comparison
     handlers: frozenset[Handler]  #: those with calls in the release; the verdict says nothing about others
     # Both are counted before the comparison, so that a change during it outdates the verdict too.
-    profiles: int | None = None  #: of the service in the range; None if an earlier release stored the verdict
+    profiles: int | None = None  #: of the service in the range; None if the stored verdict lacks it
     deletions: int = 0  #: see :meth:`VerdictStore.count_deletions`
 
     def sides(self, before: Selection, after: Selection) -> tuple[Selection, Selection]:

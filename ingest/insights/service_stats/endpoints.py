@@ -62,7 +62,7 @@ def baseline_calls(
 
     sel = narrowed(compared.before, *handler.exact_matchers)
     summary = in_range if compared.has_baseline_in_range else read(sel)
-    if handler.method and not summary.calls:  # the profiler of version 0.8 recorded calls without a method
+    if handler.method and not summary.calls:  # stored calls may have no method
         sel = narrowed(compared.before, *Handler(handler.label, handler.name).matchers, Matcher(LABEL_METHOD, "=", ""))
         summary = read(sel)
     return sel if summary.calls else None, summary

@@ -5,8 +5,8 @@
 - ``bucket/``, ``retired/``: see :mod:`.objects`
 - the database, ``secret_key``, ``admin_token``, ``settings.env``: copies of the last generation's files
 
-The top-level copies give the folder the layout of a data directory. Earlier versions, which had no generations, wrote
-only that layout.
+The top-level copies give the folder the layout of a data directory. A backup without generations has only that
+layout.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class BackupContents:
     def unindexed(self) -> Manifest | None:
         """The manifest of the last complete backup run, if that run is not recorded as a generation. Otherwise None.
 
-        A run is not recorded as a generation if an earlier phlareweb version made the backup, or if the generation's
+        A run is not recorded as a generation if the backup has no generations, or if the generation's
         index is damaged.
         """
         manifest = self.manifest

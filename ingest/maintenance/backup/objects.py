@@ -173,7 +173,7 @@ class MirrorUpdate:
         """
         target = self._store.mirror / folder
         existing = self._valid_copy(folder)
-        # Earlier versions made hard links, which share any damage with the bucket.
+        # A backup without generations has hard links, which share any damage with the bucket.
         if existing and (target / META_FILE).stat().st_nlink == 1:
             return existing
         with tempfile.TemporaryDirectory(dir=self._scratch) as scratch:

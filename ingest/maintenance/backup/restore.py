@@ -148,7 +148,7 @@ def _choose(
 ) -> tuple[Generation | None, RestoreResult]:
     """Choose the generation to restore, and return it together with its verified files.
 
-    The generation is None if the last backup run has no generation, as in backups made by earlier versions.
+    The generation is None if the last backup run has no generation.
     """
     by_number = {generation.number: generation for generation in contents.generations}
     listed = (

@@ -73,8 +73,7 @@ class BackupSource:
     def key_hash(self) -> str:
         """A hash of the secret key.
 
-        Backups made by older versions have no bucket or database id, and identify their installation by this hash
-        instead.
+        A backup without a bucket or database id identifies its installation by this hash instead.
         """
         return hashlib.sha256(self.files[SECRET_KEY]).hexdigest()[:16]
 

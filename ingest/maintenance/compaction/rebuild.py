@@ -2,7 +2,7 @@
 
 A roll-up weights gauge profiles using only the timestamps in its own block. The weights are wrong if another block,
 such as an out-of-order block, has profiles between those timestamps. Such overlapping blocks are therefore compacted
-into one block. A block is also rewritten if an earlier version computed its roll-up's weights. A roll-up is left
+into one block. A block is also rewritten if its roll-up has only estimated weights. A roll-up is left
 unchanged if retention has already deleted its block.
 """
 
@@ -30,7 +30,7 @@ class RolledUpBlock:
     """A compacted block whose roll-up is stale."""
 
     block: CompactionCandidate
-    is_outdated: bool  #: an earlier version wrote the roll-up, or it is damaged or was recovered from the bucket
+    is_outdated: bool  #: the roll-up has estimated weights, is damaged or was recovered from the bucket
     committed_ms: int  #: the same for all outputs of one job
 
 

@@ -77,9 +77,7 @@ ALLOWED: Mapping[tuple[BlockState, RetentionAction], BlockState | None] = {
     (BlockState.PENDING, RetentionAction.DELETE): BlockState.DELETING,
 }
 
-#: Time allowed for uploading a compaction job's output. It is longer than any real upload. It is also shorter than the
-#: default deletion delay: workers of earlier versions select rows older than that delay, and must never see the PENDING
-#: state, which they do not know.
+#: Time allowed for uploading a compaction job's output. It is longer than any real upload.
 UPLOAD_NS = 6 * 3600 * 10**9
 
 

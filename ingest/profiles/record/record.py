@@ -70,7 +70,7 @@ SAMPLES_MAGIC = b"PWRM"
 #: Version of a metric samples record with native histograms.
 HISTOGRAMS_VERSION = 2
 VERSION = 1
-#: Version of a push record with trace ids. Other records are still written as version 1, for older readers.
+#: Version of a push record with trace ids. Other records are written as version 1.
 TRACES_VERSION = 2
 #: Versions of a push record whose groups belong to one profile and series, without and with trace ids.
 LABEL_SETS_VERSION, LABEL_SETS_TRACES_VERSION = 3, 4

@@ -17,7 +17,7 @@ from ingest.profiles.labels.relabel_text import parse_position, parse_rules, par
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import parse_repositories
-from ingest.profiles.retention_rules import MAX_RETENTION_NS, legacy_period_error, parse_retention_rules
+from ingest.profiles.retention_rules import MAX_RETENTION_NS, missing_unit_error, parse_retention_rules
 from ingest.text.units import (
     format_bytes,
     format_duration,
@@ -239,7 +239,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         "matching rule applies. New rules apply to profiles that are compacted from now on.",
         short_option="retention-rules",
         check=lambda text: _error_message(parse_retention_rules(text)),
-        check_written=legacy_period_error,
+        check_written=missing_unit_error,
     ),
     LimitInfo(
         "max_query_lookback_ns",

@@ -17,7 +17,7 @@ from ingest.storage.files.fs import escape_component
 META_FILE: Final = "meta.json"
 #: The name of ``meta.json`` in a block that an operator has quarantined.
 QUARANTINE_FILE: Final = "meta.json.aside"
-#: Version 2 adds ``out_of_order``. In-order blocks are still written as version 1, for older readers.
+#: Version 2 adds ``out_of_order``. In-order blocks are written as version 1.
 META_VERSION: Final = 1
 OUT_OF_ORDER_VERSION: Final = 2
 #: Version 3 adds ``retention_rule``, which only compacted blocks have.
@@ -44,7 +44,7 @@ FORMATS: Final[dict[str, int]] = {
     "functions.parquet": 1,
     "mappings.parquet": 1,
 }
-#: Schema versions of a block with trace ids. Other blocks still use ``FORMATS``, for older readers.
+#: Schema versions of a block with trace ids. Other blocks use ``FORMATS``.
 TRACES_FORMATS: Final[dict[str, int]] = {**FORMATS, "profiles.parquet": 2}
 #: Schema versions of a block with sample labels: without ids, with span ids, and with trace ids.
 LABEL_SETS_FORMATS: Final = {**FORMATS, "profiles.parquet": 3, "series.parquet": 2, "label_sets.parquet": 1}

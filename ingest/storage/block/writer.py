@@ -166,7 +166,7 @@ def _write_files(content: Content, identity: BlockIdentity, directory: Path) -> 
 
 
 def _version(identity: BlockIdentity) -> int:
-    """Return the lowest metadata version that can describe the block, so that older readers can open it."""
+    """Return the lowest metadata version that can describe the block."""
     if identity.retention_rule:
         return RULE_VERSION
     return OUT_OF_ORDER_VERSION if identity.out_of_order else META_VERSION

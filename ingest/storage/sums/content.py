@@ -108,7 +108,7 @@ def row_hashes(block: Block, rows: Rows) -> U64:
 
 
 def check_distinct(*hashes: U64) -> None:
-    """Raise NotSummableError if a row may occur twice, as in the compacted blocks of version 0.7 and earlier."""
+    """Raise NotSummableError if a row may occur twice, as in compacted blocks that overlap."""
     if len(union(*hashes)) < sum(map(len, hashes)):
         raise NotSummableError("two compacted blocks have the same profile")
 

@@ -86,7 +86,7 @@ class Command(migrate.Command):
         # If the database is a copy from before the upgrade, it adopts the id that the bucket has recorded.
         if is_upgrade and pairing.bucket is not None:
             identity_records.update_database_identity(database_id=pairing.bucket.database_id)
-        # Older versions wrote no identity to the bucket, so only its blocks show that such a bucket has been used.
+        # If a bucket has no identity, only its blocks show that it has been used.
         is_replacement = (
             is_new and pairing.bucket is None and any(key.endswith("/meta.json") for key in bucket.list(""))
         )

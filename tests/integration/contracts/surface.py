@@ -38,13 +38,12 @@ PUBLIC_NAMES = (
     "phlareweb.archive.reader:Archive",
     *(f"phlareweb.agent:{name}" for name in ("start", "stop", "flush", "labelled", "call")),
     "phlareweb.agent.process:start",
-    "ingest.querier.service:Querier",
     "ingest.querier.types:Selection",
     "ingest.profiles.labels.selector:parse_selector",
     "ingest.profiles.labels.profile_type:parse_profile_type",
 )
 #: Users receive instances of these classes, so the constructors are private.
-_RECEIVED = ("Archive", "Querier")
+_RECEIVED = ("Archive",)
 
 
 def breaks(recorded: Mapping[str, list[str]], current: Mapping[str, list[str]]) -> Iterator[str]:

@@ -59,7 +59,7 @@ def test_bytes_are_summed_with_the_counts(client: redis.Redis) -> None:
 
 
 @pytest.mark.quick
-def test_counts_of_an_older_version_without_bytes_are_read(client: redis.Redis) -> None:
+def test_counts_without_bytes_are_read(client: redis.Redis) -> None:
     client.hset(inbox_hours_key("team-a"), mapping={"100/accepted/": 3, "hour": 100})
     (one,) = Process(client).inbox.hours("team-a", 100 * HOUR_MS)
     assert (one.count, one.raw_bytes) == (3, 0)

@@ -50,7 +50,7 @@ def registry(client: redis.Redis, monkeypatch: pytest.MonkeyPatch) -> Registry:
 
 @dataclass
 class PlainLimit:
-    """The limit without a reserve, which releases up to 0.13.0 enforce on the same keys."""
+    """The limit without a reserve."""
 
     last_window: dict[int, int] = field(default_factory=dict)
 
@@ -106,8 +106,8 @@ def test_the_registry_matches_the_model_and_only_adds_to_a_plain_limit(registry:
         assert registration.active <= 2 * limit
         admitted = {index for index, each in enumerate(groups) if plain.admit(each, limit, registration.window)}
         assert admitted.isdisjoint(registration.refused)
-        seen_by_older_releases = sum(map(int, registry.client.hmget(series_key(TENANT), ["before", "fresh"])))
-        assert seen_by_older_releases == len(plain.active(registration.window))
+        in_first_pool = sum(map(int, registry.client.hmget(series_key(TENANT), ["before", "fresh"])))
+        assert in_first_pool == len(plain.active(registration.window))
 
 
 @pytest.mark.quick

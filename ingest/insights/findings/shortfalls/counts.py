@@ -54,7 +54,7 @@ from ingest.time_units import MS_PER_MINUTE
 
 K = TypeVar("K")
 
-#: What a rate needs. Profilers before 0.12 send these too.
+#: What a rate needs. Profiles without statuses have these too.
 RATE_TYPES: Final = (CALLS, HEARTBEATS)
 _WORK_TYPES: Final = (*RATE_TYPES, CALL_OUTCOMES, DESTINATION_OUTCOMES, TASKS_SENT, TASKS_DELAYED, TASK_EVENTS)
 _WORKER_TYPES: Final = (WORKER_BUSY, WORKER_CAPACITY)

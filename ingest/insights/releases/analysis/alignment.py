@@ -14,17 +14,17 @@ from ingest.profiles.stacks.callers import nearest
 from ingest.profiles.stacks.columns import I64, StackProfile
 from ingest.profiles.stacks.projection import function_names, project_by_name
 
-#: The wrappers that version 0.8 of the profiler left in stacks. Profiles by name have no files to recognize them by.
+#: The profiler's own wrappers, in stored profiles. Profiles by name have no files to recognize them by.
 _WRAPPER: Final = re.compile(
     r"(?:_hook_(?:asgiref|django|fastapi|flask|rq|starlette|thread_pool)|AgentMiddleware|labelled\.__call__"
     r"|SuspendedTasks\._naming)\.<locals>\.|_NotifyingLoader\.exec_module$"
 )
-#: Version 0.8 and other profilers record a function of Django's or Jinja's engine in place of a template's frame.
+#: Profiles without template frames have a function of Django's or Jinja's engine in place of a template's frame.
 _TEMPLATE: Final = re.compile(r".+\.(?:html?|txt|xml|j2|jinja2?)$")
 _ENGINE: Final = re.compile(r"(?:\w*Node\.render_annotated|root|block_\w+)(?:\.<locals>\.\w+)*$")
-#: Runs the work of asynchronous SQLAlchemy. Those profilers record that work without its callers.
+#: Runs the work of asynchronous SQLAlchemy. Those profiles have that work without its callers.
 _SPAWN: Final = "greenlet_spawn"
-#: Below these frames is work that version 0.9 and other profilers record without the stack that started it.
+#: Below these frames is work that some profiles have without the stack that started it.
 _LINKS: Final = frozenset({"[child task]", "[worker thread]"})
 
 

@@ -126,7 +126,7 @@ def _has_enough_calls(side: CallSide) -> Mask:
 def _is_foreign(handlers: Sequence[Handler], left: CallSide, right: CallSide) -> Mask:
     """Return which handlers the two sides measure differently: all routes, if only one side has methods.
 
-    Version 0.8 of the profiler sends no method, names routes differently, and measures only a part of a request.
+    Profiles without methods name routes differently, and measure only a part of a request.
     """
     had_methods, has_methods = (
         any(handler.method for handler in compress(handlers, side.calls)) for side in (left, right)

@@ -15,11 +15,11 @@ from ingest.insights.releases.analysis.upgrades import PROFILER, frames_by_packa
 from ingest.profiles.calls import Handler
 from ingest.profiles.stacks.columns import StackProfile
 
-#: Version 0.10 lists packages, but not itself. Earlier versions and other profilers list nothing.
+#: Stands for the profiler if a list of packages lacks it. Profiles without a list have no description.
 _UNLISTED: Final = frozenset({"0.10"})
 _REASON: Final = "the CPU time changed, but no more than another version or option of the profiler can cause"
 
-#: In the description of a profiler that gives a call's wall time to its critical path. Up to 0.14, tasks shared it.
+#: In the description of a profiler that gives a call's wall time to its critical path. Otherwise, tasks share it.
 _CRITICAL_PATH: Final = "critical_path"
 MOVED_WAITS: Final = (
     "The two sides were measured by profilers that divide the time of concurrent tasks and threads differently. "
@@ -62,7 +62,7 @@ class Profilers(NamedTuple):
         match MEASURE_TABLE[measure].counted_by or measure:
             case Measure.OUTGOING_CALLS:
                 return bool(self[side]) and all("outgoing" in description for description in self[side])
-            case Measure.QUERIES:  # before 0.10, most drivers were counted only below an ORM
+            case Measure.QUERIES:  # profiles without a description count most drivers only below an ORM
                 return bool(self[side]) or not self.differ
         return True
 

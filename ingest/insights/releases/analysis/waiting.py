@@ -69,7 +69,7 @@ class TimedCall(NamedTuple):
     def has_states(self) -> bool:
         """Whether the states cover the wall time and show the CPU time as runnable.
 
-        They do not if some processes have an older profiler, or if the kernel hides the states.
+        They do not if some profiles lack the states, or if the kernel hides the states.
         """
         covered_ns = sum(sum(times.values()) for times in self.states.values())
         return covered_ns >= MIN_COVERAGE * sum(

@@ -173,7 +173,7 @@ export function presetOf({ interval, limit, rules: [rule, ...others] }) {
     /(\{(?:"(?:[^"\\]|\\.)*"|[^"{}])*\})(?:.* > (\S+)|\))$/s.exec(rule.labels.phlare_measure ? rule.query : '') ?? [];
   if (!selector || others.length || interval !== 60 || limit || rule.keepFiringFor || rule.duration % 60) return null;
   const labels = Object.fromEntries((parseSelector(selector) ?? []).map(({ name, value }) => [name, value]));
-  // The rules of version 0.9 lack this matcher, and get it when they are saved again.
+  // A stored rule may lack this matcher, and gets it when it is saved again.
   const plain = (expr) => expr.replace(', call_kind!="stream"', '');
   const stored = JSON.stringify([rule.name, plain(rule.query), rule.labels, rule.annotations]);
   return (

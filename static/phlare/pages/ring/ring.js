@@ -112,7 +112,7 @@ function show() {
   if (!ring) return;
   $('ring').hidden = false;
   setText($('revision'), ring.revision);
-  showShutDown(ring.shut_down ?? []); // missing in responses of the previous version
+  showShutDown(ring.shut_down);
   showSums();
   showPushes(ring.pushes ?? []);
   layOut();
