@@ -13,7 +13,7 @@ from typing import Any
 
 import click
 
-from ingest.cli.comparison_formats import FORMATS, Limit
+from ingest.cli.comparison_formats import FORMATS, Limit, why_inconclusive
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable
 from ingest.cli.selection import CPU_TYPE, TYPE_HELP, QueryOptions, range_options, with_service
@@ -27,6 +27,8 @@ _MIN_POINTS = 0.1
 #: September 2001. An earlier Unix time, such as 42 or 1.5, is the name of a release.
 _MIN_TIME_NS = 10**18
 _MAX_LISTED_RELEASES = 20
+#: Not 3, with which the other commands report an unreachable server.
+_EXIT_INCONCLUSIVE = 4
 #: A release that is named after a time is also searched for between these days, counted from that time.
 _DATED_RELEASE_DAYS = (-1, 6)
 
@@ -106,7 +108,7 @@ def compare(
     between --from and --until. If a release has that name, the release is meant.
 
     Exit codes: 0 passed, 1 a significant change exceeds --fail-if after adjusting for load, or the release only
-    crashed, 2 usage error or failed request.
+    crashed, 2 usage error or failed request, 4 inconclusive (the verdict is `unsure` or `load`).
     """
     fails = _limit(limit)
     server = context.server()
@@ -121,12 +123,15 @@ def compare(
         parameters.append(("profile_type", selection["profile_type"]))
     parameters.append(("method", method))
     result = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _MIN_POINTS)))])
+    is_inconclusive = why_inconclusive(result) is not None and not fails.violations(result)
     if context.as_json or format_name == "json":
-        print_json({**result, "failed": bool(fails.violations(result))})
+        print_json({**result, "failed": bool(fails.violations(result)), "inconclusive": is_inconclusive})
     else:
         click.echo(FORMATS[format_name](result, fails))
     if fails.violations(result):
         click.get_current_context().exit(1)
+    if is_inconclusive:
+        click.get_current_context().exit(_EXIT_INCONCLUSIVE)
 
 
 def _limit(text: str) -> Limit:

@@ -52,6 +52,12 @@ class Limit:
         return f"{self.sign}{self.points:g}pp"
 
 
+def why_inconclusive(result: Mapping[str, Any]) -> str | None:
+    """Return why a comparison can neither show a regression nor rule one out, or None if it has a verdict."""
+    reasons: dict[str, str] = {"unsure": result["why_unsure"], "load": _LOAD}
+    return reasons.get(result["verdict"])
+
+
 def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
     """Return the summary, followed by tables of the routes, tasks and functions that changed."""
     lines = [printable(text) for text in (*_summary(result), result.get("upgrade_sentence"), *_remarks(result)) if text]
@@ -79,7 +85,7 @@ def _is_listed(finding: Mapping[str, Any], result: Mapping[str, Any]) -> bool:
 def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     """Return the result as a Markdown comment for a pull request."""
     has_open_handlers = result.get("not_compared") or result.get("discounted")
-    is_open = result["verdict"] in ("unsure", "load") or has_open_handlers
+    is_open = why_inconclusive(result) is not None or has_open_handlers
     passed = "❔" if is_open else "⚠️" if result["verdict"] == "slower" else "✅"
     mark = "❌" if limit.violations(result) else passed
     first, *others = result.get("lines") or [result["sentence"]]
@@ -107,13 +113,18 @@ def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
 
 
 def as_junit(result: Mapping[str, Any], limit: Limit) -> str:
-    """Return a JUnit report. One test case fails if the threshold is exceeded; routes without a verdict are skipped."""
+    """Return a JUnit report.
+
+    One test case fails if the threshold is exceeded, and has an error if the comparison is inconclusive. Routes without
+    a verdict are skipped.
+    """
     exceeded, skipped = limit.violations(result), result.get("not_compared", ())
-    why_open = {"unsure": result["why_unsure"], "load": _LOAD}.get(result["verdict"])
+    why_open = why_inconclusive(result)
     counts = {
         "tests": str(1 + len(skipped)),
         "failures": str(int(bool(exceeded))),
-        "skipped": str((why_open is not None) + len(skipped)),
+        "errors": str(int(why_open is not None and not exceeded)),
+        "skipped": str(len(skipped)),
     }
     suite = ElementTree.Element("testsuite", {"name": "phlare compare", **counts})
     case = ElementTree.SubElement(suite, "testcase", {"classname": "phlare", "name": f"no change of {limit}"})
@@ -121,7 +132,7 @@ def as_junit(result: Mapping[str, Any], limit: Limit) -> str:
         failure = ElementTree.SubElement(case, "failure", {"message": printable(result["sentence"])})
         failure.text = as_text({**result, "findings": [change for change in exceeded if "function" in change]}, limit)
     elif why_open is not None:
-        ElementTree.SubElement(case, "skipped", {"message": printable(why_open)})
+        ElementTree.SubElement(case, "error", {"message": printable(why_open)})
     for skip in skipped:
         case = ElementTree.SubElement(
             suite, "testcase", {"classname": "phlare", "name": printable(_title(skip) or _ALL)}

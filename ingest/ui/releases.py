@@ -34,7 +34,7 @@ _VERDICTS: Final = {
     ComparisonVerdict.CHANGED: "changed",
     ComparisonVerdict.LOAD: "load changed",
     ComparisonVerdict.EQUAL: "no significant change",
-    ComparisonVerdict.UNSURE: "too little data",
+    ComparisonVerdict.UNSURE: "inconclusive",
 }
 #: The most telling measures come first.
 _DIFFERENCES: Final = measures_of(

@@ -133,7 +133,7 @@ def print_error_rates() -> None:
     for score in scores(seeds[: sized(len(seeds), 1)]):
         kind, errors = ("false alarms", score.alarms) if score.is_harmless else ("missed", score.trials - score.alarms)
         figure = {"name": f"verdicts: {score.scenario}, {kind}", "value": errors, "trials": score.trials}
-        print(json.dumps(figure), flush=True)
+        print(json.dumps(figure | {"inconclusive": score.inconclusive}), flush=True)
 
 
 def compare_real_releases() -> None:

@@ -28,6 +28,7 @@ from ingest.insights.releases.analysis.code_lines import PathValues, compared_st
 from ingest.insights.releases.analysis.counted import HandlerCpu
 from ingest.insights.releases.analysis.discounts import with_discounted
 from ingest.insights.releases.analysis.killed_calls import with_killed_calls
+from ingest.insights.releases.analysis.machines import HOST_LABELS, across_machines, are_different_machines
 from ingest.insights.releases.analysis.mixtures import without_mix_changes
 from ingest.insights.releases.analysis.new_work import WorkSpread
 from ingest.insights.releases.analysis.outside_calls import OutsideCpu
@@ -72,6 +73,8 @@ from ingest.querier.types import Selection
 #: The least CPU time that counts as an independent observation: a sample at the default rate.
 _MIN_STACK_NS: Final = 10e6
 _HOOK_NS: Final = {Measure.QUERIES: MAX_QUERY_HOOK_NS, Measure.OUTGOING_CALLS: MAX_HOOK_NS}
+#: Every import of a module that is not loaded yet passes through this function.
+_IMPORT: Final = "_find_and_load"
 _ONE_SIDED: Final = "{} were not compared, because the profiler of one side may not count them."
 
 
@@ -97,6 +100,7 @@ class CallComparer:
         self._selections, self._counted, self._cpu = selections, counted, selections[1].profile_type
         # A label that selects the sides, as in a test of two variants, does not tell handlers apart.
         differing = {matcher.name for matcher in {*selections[0].matchers} ^ {*selections[1].matchers}}
+        self._selects_hosts = not differing.isdisjoint(HOST_LABELS)
         self._ignored = {name: "" for name in (LABEL_METHOD, LABEL_VARIANT) if name in differing or not by_method}
         self._known = {series.handler for side in counted for series in side.series if series.handler is not None}
         self._handlers = sorted({handler._replace(**self._ignored) for handler in self._known})
@@ -135,6 +139,8 @@ class CallComparer:
             proposal, read, self._states, self.stack_ns, lambda: self._packages.profilers.have_moved_waits
         )
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
+        if self._has_different_machines():
+            comparison = across_machines(comparison, self._handlers, self._sides)
         comparison = with_discounted(comparison, self._handlers, self._sides, self._kinds)
 
         def follow(change: HandlerChange) -> HandlerChange:
@@ -243,6 +249,13 @@ class CallComparer:
         known = [measure for measure in Measure if measure not in unknown | unsent]
         return known, [measure for measure in measures_of(MeasureKind.COUNT) if measure in unknown]
 
+    def _has_different_machines(self) -> bool:
+        """Return whether the sides share no machine, unless it is the machines that the caller compares."""
+        if self._selects_hosts:
+            return False
+        left, right = (self._log.value(self._querier.series(sel, HOST_LABELS)) for sel in self._selections)
+        return are_different_machines(left, right)
+
     def _mask(self, handlers: Iterable[Handler]) -> Mask:
         mask: Mask = np.array([self._selecting(handler)[1] for handler in handlers]).sum(axis=0) > 0
         return mask
@@ -272,8 +285,13 @@ class CallComparer:
     def _with_runs(self, proposal: Proposal) -> Proposal:
         if CallKind.RUN not in self._kinds.values():
             return proposal
-        runs = (runs_by_script(self._querier, self._log, sel) for sel in self._selections)
-        return with_runs(proposal, self._handlers, *runs)
+        left, right = (runs_by_script(self._querier, self._log, sel) for sel in self._selections)
+        return with_runs(proposal, self._handlers, left, right, lambda: self._import_ns)
+
+    @cached_property
+    def _import_ns(self) -> list[float]:
+        """The CPU time of each side's imports outside calls, where the samples of scripts are."""
+        return [float(side[-1]) for side in self.function_cpu(_IMPORT)]
 
     def _with_killed_calls(self, proposal: Proposal) -> Proposal:
         if not (killed := self._count_killed_calls(self._selections[1])):

@@ -105,7 +105,7 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
         yield f"{_title(event, style)}. {comparison_summary(event.explanation, style)}"
     releases = [event for event in unpriced if event.of.release is not None and not event.explanation.found.handlers]
     if unsure := sum(release.explanation.found.verdict is ComparisonVerdict.UNSURE for release in releases):
-        yield f"{counted(unsure, 'release')} had too few profiles to compare."
+        yield f"{counted(unsure, 'release')} could not be compared."
     if same := len(releases) - unsure:
         yield f"{counted(same, 'other release' if caused else 'release')} made no function slower or faster by itself."
     if not report.events and not report.not_compared:

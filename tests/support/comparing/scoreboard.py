@@ -7,12 +7,12 @@ requests. Every head of a scenario is compared with several baselines, so the tr
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from random import Random
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from ingest.cli.comparison_formats import Limit
+from ingest.cli.comparison_formats import Limit, why_inconclusive
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
@@ -58,6 +58,7 @@ class Site:
     stack_ms: float = 10  #: the CPU time per stack; more in a service that has run for a while
     young_seconds: int = 0  #: until then, stacks are taken at the full rate
     episode: tuple[int, View] | None = None  #: further calls in the upload at this second
+    host: str = field(default="", repr=False)  #: the value of the label; it does not change the seed
 
     def plus(self, *work: Work, routes: slice = slice(1)) -> Site:
         """Add work to some routes, by default to the first."""
@@ -72,6 +73,7 @@ class Site:
 
     def record(self, traffic: Traffic, **labels: str) -> None:
         rng = traffic.rng
+        labels |= {"host": self.host} if self.host else {}
         machine = self.speed * rng.lognormvariate(0, _MACHINE)
         processes = [(rng.lognormvariate(0, _PROCESS), rng.uniform(0.7, 1.3)) for _ in self.views]
         runnable = "[runnable]" if self.has_states else ""
@@ -138,6 +140,7 @@ HARMLESS: Releases = {
     "same code, partly thinned release": (_YOUNG, _PARTLY_THINNED),
     "same code, baseline thinned except in slow calls": (_THINNED.plus(_OVERDUE), _YOUNG.plus(_OVERDUE)),
     "a machine that is 15 % slower": (_SITE, replace(_SITE, speed=1.15)),
+    "a machine that is 15 % slower, with host labels": (replace(_SITE, host="a"), replace(_SITE, speed=1.15, host="b")),
     "a busy host": (_SITE, replace(_SITE, busy=4)),
     "a busy host, no thread states": (_STATELESS, replace(_STATELESS, busy=4)),
     "a busy host, test suite": (_SUITE, replace(_SUITE, busy=4)),
@@ -145,6 +148,7 @@ HARMLESS: Releases = {
     "a short incident": (_SITE, replace(_SITE, episode=(100, View(_CART.name, 4, (_ERROR, *[_PARTNER] * 9))))),
     "a cheap new route": (_SITE, _with_route(_SITE, 6)),
     "work that moved": (_SITE, _SITE.edited(lambda view: replace(view, work=_MOVED))),
+    "same script, 1 run": (Script(1), Script(1)),
     "same script, 3 runs": (Script(3), Script(3)),
     "same script, 12 runs": (Script(12), Script(12)),
     "work that moved in a script": (
@@ -179,6 +183,7 @@ REGRESSIONS: Releases = {
     "a new wait everywhere": (_SITE, _SITE.plus(Work("audit", 3, wait_ms=50), routes=_ALL)),
     "a slow tail": (_SITE, _SITE.plus(replace(_PARTNER, wait_ms=300, chance=0.08))),
     "5 times the time in the queue": (_SITE, _SITE.edited(lambda view: replace(view, queue_ms=400), slice(3, 4))),
+    "a script with 20 times the CPU time, 1 run": (Script(1), Script(1, factor=20)),
     "a script +100 % CPU, 3 runs": (Script(3), Script(3, factor=2)),
     "a script +50 % CPU, 12 runs": (Script(12), Script(12, factor=1.5)),
     "a script with a new function, +25 %": (Script(12), Script(12, (*Script.cpu_seconds, ("resolve", 0.0625)))),
@@ -196,6 +201,7 @@ class Score(NamedTuple):
     is_harmless: bool
     alarms: int
     trials: int
+    inconclusive: int = 0
 
 
 def scores(seeds: range) -> Iterator[Score]:
@@ -204,8 +210,10 @@ def scores(seeds: range) -> Iterator[Score]:
         (seeds[(seed + at) % len(seeds)], seed) for seed in seeds for at in range(min(len(seeds), BASELINES_PER_HEAD))
     ]
     for name, (base, head) in {**HARMLESS, **REGRESSIONS}.items():
-        alarms = sum(fails(releases(base, head, *pair)) for pair in pairs)
-        yield Score(name, name in HARMLESS, alarms, len(pairs))
+        results = [compared(releases(base, head, *pair)) for pair in pairs]
+        alarms = sum(bool(_GATE.violations(result)) for result in results)
+        inconclusive = sum(why_inconclusive(result) is not None for result in results)
+        yield Score(name, name in HARMLESS, alarms, len(pairs), inconclusive)
     for name, (factor, per_second) in HOSTS.items():
         alarms = sum(names_host(hosts(factor, per_second, str(pair))) for pair in pairs)
         yield Score(name, factor == 1, alarms, len(pairs))
@@ -218,9 +226,14 @@ def releases(base: Release, head: Release, base_seed: int, head_seed: int) -> Qu
 
 def fails(querier: Querier) -> bool:
     """Return whether ``phlare compare --fail-if +2pp`` exits with 1."""
+    return bool(_GATE.violations(compared(querier)))
+
+
+def compared(querier: Querier) -> dict[str, Any]:
+    """Return the comparison of the releases ``base`` and ``head``."""
     comparer = PerCallComparer(querier, CallReader(querier, lambda _: None, lambda _: Limits()))
     sides = (Traffic().selection(f'{{version="{version}"}}', (-600, 3000)) for version in ("base", "head"))
-    return bool(_GATE.violations(comparison_document(comparer.compare(*sides, 0.02).value, CPU, 0.02)))
+    return comparison_document(comparer.compare(*sides, 0.02).value, CPU, 0.02)
 
 
 def hosts(factor: float, per_second: float, seed: str) -> Querier:

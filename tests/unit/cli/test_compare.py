@@ -10,7 +10,9 @@ from click.testing import CliRunner
 
 from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
 from ingest.cli.main import cli
+from ingest.cli.selection import CPU_TYPE
 from ingest.cli.server import Parameters, RejectedError, Server, ServerUnreachableError
+from ingest.insights.releases.analysis.comparison import ComparisonVerdict
 
 EVIL = "a`b|c<script>\x1b[31m"
 
@@ -73,7 +75,7 @@ def test_a_change_that_may_be_load_says_so_first_and_gets_no_tick() -> None:
     result, limit = comparison(finding("cart", 20), verdict="load"), Limit("+", 1)
     assert as_text(result, limit).startswith("Cannot tell a change of load from a regression.")
     assert as_markdown(result, limit).startswith("❔ Cannot tell")
-    assert 'skipped="1"' in as_junit(result, limit)
+    assert 'errors="1"' in as_junit(result, limit)
 
 
 def test_a_regression_below_the_threshold_gets_no_tick() -> None:
@@ -135,11 +137,21 @@ def test_function_names_are_escaped_in_text_markdown_and_junit(sent_parameters: 
     assert failure.get("message") == r"a`b|c<script>\x1b[31m grew, called from main."
 
 
-def test_inconclusive_comparison_is_skipped_and_does_not_pass() -> None:
+def test_inconclusive_comparison_is_an_error_and_does_not_pass() -> None:
     unsure = comparison(verdict="unsure", why_unsure="Too few.")
     suite = ElementTree.fromstring(as_junit(unsure, Limit("+", 1)))
-    assert (suite.get("failures"), suite.get("skipped")) == ("0", "1")
+    assert (suite.get("failures"), suite.get("errors")) == ("0", "1")
     assert as_markdown(unsure, Limit("+", 1)).startswith("❔")
+
+
+@pytest.mark.parametrize("format_name", ["text", "markdown", "junit", "json"])
+@pytest.mark.parametrize("verdict", ComparisonVerdict)
+def test_only_a_comparison_with_a_verdict_exits_with_0(
+    monkeypatch: pytest.MonkeyPatch, verdict: ComparisonVerdict, format_name: str
+) -> None:
+    monkeypatch.setattr(Server, "get", lambda *_: comparison(verdict=verdict))
+    words = ["compare", "--base", 'v="1"', "--head", 'v="2"', "--type", CPU_TYPE, "--format", format_name]
+    assert CliRunner().invoke(cli, words).exit_code == (4 if verdict in ("unsure", "load") else 0)
 
 
 def test_load_never_fails_and_never_hides_a_regression() -> None:

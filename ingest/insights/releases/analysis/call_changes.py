@@ -100,3 +100,4 @@ class CallComparison:
     limits: tuple[str, ...] = ()  #: sentences on what could not be judged for the handlers that were compared
     scripts: tuple[ScriptCosts, ...] = ()
     discounted: tuple[DiscountedChange, ...] = ()
+    why_unsure: str = ""  #: why a regression cannot be ruled out, even if no handler got worse

@@ -136,7 +136,20 @@ def with_calls(
     moved_work = _moved_work(confirmed, comparison, calls, cpu, source)
     causes = [_with_module(cause, source) for cause in _without(confirmed, moved_work)]
     has_moved_work = any(change.code_points > 0 for change in (*moved_imports, *moved_work))
-    return _with_verdict(replace(comparison, has_moved_work=has_moved_work), causes, cpu_signs)
+    comparison = _with_verdict(replace(comparison, has_moved_work=has_moved_work), causes, cpu_signs)
+    return _with_doubt(comparison, calls.why_unsure)
+
+
+def _with_doubt(comparison: Comparison, why_unsure: str) -> Comparison:
+    """Make the verdict ``unsure`` if there is a reason for it, unless something got worse regardless."""
+    if not why_unsure:
+        return comparison
+    has_worse_handler = any(change.is_worse for change in comparison.handlers or ())
+    if has_worse_handler or any(finding.is_cause and finding.code_points > 0 for finding in comparison.findings):
+        return comparison
+    # Beside a cause that shrank, the shares of all other functions have grown.
+    findings = tuple(replace(finding, is_certain=finding.is_cause) for finding in comparison.findings)
+    return replace(comparison, verdict=ComparisonVerdict.UNSURE, why_unsure=why_unsure, findings=findings, moved=())
 
 
 def _without(causes: Sequence[FunctionChange], excluded: Collection[FunctionChange]) -> list[FunctionChange]:

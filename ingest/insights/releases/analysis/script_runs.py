@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -16,6 +16,8 @@ from ingest.insights.releases.analysis.per_call import Proposal
 from ingest.insights.releases.analysis.permutation_test import Ratios
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
+    CLEAR_CPU_NS,
+    MAX_HOST_FACTOR,
     MAX_MACHINE_FACTOR,
     MIN_CALLS,
     MIN_COMMON_CHANGE,
@@ -24,6 +26,7 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_RUN_CPU_CHANGE_NS,
     MIN_RUNS,
     SIGNIFICANCE_LEVEL,
+    UNTESTED_FACTOR,
 )
 from ingest.profiles.calls import Handler
 
@@ -34,13 +37,18 @@ Runs = Mapping[Handler, Sequence[CallSummary]]
 _TIMES: Final = {Measure.CPU: MIN_RUN_CPU_CHANGE_NS, Measure.DURATION: MIN_DELAY_NS}
 _TOO_FEW: Final = f"fewer than {MIN_RUNS} runs on a side"
 _NOT_COMPARED: Final = f"No script has {MIN_RUNS} runs on both sides."
+_UNTESTED_GROWTH: Final = f"A script takes longer per run, but a significance test needs {MIN_RUNS} runs on each side."
+#: The factors that a machine or its load explains.
+_EXPLAINED: Final = {Measure.CPU: MAX_MACHINE_FACTOR, Measure.DURATION: MAX_HOST_FACTOR}
 
 
-def with_runs(proposal: Proposal, handlers: Collection[Handler], left: Runs, right: Runs) -> Proposal:
+def with_runs(
+    proposal: Proposal, handlers: Collection[Handler], left: Runs, right: Runs, import_ns: Callable[[], Sequence[float]]
+) -> Proposal:
     """Replace the verdicts on the times of scripts, and add those on their queries and failures.
 
     The tests of calls need many calls in many time steps, which a script does not have. ``handlers`` are all
-    routes and tasks of both sides.
+    routes and tasks of both sides. ``import_ns`` reads the CPU time that each side's scripts spent on imports.
     """
     names = sorted(left.keys() & right.keys())
     if not names:
@@ -58,8 +66,12 @@ def with_runs(proposal: Proposal, handlers: Collection[Handler], left: Runs, rig
             is_compared = True
             changed = (name for name in (*_TIMES, Measure.QUERIES, Measure.FAILURES) if _differs(name, before, after))
             sizes |= {measure: size for measure in changed if (size := _points(script, measure))}
+        elif _has_grown(script, Measure.CPU) and _has_multiplied(script.handler, (left, right), import_ns()):
+            sizes[Measure.CPU] = _points(script, Measure.CPU)
         elif not sizes:
             skipped.append(UncomparedHandler(script.handler, _TOO_FEW))
+            if any(_has_grown(script, measure) for measure in _TIMES):
+                comparison = replace(comparison, why_unsure=_UNTESTED_GROWTH)
         if sizes:
             changes[script.handler] = HandlerChange(*script, sizes, {})
     comparison = replace(comparison, not_compared=tuple(skipped), scripts=tuple(scripts))
@@ -104,6 +116,26 @@ def _differs(measure: Measure, left: Sequence[CallSummary], right: Sequence[Call
     was, now = (Observed.of_steps(Ratios(side, np.ones_like(side))) for side in ranks)
     # The test is two-sided, but only one direction fails a gate.
     return bool(significant_signs(was, now, 1.0, level=2 * SIGNIFICANCE_LEVEL)[0])
+
+
+def _has_grown(script: ScriptCosts, measure: Measure) -> bool:
+    """Return whether the mean time per run grew by more than a machine explains."""
+    before, after = script.left.mean(measure), script.right.mean(measure)
+    return after >= max(_EXPLAINED[measure] * before, before + _TIMES[measure])
+
+
+def _has_multiplied(script: Handler, runs: Sequence[Runs], import_ns: Sequence[float]) -> bool:
+    """Return whether the CPU time of every run grew so much that no test is needed.
+
+    Imports are left out: they dwarf the work of a short run, and cost several times as much without cached bytecode.
+    """
+    work_ns = []
+    for side, side_import_ns in zip(runs, import_ns, strict=True):
+        total_ns = sum(run.total(Measure.CPU) for summaries in side.values() for run in summaries)
+        work_share = max(0.0, 1 - side_import_ns / (total_ns or 1.0))
+        work_ns.append([work_share * run.total(Measure.CPU) for run in side[script]])
+    before, after = max(work_ns[0]), min(work_ns[1])
+    return after >= max(UNTESTED_FACTOR * before, before + CLEAR_CPU_NS)
 
 
 def _points(script: ScriptCosts, measure: Measure) -> float:

@@ -21,6 +21,7 @@ from ingest.insights.releases.analysis.comparison import (
     FunctionChange,
     FunctionCost,
 )
+from ingest.insights.releases.analysis.machines import OTHER_MACHINES
 from ingest.insights.releases.analysis.memory import memory_sentence
 from ingest.insights.releases.analysis.thresholds import MOSTLY_NEW_FRACTION
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_lead
@@ -73,7 +74,8 @@ def summary_lines(
         process, function = (text and escape(text) for text in (memory.process, memory.function))
         return [memory_sentence(replace(memory, process=process, function=function), lead)]
     if comparison.verdict is ComparisonVerdict.UNSURE:
-        return ["There is too little data to compare."]
+        is_of_machines = comparison.why_unsure == OTHER_MACHINES
+        return ["CPU time cannot be compared." if is_of_machines else "There is too little data to compare."]
     if comparison.verdict is ComparisonVerdict.EQUAL:
         if discounts := _discounts(comparison, escape):
             return ["No change counts against the code.", *discounts]

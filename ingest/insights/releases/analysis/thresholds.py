@@ -74,6 +74,10 @@ MIN_OUTLIER_CALLS: Final = 30
 
 #: The same code takes up to this factor longer on another machine, or on the same one at another load.
 MAX_MACHINE_FACTOR: Final = 1.6
+#: With neither a test nor other handlers to show the machine's speed, CPU time must change by this factor.
+UNTESTED_FACTOR: Final = CLEAR_FACTOR * MAX_MACHINE_FACTOR
+#: With this many hosts per side, the test over instances shows how much machines differ.
+MIN_MACHINES: Final = 4
 #: A machine slows some code up to this factor more than the rest, because of its use of caches, or because queues form.
 MAX_UNEVEN_FACTOR: Final = 2.0
 #: A busy host is blamed for at most this factor of a duration. Beyond it, the other handlers have probably changed too.

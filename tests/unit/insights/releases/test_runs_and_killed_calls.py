@@ -52,6 +52,23 @@ def computing(version: str, cpu_seconds: Mapping[str, float], count: int = 1) ->
     return script
 
 
+@pytest.mark.parametrize("counts", [(1, 1), (1, 3), (3, 2)])
+@pytest.mark.parametrize("seconds", [0.2, 30])
+def test_twenty_times_the_work_fails_after_a_single_run(counts: tuple[int, int], seconds: float) -> None:
+    base, head = ({"_find_and_load": 1, "test_total": factor * seconds} for factor in (1, 20))
+    result = compared(computing("1", base, counts[0]), computing("2", head, counts[1]))
+    assert (result["verdict"], bool(GATE.violations(result))) == ("slower", True)
+
+
+@pytest.mark.parametrize(
+    "head", [{"_find_and_load": 10, "work": 1}, {"_find_and_load": 2, "work": 2}], ids=["no bytecode", "twice"]
+)
+def test_a_single_dearer_run_never_passes(head: dict[str, float]) -> None:
+    result = compared(computing("1", {"_find_and_load": 1, "work": 1}), computing("2", head))
+    assert result["verdict"] in ("unsure", "slower")
+    assert result["handlers"] == []
+
+
 def cause_changes(result: Mapping[str, Any]) -> dict[str, str]:
     return {finding["function"]: finding["change"] for finding in result["findings"] if finding["is_cause"]}
 

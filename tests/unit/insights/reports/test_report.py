@@ -116,7 +116,7 @@ def test_a_slower_release_is_reported_with_the_return_to_its_predecessor(hours, 
 def test_unchanged_and_inconclusive_releases_are_distinguished() -> None:
     document = written(Fortnight().release("same", 30, USUAL).release("young", 166).report())
     assert document.summary == [
-        "1 release had too few profiles to compare.",
+        "1 release could not be compared.",
         "1 release made no function slower or faster by itself.",
     ]
 
