@@ -12,6 +12,7 @@ import structlog
 from django.conf import settings
 
 from ingest.adapters.alerting import tenant_receivers
+from ingest.adapters.alerting.durable_receiver_records import DurableReceiverRecords
 from ingest.adapters.alerting.receiver_records import (
     ReceiverInfo,
     ReceiverKind,
@@ -200,4 +201,4 @@ def _send_test(request: ReceiverTestRequest) -> DeliveryResult:
 
 @singleton
 def _get_receiver_records() -> ReceiverRecords:
-    return ReceiverRecords(get_redis())
+    return DurableReceiverRecords(get_redis())

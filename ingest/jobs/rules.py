@@ -24,6 +24,7 @@ from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.evaluation import RetryLaterError
 from ingest.alerting.rules.notifier import (
     AlertOrigin,
+    FiringAlerts,
     Notifier,
     Receiver,
     ReceiverUnavailableError,
@@ -237,7 +238,7 @@ def _silences(about: AlertOrigin) -> Sequence[Silence]:
 def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
     named, receiver_name = endpoint.named, endpoint.named.key
 
-    def firing(about: AlertOrigin, alert_name: str) -> Sequence[Alert]:
+    def firing(about: AlertOrigin, alert_name: str) -> FiringAlerts:
         try:
             groups = rule_records.states_with(about.tenant or DEFAULT_TENANT, alert_name)
         except RetryLaterError as error:

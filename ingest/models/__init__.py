@@ -11,7 +11,7 @@ from ingest.models.metrics import MetricBlockRecord
 from ingest.models.pages import AdHocProfile, PageSetting
 from ingest.models.releases import ReleaseDelivery, VerdictRecord
 from ingest.models.reports import WeeklyReportRecord
-from ingest.models.rules import RuleGroup, SilenceRecord, TenantReceiver
+from ingest.models.rules import ReceiverStateRecord, RuleGroup, SilenceRecord, TenantReceiver
 from ingest.models.tenants import Tenant, TenantChange, column_value, is_shard_size, is_tenant_id, limit_value
 
 __all__ = [
@@ -36,6 +36,7 @@ __all__ = [
     "PageSetting",
     "ProfileDeletion",
     "PutAsideRecord",
+    "ReceiverStateRecord",
     "ReleaseDelivery",
     "RollupRecord",
     "RosterRecord",

@@ -73,3 +73,15 @@ class TenantReceiver(models.Model):
 
     def __str__(self) -> str:
         return f"{self.name} of {self.tenant}"
+
+
+class ReceiverStateRecord(models.Model):
+    """A copy of a receiver's delivery state. See :mod:`ingest.adapters.alerting.durable_receiver_records`."""
+
+    digest = models.CharField(max_length=255, unique=True, help_text="Identifies the receiver; contains no secret.")
+    tenant = models.CharField(max_length=MAX_TENANT_BYTES, blank=True, help_text="Empty for the operator's receivers.")
+    state = models.TextField(help_text="The last success and the current failure, as JSON.")
+    saved_ms = models.BigIntegerField(help_text="Unix milliseconds.")
+
+    def __str__(self) -> str:
+        return self.digest

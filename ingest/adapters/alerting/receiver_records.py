@@ -25,7 +25,7 @@ from ingest.querier.types import UnavailableError
 from ingest.text.units import counted
 
 TEST_TASK: Final = "ingest.test_receiver"
-_TTL_SECONDS: Final = 30 * 86_400
+STATE_TTL_SECONDS: Final = 30 * 86_400
 #: Hash fields that are set while a receiver is failing.
 _FAILING: Final = ("problem", "advice", "failing_ms", "failures")
 #: How long rejections are retained after the most recent one.
@@ -61,6 +61,11 @@ class ReceiverInfo(msgspec.Struct, frozen=True):
     def key(self) -> str:
         """Identifies the receiver in the records of what it has accepted."""
         return self.digest if self.is_added else self.name
+
+    @property
+    def tenant(self) -> str:
+        """The tenant that the digest names, as in ``added:<tenant>:<id>`` and ``own:<tenant>``, or an empty string."""
+        return self.digest.partition(":")[2].partition(":")[0]
 
 
 class NotificationSubject(msgspec.Struct, frozen=True, array_like=True):
@@ -133,6 +138,19 @@ class ReceiverRecords:
         with _redis():
             self._client.set(RECEIVERS_KEY, msgspec.json.encode(receivers))
 
+    def is_announced(self) -> bool:
+        """Return whether a worker has stored the list of receivers since Redis started."""
+        with _redis():
+            return bool(self._client.exists(RECEIVERS_KEY))
+
+    def restore(self, digest: str, state: ReceiverState) -> None:
+        """Store a receiver's earlier state, unless a delivery has been recorded in the meantime."""
+        key = RECEIVER_PREFIX + digest
+        fields = {name: getattr(state, name) for name in ("told_ms", *_FAILING) if getattr(state, name)}
+        with _redis():
+            if fields and not self._client.exists(key):
+                self._client.pipeline().hset(key, mapping=fields).expire(key, STATE_TTL_SECONDS).execute()
+
     def list_receivers(self) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
         """Return all receivers with their states, or None if no worker has announced them yet."""
         with _redis():
@@ -167,7 +185,7 @@ class ReceiverRecords:
             pipeline.hdel(key, *_FAILING)
             pipeline.hset(key, "told_ms", now_ms)
             pipeline.delete(_stall_key(receiver.key))
-        pipeline.expire(key, _TTL_SECONDS)
+        pipeline.expire(key, STATE_TTL_SECONDS)
         with _redis():
             before: bytes | None = pipeline.execute()[0]
         return (before or b"").decode()

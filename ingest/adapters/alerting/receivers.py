@@ -24,7 +24,7 @@ from ingest.adapters.alerting.webhook import DeliveryResult, post
 from ingest.adapters.write_path.metrics import count_message
 from ingest.alerting.rules import payloads
 from ingest.alerting.rules.alerts import Alert, AlertState
-from ingest.alerting.rules.notifier import AlertOrigin
+from ingest.alerting.rules.notifier import AlertOrigin, FiringAlerts
 from ingest.alerting.rules.service_payloads import REQUESTS_BY_FORMAT, plain_text
 from ingest.alerting.rules.templates import Piece
 from ingest.clock import unix_ms
@@ -102,7 +102,7 @@ class NotificationSender:
         about: AlertOrigin,
         alerts: Sequence[Alert],
         now_ms: int,
-        firing: Callable[[AlertOrigin, str], Sequence[Alert]] = lambda _about, _name: (),
+        firing: Callable[[AlertOrigin, str], FiringAlerts] = lambda _about, _name: FiringAlerts(),
     ) -> DeliveryResult:
         """Send the alerts of one rule to an Alertmanager or a webhook.
 
@@ -115,7 +115,8 @@ class NotificationSender:
             return self.deliver(endpoint, subject, message, _ALERTS_PATH, headers)
         # Under the lock, the message that arrives last has the newest status, whichever worker sends it.
         with self.records.exclusive(endpoint.named, subject):
-            payload = partial(payloads.for_webhook, about, alerts, firing(about, subject.name), endpoint.address.host)
+            listed, silenced = firing(about, subject.name)
+            payload = partial(payloads.for_webhook, about, alerts, listed, endpoint.address.host, silenced=silenced)
             result = self.deliver(endpoint, subject, payload())
             if result.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
                 return self.deliver(endpoint, subject, payload(max_listed=1))

@@ -13,7 +13,7 @@ import numpy as np
 
 from ingest.alerting.rules.alerts import Alert, AlertState, resolve_all, step
 from ingest.alerting.rules.groups import Group, Rule, Texts
-from ingest.alerting.rules.hanging_calls import handler_key, hanging_expression
+from ingest.alerting.rules.hanging_calls import MEASURE_LABEL, handler_key, hanging_expression
 from ingest.alerting.rules.templates import Subject, expand, expand_pieces
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.evaluate import Range, Value
@@ -95,7 +95,9 @@ def evaluate(
     waiting: list[_Result] = []
     is_unavailable = False
     for key, rule in zip(keys, group.rules, strict=True):
-        after[key] = before = states.get(key) or RuleState(_replaced_until_ms(rule, removed))
+        after[key] = before = states.get(key) or RuleState(
+            _replaced_until_ms(rule, removed), alerts=_continued_alerts(rule, removed)
+        )
         when = due(before.until_ms, last_ms, group.every_ms)
         if when is not None and not is_unavailable and _reads_buffered_samples(rule, waiting):
             is_unavailable, waiting = not _write_results(waiting, write, after), []
@@ -112,7 +114,8 @@ def evaluate(
             is_unavailable = True
         after[key] = msgspec.structs.replace(state, took_seconds=seconds() - started)
     _write_results(waiting, write, after)
-    return after | {key: state for key, state in retired.items() if state.alerts or state.series}
+    # Notifications are sent in this order, and the last about an edited rule must be that of its new version.
+    return {key: state for key, state in retired.items() if state.alerts or state.series} | after
 
 
 def _retire_rule(state: RuleState, last_ms: int, every_ms: int, write: Write) -> RuleState:
@@ -137,6 +140,23 @@ def _replaced_until_ms(rule: Rule, removed: States) -> int:
     """
     name = ("alertname" if rule.is_alert else METRIC_NAME_LABEL, rule.name)
     return max((state.until_ms for state in removed.values() if state.series and name in state.series[0]), default=0)
+
+
+def _continued_alerts(rule: Rule, removed: States) -> tuple[Alert, ...]:
+    """Return the active alerts of the removed rules as pending alerts of ``rule``, if the alert form wrote that.
+
+    The form puts the threshold into the name, so an edit replaces the rule. If the condition still holds, the alert
+    must fire again at once. Otherwise its receivers would take it as resolved until the rule's ``for`` has passed.
+    """
+    if MEASURE_LABEL not in dict(rule.labels):
+        return ()
+    renamed = {
+        tuple((name, rule.name if name == "alertname" else text) for name, text in alert.labels): alert
+        for state in removed.values()
+        for alert in state.alerts
+        if alert.state is not AlertState.RESOLVED and set(rule.labels) <= set(alert.labels)
+    }
+    return tuple(Alert(labels, (), alert.value, alert.active_ms) for labels, alert in renamed.items())
 
 
 @lru_cache(maxsize=10_000)

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 import structlog
@@ -244,20 +244,29 @@ def is_fully_notified(states: States, receivers: Iterable[str]) -> bool:
     return not any(is_due(alert, name, 0, None) for alert in alerts for name in names)
 
 
-def firing_alerts(groups: Iterable[States], name: str, receiver: str, silences: Sequence[Silence]) -> list[Alert]:
-    """Return the firing alerts called ``name`` in all rules of ``groups``, except those withheld from ``receiver``.
+class FiringAlerts(NamedTuple):
+    """The firing alerts of one name, as one receiver may know them."""
 
-    A silence does not hide an alert that the receiver has seen fire, because the receiver would take it as resolved.
-    """
+    listed: Sequence[Alert] = ()
+    #: The silenced alerts that the receiver has seen fire. It would take them as resolved if their group resolved.
+    silenced: int = 0
+
+
+def firing_alerts(groups: Iterable[States], name: str, receiver: str, silences: Sequence[Silence]) -> FiringAlerts:
+    """Return the firing alerts called ``name`` in all rules of ``groups``."""
     alerts = (alert for states in groups for state in states.values() for alert in state.alerts)
-    return [
-        alert
-        for alert in alerts
-        if alert.state is AlertState.FIRING
-        and ("alertname", name) in alert.labels
-        and NEVER_NOTIFY not in alert.labels
-        and (_has_seen_firing(alert, receiver) or silence_of(alert.labels, silences) is None)
-    ]
+    listed, silenced = [], 0
+    for alert in alerts:
+        if (
+            alert.state is AlertState.FIRING
+            and ("alertname", name) in alert.labels
+            and NEVER_NOTIFY not in alert.labels
+        ):
+            if silence_of(alert.labels, silences) is None:
+                listed.append(alert)
+            elif _has_seen_firing(alert, receiver):
+                silenced += 1
+    return FiringAlerts(listed, silenced)
 
 
 def _has_seen_firing(alert: Alert, receiver: str) -> bool:

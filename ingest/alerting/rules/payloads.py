@@ -68,13 +68,20 @@ def for_alertmanager(origin: AlertOrigin, alerts: Sequence[Alert], now_ms: int) 
 
 
 def for_webhook(
-    origin: AlertOrigin, changed: Sequence[Alert], firing: Sequence[Alert], host: str, max_listed: int = MAX_LISTED
+    origin: AlertOrigin,
+    changed: Sequence[Alert],
+    firing: Sequence[Alert],
+    host: str,
+    max_listed: int = MAX_LISTED,
+    silenced: int = 0,
 ) -> dict[str, Any]:
     """Return the payload for the webhook at ``host``, as Alertmanager sends it with ``group_by: [alertname]``.
 
     ``changed`` are the alerts of one rule that have fired or resolved, and ``firing`` are all firing alerts of the
     same name. On-call tools close an incident when its ``groupKey`` is resolved, so the payload describes the whole
     group. Chat services display ``text``, which has only the changes. Each incident is a group of its own.
+
+    ``silenced`` alerts of the group still fire. They count as truncated, so the group stays open without naming them.
     """
     group = {
         label: text for label, text in changed[0].labels if label in ("alertname", INCIDENT_LABEL, ESCALATION_LABEL)
@@ -84,12 +91,13 @@ def for_webhook(
     # Changes come first, so that truncation drops what the receiver knows. If an edited rule has resolved an alert
     # that its new version fires, the alert is firing.
     alerts = list({alert.labels: alert for alert in (changed if is_incident else (*changed, *firing))}.values())
+    silenced = 0 if is_incident else silenced
     route = f"{{}}/{{tenant={_quoted(origin.tenant)}}}" if origin.tenant else "{}"
     return {
         "version": "4",
         "groupKey": f"{route}:{{{group_key}}}",
-        "truncatedAlerts": max(0, len(alerts) - max_listed),
-        "status": "firing" if any(alert.state is AlertState.FIRING for alert in alerts) else "resolved",
+        "truncatedAlerts": max(0, len(alerts) - max_listed) + silenced,
+        "status": "firing" if silenced or any(alert.state is AlertState.FIRING for alert in alerts) else "resolved",
         "receiver": "phlareweb",
         "groupLabels": group,
         "commonLabels": common_pairs([alert.labels for alert in alerts]),

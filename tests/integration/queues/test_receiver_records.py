@@ -27,7 +27,7 @@ from tests.support.clients.scripted_server import Script, ScriptedResponse, serv
 from tests.support.cluster.cluster import wait_for
 from tests.support.singletons import override
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.django_db]
 
 PASSWORD = "hunter-2"
 TAXES = NotificationSubject("team-a", "SlowTaxes")
@@ -188,3 +188,19 @@ def test_a_successful_test_clears_the_rejections_of_its_tenant(chat: Script) -> 
         return sorted(subject.tenant for subject in state.refused)
 
     assert [tenants_after_test() for _ in range(4)] == [["team-a", "team-b"]] * 3 + [["team-b"]]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("deliveries", "state"), [(0, "untested"), (2, "failing"), (4, "working")])
+def test_the_state_of_a_receiver_outlasts_redis(chat: Script, client: redis.Redis, deliveries: int, state: str) -> None:
+    receivers.announce()
+    (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
+    for _ in range(deliveries):
+        receivers.get_sender().deliver(endpoint, TAXES, {})
+    before = dict(receivers.list_receivers() or ())
+
+    client.flushall()
+    receivers.announce()
+
+    assert dict(receivers.list_receivers() or ()) == before
+    assert before[endpoint.named].state(())[0] == state

@@ -289,3 +289,19 @@ def test_staleness_markers_of_a_removed_rule_are_retried() -> None:
     scene.states = evaluate(parse_group(scene.rules), scene.states, START_MS + MINUTE_MS, scene.ask, unavailable, float)
     scene.at(2)
     assert (scene.written[-1].values.view(np.uint64).tolist(), scene.states) == ([STALE], {})
+
+
+def form_rule(threshold: int, measure: str = "cpu") -> str:
+    """Return a group as the alert form writes it."""
+    rule = f"alert: Above {threshold}, expr: load > {threshold}, for: 2m, labels: {{phlare_measure: {measure}}}"
+    return f"{{name: g, query_offset: 0s, rules: [{{{rule}}}]}}"
+
+
+@pytest.mark.parametrize(
+    ("edited", "story"), [(form_rule(3), "rf"), (form_rule(9), "r"), (form_rule(3, "memory"), "rp")]
+)
+def test_the_last_notification_after_an_edit_says_whether_the_alert_still_fires(edited: str, story: str) -> None:
+    scene = Scene(form_rule(2), [5] * 4)
+    assert scene.story(0, 1, 2) == ["p", "p", "f"]
+    scene.rules = edited
+    assert scene.story(3) == [story]

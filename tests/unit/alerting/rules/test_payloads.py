@@ -34,6 +34,12 @@ def test_editing_a_firing_rule_does_not_resolve_its_alert() -> None:
     assert (message["status"], [alert["status"] for alert in message["alerts"]]) == ("firing", ["firing"])
 
 
+def test_a_silenced_alert_is_not_listed_but_keeps_its_group_open() -> None:
+    message = for_webhook(ORIGIN, [resolved("/a")], [], "", silenced=1)
+    assert [alert["labels"]["route"] for alert in message["alerts"]] == ["/a"]
+    assert (message["status"], message["truncatedAlerts"]) == ("firing", 1)
+
+
 def test_tenants_have_different_group_keys() -> None:
     keys = [for_webhook(AlertOrigin("", tenant, 1), [firing("/")], [], "")["groupKey"] for tenant in ("", "a")]
     assert keys == ['{}:{alertname="Failing"}', '{}/{tenant="a"}:{alertname="Failing"}']
@@ -49,7 +55,7 @@ def test_a_group_spans_rules_and_omits_what_the_receiver_must_not_see() -> None:
         {"a": RuleState(alerts=(seen,)), "b": RuleState(alerts=(firing("/silenced"),))},
     ]
     silences = [Silence("id", matchers_of({"route": "/silenced"}), 0, "", "")]
-    assert firing_alerts(groups, "Failing", "chat", silences) == [firing("/a"), seen]
+    assert firing_alerts(groups, "Failing", "chat", silences) == ([firing("/a")], 1)
     assert not is_due(muted, "chat", 0, 60_000)
 
 
