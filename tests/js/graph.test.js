@@ -5,7 +5,6 @@ import { quantity } from '../../static/phlare/lib/format.js';
 import {
   profilesOf,
   rangeParameters,
-  ruleFile,
   seriesNames,
   splitAtError,
   tableRows,
@@ -106,13 +105,4 @@ test('a series leads to the profiles of its process, or else of its service', ()
     (labels) => profilesOf(labels, profiled)?.query,
   );
   assert.deepEqual(queries, ['{service_name="pay", pod="pay-1"}', '{service_name="pay"}', undefined]);
-});
-
-test('a rule gets a threshold unless its query has a condition', () => {
-  assert.match(
-    ruleFile('sum by (a) (rate(http_total{b!="c"}[5m]))', 20),
-    /alert: HttpTotalHigh\n.*\n {10}sum .*\)\) > 20\n/,
-  );
-  assert.match(ruleFile('up == 0', 1), /alert: UpAlert\n.*\n {10}up == 0\n/);
-  assert.match(ruleFile('up # a > b', 1), / {10}up # a > b\n {10}> 1\n/);
 });

@@ -1,16 +1,9 @@
 // The metrics page: a PromQL expression as a chart and a table. Its state is in the URL.
 import { GraphChart } from './graph_chart.js';
-import {
-  PROCESS_LABELS,
-  profilesOf,
-  rangeParameters,
-  ruleFile,
-  splitAtError,
-  splitLabels,
-  tableRows,
-} from './graph_data.js';
+import { PROCESS_LABELS, profilesOf, rangeParameters, splitAtError, splitLabels, tableRows } from './graph_data.js';
 import * as promql from './promql_completion.js';
 import { offerRule } from './rule_dialog.js';
+import { ruleFile } from './rule_draft.js';
 import { metricParameters } from '../../charts/metric_strip.js';
 import { Completion } from '../../controls/completion.js';
 import { labelList } from '../../controls/label_list.js';

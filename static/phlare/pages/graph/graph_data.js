@@ -1,5 +1,4 @@
 // Calculations of the metrics page, as pure functions.
-import { maskLiterals } from './promql_completion.js';
 import { formatSelector } from '../../lib/selector.js';
 
 const SERVICE_LABELS = ['service_name', 'service', 'app', 'container', 'job']; // of metrics, the most specific first
@@ -97,28 +96,4 @@ export function profilesOf(labels, profiled) {
       ]);
   }
   return service ? found([['service_name', service]]) : null;
-}
-
-/** A rule file with one alert on `query`. A query without a condition is compared with `threshold`. */
-export function ruleFile(query, threshold) {
-  const code = maskLiterals(query).replace(/\{[^}]*\}/g, '');
-  const hasCondition = /[<>]|[=!]=|\babsent(?:_over_time)?\s*\(/.test(code);
-  const names = code
-    .replace(/\b(?:by|without|on|ignoring)\s*\([^)]*\)/gi, '')
-    .match(/\b[a-zA-Z_][\w:]*(?![\w:]|\s*\()/g);
-  const words = (names?.[0] ?? 'metric').split(/[_:]+/).filter(Boolean);
-  const name = words.map((word) => word[0].toUpperCase() + word.slice(1)).join('') + (hasCondition ? 'Alert' : 'High');
-  const expr = hasCondition ? query : `${query}${query.includes('#') ? '\n' : ' '}> ${threshold}`;
-  return `groups:
-  - name: ${name}
-    rules:
-      - alert: ${name}
-        expr: |-
-          ${expr.replaceAll('\n', '\n          ')}
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: The value is {{ $value | humanize }}
-`;
 }
