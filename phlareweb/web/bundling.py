@@ -29,6 +29,7 @@ BUNDLES: Final[dict[str, Form]] = {"phlare/main.js": "esm", "phlare/theme.js": "
 ON_DEMAND: Final[dict[str, Form]] = {
     "phlare/charts/heatmap.js": "esm",
     "phlare/pages/alerts/alerts.js": "esm",
+    "phlare/pages/explore/graph_picture.js": "esm",
     "phlare/pages/explore/side_by_side.js": "esm",
     "phlare/pages/graph/graph.js": "esm",
     "phlare/pages/limits.js": "esm",

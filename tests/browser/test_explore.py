@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -306,6 +307,30 @@ def test_the_current_view_can_be_exported(page: Page, form: str, extension: str)
         page.get_by_role("button", name=form).click()
     assert started.value.suggested_filename.endswith(extension)
     assert started.value.path().stat().st_size > 200
+
+
+def exported_picture(page: Page) -> bytes:
+    page.locator("#export").click()
+    with page.expect_download() as started:
+        page.get_by_role("button", name="PNG").click()
+    assert re.fullmatch(r"flame-graph-\d{13}-\d{13}\.png", started.value.suggested_filename)
+    return started.value.path().read_bytes()
+
+
+def test_a_picture_depends_on_the_selection_and_not_on_the_views_before(page: Page) -> None:
+    now_ms, catalog = int(time.time() * 1000), '{service_name="catalog"}'
+    fixed = {"type": CPU, "from": str(now_ms - 1_800_000), "until": str(now_ms - 600_000)}
+    explore(page, query=catalog, view="flame", **fixed)
+    expected = exported_picture(page)
+    explore(page, query=CHECKOUT, view="flame", **fixed)
+    assert exported_picture(page) != expected
+
+    page.locator('#views [data-view="table"]').click()
+    facts = page.locator("#facts").inner_text()
+    page.locator("#services").get_by_text("catalog", exact=True).click()
+    expect(page.locator("#facts")).not_to_have_text(facts)
+
+    assert exported_picture(page) == expected
 
 
 def test_timeline_graph_views_and_service_list_work_by_keyboard(page: Page) -> None:

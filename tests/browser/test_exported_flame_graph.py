@@ -89,6 +89,25 @@ def test_the_report_of_a_run_has_its_table_and_graphs_and_executes_no_name(page:
     expect(page.locator("#told")).to_contain_text("crunch (job.py:9): 1 s (100.0 %)")
 
 
+def test_the_report_of_a_run_keeps_spaces_and_unsampled_time_and_searches_by_pattern(
+    page: Page, tmp_path: Path
+) -> None:
+    report = RunReport(0, has_page=True)
+    report.cells.add("/app/job.py", "wait('a   b')")
+    report.add(finished_run({(("main", "/app/job.py", 1),): 3 * 10**9}, unsampled_ns=10**9), SourceRequest(0, 0, 0))
+
+    show(page, tmp_path, "whole.html", report.page("job", ProcessProfile(schemas.CPU, 0, 1, {}), 0))
+
+    assert page.locator("code").inner_text() == "wait('a   b')"
+    for text, found in (
+        ("^ma.n", "1 function, 75.0 %"),
+        ("not sampled", "1 function, 25.0 %"),
+        ("n (job", "1 function, 75.0 %"),
+    ):
+        page.get_by_role("searchbox").fill(text)
+        expect(page.locator("#found")).to_have_text(found)
+
+
 def test_no_name_is_executed_in_the_html_or_svg_export(page: Page, tmp_path: Path) -> None:
     graph = build_flamegraph(build_profile([(plain("root", name), 1) for name in HOSTILE]), 0)
     show(page, tmp_path, "hostile.html", flame_page(graph, CAPTION))

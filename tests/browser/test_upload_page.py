@@ -266,3 +266,61 @@ def test_files_fit_every_screen(open_page: OpenPage, files: dict[str, Path]) -> 
     for screen in screens(page):
         assert fits_its_width(page), screen
         picture(page, f"upload-two-{screen}")
+
+
+def save_as(page: Page, service: str, is_now: bool = True) -> None:
+    page.get_by_role("button", name="Save…").click()
+    page.get_by_label("Service name").fill(service)
+    page.get_by_label("Use the current time").set_checked(is_now)
+    page.locator("#save").get_by_role("button", name="Save").click()
+
+
+@pytest.mark.parametrize(("tab", "total"), [("first", "2 s"), ("second", "3 s")])
+def test_a_saved_file_opens_in_explore_as_it_was_shown(
+    page: Page, files: dict[str, Path], tab: str, total: str
+) -> None:
+    """The second case saves to a service that already has the same profiles."""
+    page.goto("/upload")
+    bring(page, files["threads.json"])
+    save_as(page, "threads-saved")
+    link = page.get_by_role("link", name="Open in Explore")
+    expect(link).to_have_attribute("href", re.compile(r"from=\d{13}&until=\d{13}&profile="))
+    page.get_by_role("tab", name=tab).click()
+    expect(page.locator("#single-total")).to_contain_text(total)
+    link.click()
+    expect(page.locator("#facts")).to_contain_text(f"{total} in 1 profile")
+    picture(page, "upload-opened")
+
+
+def test_the_memory_of_a_saved_file_opens_with_its_own_value(page: Page, tmp_path: Path) -> None:
+    types = (("alloc_space", "bytes"), ("inuse_space", "bytes"))
+    heap = Profile([Sample((("hold", "a.go", 1),), (8 << 20, 3 << 20))], types, ("space", "bytes"))
+    (tmp_path / "heap.pb").write_bytes(heap.encode())
+    page.goto("/upload")
+    bring(page, tmp_path / "heap.pb")
+    page.get_by_role("tab", name="3 MiB").click()
+    save_as(page, "heap-saved")
+    page.get_by_role("link", name="Open in Explore").click()
+    expect(page.locator("#facts")).to_contain_text("3 MiB in use")
+
+
+def test_a_good_file_replaces_one_that_failed(open_page: OpenPage, files: dict[str, Path]) -> None:
+    page = open_page(expected=("400",))
+    page.goto("/upload")
+    bring(page, files["letter.txt"])
+    has_status(page, "failed")
+    page.locator("#picker").set_input_files(files["before.folded"])
+    has_status(page, "loaded")
+    expect(page.locator("#file-list .file-name")).to_have_text(["before.folded"])
+
+
+def test_the_error_for_an_old_file_names_the_box_to_tick(open_page: OpenPage, tmp_path: Path) -> None:
+    (tmp_path / "old.pb").write_bytes(Profile([Sample((("work", "a.go", 1),), (40,))], time_ns=10**18).encode())
+    page = open_page(expected=("400",))
+    page.goto("/upload")
+    bring(page, tmp_path / "old.pb")
+    save_as(page, "old-saved", is_now=False)
+    expect(page.locator("#file-list .notice.bad")).to_contain_text("tick “Use the current time")
+    picture(page, "upload-old", whole=False)
+    save_as(page, "old-saved")
+    expect(page.locator("#file-list .notice.ok")).to_contain_text("Saved 1 profile")

@@ -30,7 +30,7 @@ test('the graph covers the selection, and the chart covers the whole range', () 
     query: '{a="1"}',
     profile_type: 't',
     max_nodes: FIRST_NODES,
-    profile_id: '',
+    profile_id: [],
     span: '',
     trace: '',
     ...ALL_ORIGINS,
@@ -64,9 +64,9 @@ test('an empty query selects all profiles', () =>
   assert.equal(graphParameters(values({ query: '' }), NOW).query, '{}'));
 
 test('the graph and the table are restricted to the picked profile or span', () => {
-  for (const picked of [{ profile: 'p' }, { span: 's' }]) {
+  for (const picked of [{ profile: 'p' }, { profile: 'p,q' }, { span: 's' }]) {
     for (const parameters of [graphParameters(values(picked), NOW), topParameters(values(picked), NOW)]) {
-      assert.deepEqual([parameters.profile_id, parameters.span], [picked.profile ?? '', picked.span ?? '']);
+      assert.deepEqual([parameters.profile_id, parameters.span], [picked.profile?.split(',') ?? [], picked.span ?? '']);
     }
   }
 });

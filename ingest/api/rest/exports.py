@@ -20,7 +20,7 @@ from ingest.api.http.json_responses import about_values
 from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
 from ingest.api.otlp_message import otlp_request
 from ingest.api.rest import export_serializers as shapes
-from ingest.api.rest.serializers import ErrorResponse
+from ingest.api.rest.serializers import ErrorResponse, FramesQuery, ProfileQuery, SampleQuery
 from ingest.api.rest.view import ApiView
 from ingest.profiles.exports.caption import Caption
 from ingest.profiles.exports.formats import EXPORTERS, Exporter, ExportFormat, ExportInput, file_name
@@ -62,6 +62,13 @@ def _sides(tenants: tuple[str, ...], query: dict[str, Any]) -> list[Selection]:
     return [replace(_selection(tenants, query[side]), frames=query["frame_choice"]) for side in ("left", "right")]
 
 
+def _filters(request: Request) -> str:
+    """Return the parameters of an export that select samples or frames, as they were given."""
+    fields = {*SampleQuery().fields, *FramesQuery().fields} - {*ProfileQuery().fields}
+    given = request.query_params
+    return " ".join(f"{name}={text}" for name in sorted(fields) for text in given.getlist(name) if text)
+
+
 class ExportView(ApiView):
     """A merged profile as a file."""
 
@@ -78,7 +85,7 @@ class ExportView(ApiView):
         query = self.read_query(shapes.ExportQuery)
         chosen = ExportFormat(query["format"])
         exporter = EXPORTERS[chosen]
-        caption = Caption(query["query"], query["profile_type"], query["from"], query["until"])
+        caption = Caption(query["query"], query["profile_type"], query["from"], query["until"], _filters(request))
         result = self.file_content(chosen, exporter, caption, query)
         response = HttpResponse(result.value, content_type=exporter.content_type)
         response["Content-Disposition"] = f'attachment; filename="{file_name(caption, exporter.extension)}"'

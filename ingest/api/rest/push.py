@@ -25,6 +25,7 @@ from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.pprof_file import describe_pprof
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
 
 _NAME = "__name__"
@@ -160,4 +161,9 @@ def _rejection_of(item: ItemResult) -> Rejection:
 
 
 def _stored_document(item: ItemResult) -> dict[str, Any]:
-    return {"profile_ids": list(item.profile_ids), "samples": item.samples, "series": item.series_count}
+    return {
+        "profile_ids": list(item.profile_ids),
+        "samples": item.samples,
+        "series": item.series_count,
+        "time_ms": item.time_ns // NS_PER_MS,
+    }

@@ -388,6 +388,7 @@ class StoredResponse(serializers.Serializer):
     profile_ids = serializers.ListField(child=serializers.CharField())
     samples = serializers.IntegerField()
     series = serializers.IntegerField()
+    time_ms = serializers.IntegerField(help_text="The timestamp under which it is stored, in Unix milliseconds.")
 
 
 class RejectedResponse(serializers.Serializer):

@@ -8,6 +8,7 @@ from typing import Final
 from ingest.cli.run_summary.flame_graphs import flame_graph
 from ingest.cli.run_summary.program_costs import ProgramCosts
 from ingest.cli.run_summary.tables import SummarySize, summarize
+from ingest.insights.line_costs.breakdown import NOT_SAMPLED
 from ingest.profiles.exports.page_template import filled_page
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.time_units import NS_PER_MS
@@ -69,12 +70,20 @@ class RunReport:
         return filled_page({"title": title, **times, "tables": shown, "notes": notes, "graphs": graphs})
 
     def _wall_stacks(self) -> Iterator[tuple[Stack, int]]:
-        """Yield the wall time of calls, each below a frame that names its route or task."""
+        """Yield the wall time of calls, each below a frame that names its route or task.
+
+        The part of their measured duration that no sample covers has a frame of its own, as in the tables.
+        """
         for handler, groups in self._program.samples_by_call().items():
             if handler is not None:
                 for group in groups:
                     for stack, wall_ns in _first_values(group.wall_stacks):
                         yield (*stack, (handler.title, "", 0)), wall_ns
+        for handler, calls in self._program.calls.items():
+            groups = self._program.samples_of(handler)
+            sampled_ns = sum(wall_ns for group in groups for _, wall_ns in _first_values(group.wall_stacks))
+            if calls.duration_ns > sampled_ns:
+                yield (NOT_SAMPLED, (handler.title, "", 0)), calls.duration_ns - sampled_ns
 
 
 def _first_values(samples: Samples) -> list[tuple[Stack, int]]:

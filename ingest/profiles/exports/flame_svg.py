@@ -6,7 +6,6 @@ As in the web UI and in Grafana, the root is at the top and a frame's self value
 from __future__ import annotations
 
 import re
-from datetime import UTC, datetime
 
 from ingest.profiles.exports.caption import Caption
 from ingest.profiles.exports.colours import colour
@@ -37,7 +36,7 @@ def flame_svg(graph: FlameGraph, caption: Caption) -> str:
         for frame in frames(graph)
         if whole and frame.total * inner / whole >= _MIN_WIDTH
     )
-    subtitle = f"{_time(caption.start_ms)} to {_time(caption.end_ms)}, {quantity(whole, unit)}" if whole else "no data"
+    subtitle = f"{caption.time_range}, {quantity(whole, unit) if whole else 'no data'}"
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{_WIDTH}" height="{height}" '
         f'viewBox="0 0 {_WIDTH} {height}" font-family="ui-monospace, DejaVu Sans Mono, monospace" font-size="11">\n'
@@ -72,11 +71,3 @@ def _text(text: str) -> str:
     """Escape ``text`` for use as XML element content."""
     clean = _FORBIDDEN.sub("\ufffd", text)
     return clean.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-
-
-def _time(time_ms: int) -> str:
-    """Format a timestamp as a UTC date, or as a number if it is out of range."""
-    try:
-        return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-    except (OverflowError, ValueError, OSError):
-        return f"{time_ms} ms"

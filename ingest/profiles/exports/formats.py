@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
@@ -102,7 +103,7 @@ EXPORTERS: dict[ExportFormat, Exporter] = {
         "dot",
         ExportInput.FUNCTIONS,
         lambda profile, caption, nodes: dot_graph(
-            profile, caption.profile_type.sample_unit, nodes, caption.title
+            profile, caption.profile_type.sample_unit, nodes, caption.full_title
         ).encode(),
     ),
 }
@@ -112,4 +113,6 @@ def file_name(caption: Caption, extension: str) -> str:
     """Return a file name that is safe on all file systems and in HTTP headers."""
     parts = f"{caption.profile_type.name}-{caption.profile_type.sample_type}-{caption.start_ms}-{caption.end_ms}"
     plain = "".join(char if char.isascii() and (char.isalnum() or char in "-_") else "_" for char in parts)
-    return f"{plain[:120]}.{extension}"
+    # Several formats have no place for their query but the name.
+    words = re.findall("[A-Za-z0-9_]+", f"{caption.query} {caption.filters}")
+    return f"{'-'.join([plain[:120], *words])[:200]}.{extension}"

@@ -52,6 +52,7 @@ def stacks_parquet(profile: StackProfile, caption: Caption) -> bytes | Rejection
         "phlare.profile_type": caption.profile_type.id,
         "phlare.unit": caption.profile_type.sample_unit,
         "phlare.query": caption.query,
+        **({"phlare.filters": caption.filters} if caption.filters else {}),
         "phlare.start_ms": str(caption.start_ms),
         "phlare.end_ms": str(caption.end_ms),
     }

@@ -34,7 +34,7 @@ def speedscope_json(profile: StackProfile, caption: Caption) -> bytes | Rejectio
     document: dict[str, Any] = {
         "$schema": SCHEMA,
         "exporter": EXPORTER,
-        "name": caption.title,
+        "name": caption.full_title,
         "activeProfileIndex": 0,
         "shared": {"frames": [{"name": name} for name in stacks.names]},
         "profiles": [

@@ -45,7 +45,7 @@ export function levelAt({ graph, rising, top }, y) {
 }
 
 /**
- * @param {CanvasRenderingContext2D} context
+ * @param {CanvasRenderingContext2D | OffscreenCanvasRenderingContext2D} context
  * @param {Scene} scene
  * @returns {Run[]} the merged runs
  */

@@ -202,3 +202,13 @@ def test_an_invalid_side_is_named(filled: Site, route: str, wrong: dict, named: 
     response = filled.get(route, **(SIDES | wrong))
     assert response.status_code == 400
     assert named in response.json()["message"]
+
+
+@pytest.mark.parametrize("form", list(ExportFormat))
+def test_a_file_carries_its_query_filters_and_absolute_range(filled: Site, form: ExportFormat) -> None:
+    response = export(filled, form, span="00000000000000ab", **{"from": "now-1h"})
+    assert re.search(r"-\d{13}-\d{13}-service_name-web-span-0+ab\.", response["Content-Disposition"])
+    if form in ("svg", "html", "speedscope", "dot"):
+        text = response.content.decode()
+        assert re.search(r"web\W+ span=0+ab", text)
+        assert re.search(r'UTC to .* UTC|"from":\d{13}', text)

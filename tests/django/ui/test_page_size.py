@@ -12,16 +12,17 @@ from phlareweb.web.bundling import BUNDLES, ON_DEMAND, Form, bundled
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 #: The folders of scripts, from the top layer to the bottom; see static/README.md.
 LAYERS = ("pages", "shell", "views", "query", "flame", "charts", "controls", "lib")
-MAX_BYTES = 78_000
+MAX_BYTES = 79_000
 #: The gzipped size budget of each view that is loaded when it is first opened.
 MAX_BYTES_ON_DEMAND = {
     "phlare/pages/alerts/alerts.js": 13_000,
     "phlare/pages/limits.js": 8_000,
     "phlare/pages/tokens.js": 5_500,
-    "phlare/pages/graph/graph.js": 17_500,
+    "phlare/pages/graph/graph.js": 18_300,
     "phlare/charts/heatmap.js": 5_200,
     "phlare/views/function_view.js": 10_000,
     "phlare/query/origins_menu.js": 3_600,
+    "phlare/pages/explore/graph_picture.js": 4_000,
     "phlare/pages/explore/side_by_side.js": 7_400,
     "phlare/pages/upload/time_order.js": 4_400,
 }

@@ -117,8 +117,7 @@ explainWidth($('flame'));
 offerSkipLink($('graph-views'));
 attachShare($('share'), () => linkTo(null));
 exportMenu($('export'), {
-  parameters: currentGraph,
-  canvas: () => panel.flame.canvas,
+  shown: () => panel.response && { parameters: parts.graph.parameters, flame: panel.flame, facts: panel.facts() },
   onfail: (error) => parts.setNotices('export', [failure('Export failed', error)]),
 });
 

@@ -91,7 +91,7 @@ export function graphParameters(values, nowMs) {
     ...countedRange(values, nowMs),
     ...selectionOf(values),
     max_nodes: values.nodes === 'all' ? ALL_NODES : FIRST_NODES,
-    profile_id: values.profile,
+    profile_id: values.profile.split(',').filter(Boolean),
     span: values.span,
     trace: values.trace,
     ...originsOf(values),

@@ -1,24 +1,23 @@
-// The export menu: the formats that the server exports, and a PNG of the canvas. The formats are in
+// The export menu: the formats that the server exports, and a PNG of the graph. The formats are in
 // templates/ingest/export_menu.html.
 import { attachPanel } from '../../controls/menu.js';
 import { $, element } from '../../lib/dom.js';
+import { onDemand } from '../../lib/on_demand.js';
 import { request } from '../../lib/requests.js';
+
+const loadPicture = onDemand('graphPicture');
 
 /**
  * Make a button open the export menu.
- * @param callbacks `parameters()` returns the query of the shown graph; `canvas()` returns its canvas; `onfail(error)`
- * handles errors
+ * @param callbacks `shown()` returns the graph on the screen as {parameters, flame, facts}, or null before the first;
+ * `onfail(error)` handles errors
  */
-export function exportMenu(button, { parameters, canvas, onfail }) {
-  // Use fetch, not a link: a link cannot send the tenant header, and an error would replace the page.
-  async function download(format) {
+export function exportMenu(button, { shown, onfail }) {
+  async function exportAs(format) {
     try {
-      const response = await request('/api/v1/export', {
-        parameters: { ...parameters(), format },
-        headers: { Accept: '*/*' },
-      });
-      const named = /filename="([^"]+)"/.exec(response.headers.get('Content-Disposition') ?? '');
-      save(await response.blob(), named?.[1] ?? `profile.${format}`);
+      const graph = shown();
+      if (!graph) throw new Error('No graph has been loaded yet.');
+      await (format === 'png' ? savePicture(graph) : download(graph.parameters, format));
     } catch (error) {
       onfail(error);
     }
@@ -31,12 +30,27 @@ export function exportMenu(button, { parameters, canvas, onfail }) {
         const { value: format } = target.closest('button') ?? {};
         if (!format) return;
         close();
-        if (format === 'png') canvas().toBlob((blob) => save(blob, 'flame-graph.png'));
-        else download(format);
+        exportAs(format);
       };
     },
     { label: 'Export' },
   );
+}
+
+/** Use fetch, not a link: a link cannot send the tenant header, and an error would replace the page. */
+async function download(parameters, format) {
+  const response = await request('/api/v1/export', {
+    parameters: { ...parameters, format },
+    headers: { Accept: '*/*' },
+  });
+  const named = /filename="([^"]+)"/.exec(response.headers.get('Content-Disposition') ?? '');
+  save(await response.blob(), named?.[1] ?? `profile.${format}`);
+}
+
+async function savePicture(graph) {
+  const { from, until } = graph.parameters;
+  const { pngOf } = await loadPicture();
+  save(await pngOf(graph), `flame-graph-${from}-${until}.png`);
 }
 
 function save(blob, name) {

@@ -41,12 +41,15 @@ function hiddenNotice({ state, change }, response) {
   return text && ['info', text, ...all];
 }
 
+const profilesText = (ids) =>
+  ids.length > 1 ? `Showing ${ids.length} selected profiles.` : `Showing a single profile: ${ids[0]}`;
+
 function pickedNotice({ state, change }) {
   const { profile, span } = state.values;
   return (
     (profile || span) && [
       'info',
-      profile ? `Showing a single profile: ${profile}` : `Showing a single span: ${span}`,
+      profile ? profilesText(profile.split(',')) : `Showing a single span: ${span}`,
       element('button', { onclick: () => change({ profile: '', span: '' }) }, 'Show all profiles'),
     ]
   );

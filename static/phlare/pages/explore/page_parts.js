@@ -67,11 +67,13 @@ export class PageParts {
       const counting = this.divisible.includes(part) ? denominatorParameters(state.values, this.page.nowMs) : null;
       const basis = counting && (await this.calls.load('/api/v1/calls/denominator', counting));
       if (part.generation !== generation || basis === undefined) return undefined;
-      const totals = await fetchPart(part, path, withinCalls(parameters, basis));
+      const requested = withinCalls(parameters, basis);
+      const totals = await fetchPart(part, path, requested);
       if (totals === undefined) return undefined;
       const response = perCall(totals, basis);
       if (part === this.graph) this.notices.set('calls', [perCallNotice(state.values, basis)].filter(Boolean));
       part.response = response;
+      part.parameters = requested;
       await show(response, view);
       part.error = null;
       return response;

@@ -5,6 +5,8 @@ import { $ } from '../../lib/dom.js';
 export class Part extends CachedLoader {
   /** The last response, or null if there is none. */
   response = null;
+  /** The parameters of that response. They differ from the page's state while a request runs, and if it fails. */
+  parameters = null;
   /** The error of the last request, or null if it succeeded. */
   error = null;
   /** Counts the calls of `PageParts.load`, so that an older call can see that it was overtaken. */

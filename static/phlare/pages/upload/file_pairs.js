@@ -1,8 +1,17 @@
 // The tabs of the upload page: the profiles of one file, or the profiles that two files have in common.
+import { formatSelector } from '../../lib/selector.js';
 import { typeTitle } from '../../query/profile_types.js';
+
+const MAX_LINKED_IDS = 100; // proxies limit the length of URLs
 
 /** The sample type and unit of a profile type, without its name. */
 const kindOf = (id) => id.split(':').slice(1, 3).join(':');
+
+/** The labels, as [name, value], in which a profile differs from any of some others. */
+const distinguishingLabels = (profile, others) =>
+  Object.entries(profile.labels).filter(
+    ([label, value]) => !label.startsWith('__') && others.some((other) => other.labels[label] !== value),
+  );
 
 /**
  * The tab label: the name of the profile type, plus the labels that distinguish the profile from others with that name.
@@ -11,9 +20,7 @@ function labelOf(profile, all) {
   const label = typeTitle(profile.profile_type);
   const alike = all.filter((other) => typeTitle(other.profile_type) === label);
   if (alike.length < 2) return label;
-  const distinguishing = Object.entries(profile.labels).filter(
-    ([label, value]) => !label.startsWith('__') && alike.some((other) => other.labels[label] !== value),
-  );
+  const distinguishing = distinguishingLabels(profile, alike);
   return [
     label,
     ...(distinguishing.length
@@ -83,4 +90,25 @@ export function serviceNameOf(fileName) {
       .replace(/^[-.]+|[-.]+$/g, '')
       .slice(0, 60) || 'uploaded'
   );
+}
+
+/**
+ * The state of the explore page that shows one profile of a saved file, and nothing else of its service. With too many
+ * ids for a link, only the timestamps select it.
+ * @param profile one of `profiles`
+ * @param profiles those of the file
+ * @param {{service: string, stored: {profile_ids: string[], time_ms: number}[]}} saved
+ */
+export function exploreState(profile, profiles, { service, stored }) {
+  const alike = profiles.filter((other) => other.profile_type === profile.profile_type);
+  const labels = { ...Object.fromEntries(distinguishingLabels(profile, alike)), service_name: service };
+  const timesMs = stored.map((entry) => entry.time_ms);
+  const ids = stored.flatMap((entry) => entry.profile_ids);
+  return {
+    query: formatSelector(Object.entries(labels).map(([name, value]) => ({ name, op: '=', value }))),
+    type: profile.profile_type,
+    from: Math.min(...timesMs),
+    until: Math.max(...timesMs) + 1,
+    profile: ids.length > MAX_LINKED_IDS ? '' : ids.join(','),
+  };
 }

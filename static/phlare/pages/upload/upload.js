@@ -1,6 +1,6 @@
 // The upload page: shows one file or compares two. The server stores a file only when it is saved to a service.
 // Two files are compared in the browser, so the server stores neither.
-import { firstTab, pairsOf, serviceNameOf, tabsOf } from './file_pairs.js';
+import { exploreState, firstTab, pairsOf, serviceNameOf, tabsOf } from './file_pairs.js';
 import { step } from '../../controls/menu.js';
 import { functionRows, joinGraphs } from '../../flame/diff_data.js';
 import { FlameGraph } from '../../flame/flame.js';
@@ -14,20 +14,20 @@ import { onDemand } from '../../lib/on_demand.js';
 import { getJson, sendJson } from '../../lib/requests.js';
 import { PageState } from '../../lib/state.js';
 import { clock } from '../../lib/time_range.js';
-import { withParameters } from '../../lib/urls.js';
+import { tenant, withParameters } from '../../lib/urls.js';
 import { noCount } from '../../lib/written_numbers.js';
-import { queryOf } from '../../query/query_data.js';
 import { DiffView, VIEW_DEFAULTS, searchBySlash } from '../../views/diff_view.js';
 import { FunctionPanel } from '../../views/function_panel.js';
 import { FunctionTable } from '../../views/function_table.js';
 
 const MAX_NODES = 65536;
 const MAX_FILES = 2;
+const TIME_ADVICE = 'Save it again, and tick “Use the current time instead of the time in the file”.';
 const ALERT = { role: 'alert' };
 
 const state = new PageState({ tab: '', order: '', ...VIEW_DEFAULTS }, () => draw());
 const loader = new Loader($('files'), { what: 'Loading files', skeleton: null });
-let files = []; // of {file, response, error}
+let files = []; // of {file, response, error}; a saved one also has {saved, notice, link}
 let maxBytes = Infinity;
 let tabs = [];
 let tab = null; // the shown tab
@@ -67,6 +67,7 @@ function search(text) {
   $('search').value = text;
   const found = flame.search(text);
   table.filter(text);
+  updateLinks();
   times?.search(text);
   $('found').textContent = found ? `${formatCount(found.functions, 'function')}, ${percent(found.share)}` : '';
 }
@@ -74,12 +75,13 @@ function search(text) {
 /** Options for files that do not specify them. */
 const hints = () => ({ type: $('kind').value, sample_rate: $('rate').value });
 
-/** Add files: two replace the current ones, a single one is added to them. */
+/** Add files: two replace the current ones, a single one is added to those that could be opened. */
 function addFiles(chosen) {
   const brought = [...chosen].slice(0, MAX_FILES).map((file) => ({ file, response: null, error: null }));
   if (!brought.length) return;
   state.set({ fn: '' }, { replace: true });
-  files = brought.length < MAX_FILES ? [...files.slice(0, MAX_FILES - 1), ...brought] : brought;
+  const usable = files.filter((upload) => !upload.error);
+  files = brought.length < MAX_FILES ? [...usable.slice(0, MAX_FILES - 1), ...brought] : brought;
   showNotices(
     chosen.length > MAX_FILES ? [['info', `Only the first two of ${chosen.length} files are compared.`]] : [],
   );
@@ -151,7 +153,7 @@ function drawFiles() {
         ...(upload.response ? [negativeText(upload.response), ...upload.response.notes] : [])
           .filter(Boolean)
           .map((note) => noticeElement(['warn', note])),
-        upload.saved ?? null,
+        upload.notice ?? null,
       ),
     ),
   );
@@ -211,6 +213,7 @@ function draw() {
   const chosen = tabs.findIndex(({ label }) => label === values.tab);
   tab = tabs[chosen < 0 ? firstTab(tabs) : chosen] ?? null;
   drawTabs();
+  updateLinks();
   $('single').hidden = !tab || both;
   $('compare').hidden = !tab || !both;
   if (!tab) panel.show(null);
@@ -304,24 +307,31 @@ async function save(upload, service, now) {
     upload.uploadKey ??= crypto.getRandomValues(new Uint32Array(4)).join('-');
     const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': upload.uploadKey };
     const response = await sendJson('POST', '/api/v1/upload', { parameters, body: upload.file, headers });
-    const stored = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
-    const rejection = response.rejected.map(({ message }) => message).join(' ');
-    const link = withParameters($('pages').dataset.explore, {
-      query: queryOf(service),
-      type: upload.response.profiles[0].profile_type,
-    });
-    upload.saved = noticeElement(
-      [
-        'ok',
-        `Saved ${formatCount(stored, 'profile')} to ${service}. ${rejection}`.trim(),
-        element('a', { class: 'button', href: link }, 'Open in Explore'),
-      ],
-      { role: 'status' },
-    );
+    const count = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
+    const rejections = [...new Set(response.rejected.map(rejectionText))];
+    upload.saved = { service, stored: response.stored };
+    upload.link = count ? element('a', { class: 'button' }, 'Open in Explore') : null;
+    const text = [`Saved ${formatCount(count, 'profile')} to ${service}.`, ...rejections].join(' ');
+    upload.notice = noticeElement([rejections.length ? 'warn' : 'ok', text, upload.link], { role: 'status' });
   } catch (error) {
-    upload.saved = noticeElement(failure('Could not save the file', error), ALERT);
+    error.message = rejectionText(error);
+    upload.notice = noticeElement(failure('Could not save the file', error), ALERT);
   }
   drawFiles();
+  updateLinks();
+}
+
+const rejectionText = ({ reason, message }) =>
+  reason === 'not_in_ingestion_window' ? `${message}. ${TIME_ADVICE}` : message;
+
+/** Point the link of each saved file at its profile that is on the screen. */
+function updateLinks() {
+  for (const { link, saved, response } of files.filter((upload) => upload.link)) {
+    const { profiles } = response;
+    const shown = (tab?.graphs ?? [tab?.graph]).find((graph) => profiles.includes(graph));
+    const values = exploreState(shown ?? profiles[firstTab(tabsOf(response))], profiles, saved);
+    link.href = withParameters($('pages').dataset.explore, { ...values, q: state.values.q, tenant: tenant() });
+  }
 }
 
 async function readLimit() {
