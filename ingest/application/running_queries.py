@@ -11,6 +11,7 @@ from ingest.adapters.cluster.query_reports import publish_report, read_reports
 from ingest.adapters.redis.keys import new_name
 from ingest.application.named_queries import get_cancelled_queries
 from ingest.operations.query_load import REJECTION_MEMORY_SECONDS, ListedQuery, QueryLoad, QueueLoad, sum_loads
+from ingest.profiles.tenant import SERVER_QUEUE
 from ingest.querier.admission import Query, QueryOutcome
 from ingest.querier.types import UnavailableError
 from ingest.wiring import processes
@@ -19,6 +20,8 @@ from ingest.wiring.singleton import singleton
 
 #: A process reports this many of its longest queues, and this many of its queries besides the running ones.
 MAX_LISTED = 20
+#: A running request that concerns no tenant, such as the status page's own poll, is reported only from this age on.
+_MIN_SERVER_REQUEST_SECONDS = 2.0
 
 
 def exchange_reports() -> QueryLoad:
@@ -56,7 +59,7 @@ def _get_process_name() -> str:
 def _load_of(queries: list[Query]) -> QueryLoad:
     now_seconds = ADMISSION.clock_seconds()
     queues = [QueueLoad(tenant, has_rejections=True) for tenant in ADMISSION.rejected_tenants(REJECTION_MEMORY_SECONDS)]
-    running = [query for query in queries if query.may_run]
+    running = [query for query in queries if query.may_run and not _is_brief_server_request(query, now_seconds)]
     queued = sorted((query for query in queries if query.is_queued), key=lambda query: query.arrived_seconds)
     queues += [QueueLoad(query.origin.tenant, running=1) for query in running]
     queues += [
@@ -65,6 +68,10 @@ def _load_of(queries: list[Query]) -> QueryLoad:
     ]
     listed = tuple(_list(query, now_seconds) for query in (*running, *queued[:MAX_LISTED]))
     return QueryLoad(sum_loads([QueryLoad(tuple(queues))]).queues[:MAX_LISTED], listed)
+
+
+def _is_brief_server_request(query: Query, now_seconds: float) -> bool:
+    return query.origin.tenant == SERVER_QUEUE and now_seconds - query.arrived_seconds < _MIN_SERVER_REQUEST_SECONDS
 
 
 def _list(query: Query, now_seconds: float) -> ListedQuery:

@@ -13,7 +13,6 @@ from django.views.decorators.http import require_POST
 
 from ingest.api.access.credentials import actor_in, caller_of
 from ingest.api.access.tenancy import Scope, only_one
-from ingest.api.http.rejections import handle, rejection_response
 from ingest.application.incidents import name_destination
 from ingest.insights.service_stats.dependencies import Dependency, read_callees, read_callers
 from ingest.insights.service_stats.destinations import is_address
@@ -25,6 +24,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
 from ingest.time_units import MS_PER_SECOND
 from ingest.ui.figures import shown_duration, shown_number, shown_rate, shown_share
+from ingest.ui.form_errors import form_error
 from ingest.ui.service_scope import ServiceScope
 from ingest.ui.tenancy import tenants_of_page
 
@@ -94,7 +94,7 @@ def _row(scope: ServiceScope, dependency: Dependency, service: str, period_ms: i
         "service": service,
         "address": scope.page.onward("/service", service=service, query=None),
         "destination": dependency.destination,
-        "is_address": is_address(dependency.destination),
+        "is_address": is_address(dependency.destination) and dependency.destination.isprintable(),
         "calls": shown_number(dependency.calls),
         "rate": shown_rate(dependency.calls * MS_PER_SECOND / period_ms if period_ms >= MIN_PERIOD_MS else None),
         "mean": shown_duration(dependency.duration_ns / dependency.calls),
@@ -122,14 +122,14 @@ def _server_row(server: dict[str, Any]) -> dict[str, Any]:
 @require_POST
 def destinations(request: HttpRequest) -> HttpResponse:
     """Name the service behind a destination, and return to the service page that the query string describes."""
-    tenants = tenants_of_page(request, Scope.ADMIN)
+    tenants, back_address = tenants_of_page(request, Scope.ADMIN), reverse("service", query=request.GET)
     if isinstance(tenant := tenants if isinstance(tenants, Rejection) else only_one(tenants), Rejection):
-        return rejection_response(tenant)
+        return form_error(request, tenant, back_address)
     destination, name = (request.POST.get(field, "").strip() for field in ("destination", "name"))
     try:
         name_destination(tenant, destination, name, actor_in(request))
     except ValidationError as error:
-        return rejection_response(Rejection(Reason.BAD_REQUEST, " ".join(error.messages)))
+        return form_error(request, Rejection(Reason.BAD_REQUEST, " ".join(error.messages)), back_address)
     except UnavailableError as error:
-        return handle(error, request)
-    return redirect(reverse("service", query=request.GET))
+        return form_error(request, error, back_address)
+    return redirect(back_address)

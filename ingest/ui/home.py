@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import TypedDict
+from urllib.parse import urlsplit, urlunsplit
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
@@ -13,7 +14,6 @@ from django.views.decorators.http import require_POST, require_safe
 
 from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope, only_one
-from ingest.api.http.rejections import handle, rejection_response
 from ingest.application.findings import dismiss, get_findings, undo_dismissal
 from ingest.application.incidents import notifies_no_one
 from ingest.clock import unix_ms
@@ -26,6 +26,7 @@ from ingest.time_units import NS_PER_SECOND
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, shown_age, shown_cores, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import fleet_page
+from ingest.ui.form_errors import form_error
 from ingest.ui.incidents import FindingRow, IncidentCard, SparklineContext, incident_cards
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
@@ -82,7 +83,7 @@ def _findings(request: HttpRequest) -> FindingsContext:
     symptoms = [symptom for incident in found.incidents for symptom in incident.symptoms]
     # A death is listed for hours, but stays in its incident for as long as that lasts.
     grouped = {symptom.finding for symptom in symptoms if not (symptom.is_over and symptom.evidence)}
-    cards = incident_cards(tenant, found.incidents, rows, may_silence=is_admin)
+    cards = incident_cards(tenant, found.incidents, rows, is_admin, dismissed={finding.id for finding in found.aside})
     in_cards = {row.get("id") for card in cards for row in (*card["rows"], *card["further_rows"])}
     grouped -= {finding_id for finding_id, row in rows.items() if row["is_release"] and finding_id not in in_cards}
     return {
@@ -114,16 +115,30 @@ def aside(request: HttpRequest) -> HttpResponse:
     is_for_all = request.POST.get("whom") == "all"
     tenant = _tenant(request, Scope.ADMIN if is_for_all else Scope.QUERY)
     if isinstance(tenant, Rejection):
-        return rejection_response(tenant)
+        return form_error(request, tenant, _referring_page(request) or reverse("home"))
     person, finding = caller_of(request), request.POST.get("finding", "")
+    back_address = _referring_page(request) or with_tenant(reverse("home"), tenant)
     try:
         if "back" not in request.POST:
             dismiss(tenant, "" if is_for_all else person.name, *request.POST.getlist("finding"))
         else:
             undo_dismissal(tenant, ["", person.name] if person.may(tenant, Scope.ADMIN) else [person.name], finding)
     except UnavailableError as error:
-        return handle(error, request)
-    return redirect(with_tenant(reverse("home"), tenant))
+        return form_error(request, error, back_address)
+    return redirect(back_address)
+
+
+def _referring_page(request: HttpRequest) -> str:
+    """Return the URL of the page with the form, or "" if it is not known.
+
+    The form cannot carry that URL, because the page's filter changes it without a reload.
+    """
+    try:
+        referrer = urlsplit(request.headers.get("Referer", ""))
+    except ValueError:
+        return ""
+    has_form = referrer.path in map(reverse, ("home", "overview", "incidents"))
+    return urlunsplit(("", "", referrer.path, referrer.query, "")) if has_form else ""
 
 
 def _tenant(request: HttpRequest, scope: Scope) -> str | Rejection:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
@@ -152,13 +152,20 @@ def incident_notices(page: FleetPage, service: str) -> list[IncidentNotice]:
 
 
 def incident_cards(
-    tenant: str, listed: Sequence[Incident], findings: Mapping[str, FindingRow], may_silence: bool
+    tenant: str,
+    listed: Sequence[Incident],
+    findings: Mapping[str, FindingRow],
+    may_silence: bool,
+    dismissed: Collection[str] = (),
 ) -> list[IncidentCard]:
-    """Return the context of ``incident.html`` for each incident. Rows get their details from ``findings``, by id."""
+    """Return the context of ``incident.html`` for each incident. Rows get their details from ``findings``, by id.
+
+    A symptom whose finding is in ``dismissed`` has no row.
+    """
     silences = get_silences(tenant, listed)
     cards: list[IncidentCard] = []
     for incident in listed:
-        rows = list(_rows(tenant, incident, findings))
+        rows = list(_rows(tenant, incident, findings, dismissed))
         open_rows = len(rows) if len(rows) == _MAX_OPEN_ROWS + 1 else _MAX_OPEN_ROWS
         silence, service = silences.get(incident.id), dict(incident.labels)["service_name"]
         can_be_silenced = may_silence and not (silence or incident.quiet_ms or incident.is_muted)
@@ -193,9 +200,13 @@ def incident_cards(
     return cards
 
 
-def _rows(tenant: str, incident: Incident, findings: Mapping[str, FindingRow]) -> Iterator[FindingRow]:
+def _rows(
+    tenant: str, incident: Incident, findings: Mapping[str, FindingRow], dismissed: Collection[str]
+) -> Iterator[FindingRow]:
     subject, unused = next(headline(incident)).text, dict(findings)
     for symptom in incident.described:
+        if symptom.finding in dismissed:
+            continue
         kind = "over" if symptom.is_over and not incident.quiet_ms else symptom.label
         row: FindingRow = {
             "text": "",

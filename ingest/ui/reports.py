@@ -9,7 +9,8 @@ from urllib.parse import urlencode
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import render
+from django.shortcuts import redirect, render
+from django.urls import reverse
 from django.views.decorators.http import require_safe
 from rest_framework.serializers import Serializer, ValidationError
 
@@ -33,6 +34,8 @@ from ingest.wiring import processes
 
 #: Number of past weeks that the page offers.
 _WEEKS: Final = 8
+#: The control for the period is one field, so a period other than a week has both its ends in the value.
+_RANGE_SEPARATOR: Final = ".."
 _FAILURES: Final = (RequestRejectedError, QueryRejectedError, UnavailableError, ValidationError)
 
 
@@ -42,6 +45,7 @@ class ReportContext(ServiceFrame, total=False):
     nav: str
     title: str
     weeks: list[tuple[str, str]]  #: the values and labels of the choices
+    chosen_week: str
     services: list[tuple[str, str]]  #: likewise
     document: Document
     parameters: str  #: the query string of the download links
@@ -52,7 +56,10 @@ class ReportContext(ServiceFrame, total=False):
 @require_safe
 def report(request: HttpRequest) -> HttpResponse:
     """Show the report of one service or of all services."""
-    context: ReportContext = {"nav": "report", "title": "Report", "weeks": _weeks(request), "services": []}
+    start, separator, end = request.GET.get("until", "").partition(_RANGE_SEPARATOR)
+    if separator:
+        return redirect(reverse("report-page", query={**request.GET.dict(), "from": start, "until": end}))
+    context: ReportContext = {"nav": "report", "title": "Report", "services": [], **_periods(request, None)}
     if request.GET.get("format") not in FORMATS:
         context = {**context, **frame_context(request, REPORT)}
     try:
@@ -65,6 +72,7 @@ def report(request: HttpRequest) -> HttpResponse:
     except _FAILURES as error:
         return _render_failure(request, context, error)
     context["services"] = [(name, visible(name)) for name in sorted({*names, query["service"]} - {""})]
+    context |= _periods(request, period)
     # Use absolute times in download links, so that a later download covers the same period.
     shown = {"service": query["service"], "from": period.from_ms, "until": period.until_ms}
     return _respond(request, context, shown, tenant, lambda style: report_document(found, style))
@@ -123,10 +131,14 @@ def _read(request: HttpRequest, shape: type[Serializer]) -> dict[str, Any]:
     return checked
 
 
-def _weeks(request: HttpRequest) -> list[tuple[str, str]]:
-    """Return the (end time, label) options of the week selector."""
+def _periods(request: HttpRequest, shown: Period | None) -> ReportContext:
+    """Return the options of the control for the period. They include the one that is ``shown``, if there is any."""
     monday_ms = last_monday_ms(unix_ms())
     ends = range(monday_ms, monday_ms - _WEEKS * MS_PER_WEEK, -MS_PER_WEEK)
     weeks = {"": "Last 7 days"} | {str(end): f"Week from {format_time(end - MS_PER_WEEK, '%Y-%m-%d')}" for end in ends}
-    weeks.setdefault(request.GET.get("until", ""), "Week ending at the selected time")
-    return list(weeks.items())
+    start, chosen = (request.GET.get(end, "") for end in ("from", "until"))
+    if start:
+        chosen = start + _RANGE_SEPARATOR + chosen
+    times = [format_time(time_ms, "%Y-%m-%d %H:%M") for time_ms in (shown.from_ms, shown.until_ms)] if shown else []
+    weeks.setdefault(chosen, " to ".join(times) or "The selected range")
+    return {"weeks": list(weeks.items()), "chosen_week": chosen}

@@ -65,6 +65,8 @@ _WARM_UP: Final = 0.2
 _ALERTS: Final = {"memory": "memory", "deaths": "deaths", "runs": "failures"}
 #: The other tabs ignore the baseline, so they do not offer one.
 _COMPARING_TABS: Final = ("overview", "releases", "queries")
+#: The other tabs cover all releases, so they offer no choice of one.
+_RELEASE_TABS: Final = (*_COMPARING_TABS, "memory")
 
 
 class OverviewTab(TypedDict, total=False):
@@ -142,6 +144,7 @@ def _build_context(request: HttpRequest, page: FleetPage) -> Mapping[str, object
     return {
         **scope.context(),
         **({} if tab in _COMPARING_TABS else {"baselines": []}),
+        **({} if tab in _RELEASE_TABS else {"releases": []}),
         "tab": tab,
         "tabs": [
             *((name, scope.link(tab=name)) for name in tabs),

@@ -50,3 +50,9 @@ def test_the_inbox_shows_a_rejection_with_its_reason_and_filters_find_it(page: P
     page.locator("input[name=service_name]").fill("nobody")
     page.get_by_role("button", name=controls.APPLY).click()
     expect(page.locator("#empty section")).to_be_visible()
+
+
+def test_the_limits_page_of_a_new_server_says_since_when_it_counts(page: Page) -> None:
+    page.goto("/limits")
+    expect(page.locator("#received-total")).to_contain_text("since ")
+    expect(page.locator("main")).not_to_contain_text("24 h")

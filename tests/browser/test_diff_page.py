@@ -225,6 +225,20 @@ def test_two_values_of_a_label_are_compared(page: Page) -> None:
     assert url_parameters(page)["left_query"] == '{service_name="billing"}'
 
 
+def test_the_offered_label_values_are_those_of_b_in_natural_order(page: Page, cluster: Cluster) -> None:
+    for version in ("1.10", "1.9"):
+        name = urlencode({"name": f"numbered.cpu{{version={version}}}", "format": "folded"})
+        assert cluster.request("POST", f"/ingest?{name}", b"main 5\n")[0] == 200
+    visit(page, {"type": CPU, "left_query": CHECKOUT, "right_query": '{service_name="numbered", version="1.9"}'})
+    page.get_by_text(controls.COMPARE_LABELS).click()
+    page.locator("select[name=label]").select_option("version")
+    expect(page.locator("select[name=left_value] option")).to_have_text(["1.9", "1.10"])
+    picture(page, "diff-label-values")
+    page.locator("input[name=right_query]").fill(CHECKOUT)
+    page.get_by_role("button", name=controls.COMPARE, exact=True).click()
+    expect(page.locator("select[name=left_value] option")).to_have_text(["1.4.0", "1.5.0"])
+
+
 def test_both_sides_can_be_changed_together(page: Page) -> None:
     visit(page, {"sync": "on", "left_query": CHECKOUT, "right_query": CHECKOUT})
     page.locator("input[name=left_query]").fill(CATALOG)

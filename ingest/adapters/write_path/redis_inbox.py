@@ -11,6 +11,7 @@ Layout, for a tenant:
     phlare:inbox:<tenant>:hours     hash   <hour>/<verdict>/<reason>: profiles; hours since 1970; the last 25 are kept
                                            <hour>/<verdict>/<reason>/bytes: their bytes, decompressed
                                            hour: the latest hour; old fields are pruned when it changes
+                                           since: time of the first counted push, Unix milliseconds
     phlare:inboxes                  zset   tenants by the time of their last push
 
 One script writes a tenant's rows and evicts the excess, so the bounds always hold. If the keys are lost, the sequence
@@ -143,6 +144,7 @@ class RedisInbox:
             self._write_script(keys=[*inbox_keys(tenant), INBOXES_KEY], args=arguments, client=pipeline)
             counts = _hour_counts(at_ms // MS_PER_HOUR, tallies)
             self._count_script(keys=[inbox_hours_key(tenant)], args=counts, client=pipeline)
+            pipeline.hsetnx(inbox_hours_key(tenant), "since", min(tally.first_ms for _, tally in tallies))
         pipeline.execute()
 
     def hours(self, tenant: str, now_ms: int) -> list[HourCount]:
@@ -164,6 +166,17 @@ class RedisInbox:
             raw_bytes = int(found.get(field + _BYTES, 0))
             counts.append(HourCount(int(hour) * MS_PER_HOUR, PushStatus(verdict), reason, int(count), raw_bytes))
         return sorted(counts)
+
+    def counted_since_ms(self, tenant: str) -> int | None:
+        """Return when :meth:`hours` began to count, or None if that is unknown. Redis loses the counts in a restart.
+
+        Raises UnavailableError if Redis is unavailable.
+        """
+        try:
+            found: Any = self._client.hget(inbox_hours_key(tenant), "since")
+        except redis.RedisError as error:
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
+        return None if found is None else int(found)
 
     def tenants(self, since_ms: int) -> dict[str, int]:
         """Return the time of the last push of each tenant that has pushed since `since_ms`.

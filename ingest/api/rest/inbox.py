@@ -19,6 +19,7 @@ from ingest.clock import unix_ms
 from ingest.inbox.documents import LIMIT_OF, words_of
 from ingest.inbox.senders import findings_of
 from ingest.inbox.types import Row
+from ingest.time_units import MS_PER_HOUR
 from ingest.wiring.inbox import get_inbox
 
 
@@ -62,7 +63,11 @@ class InboxHoursView(ApiView):
         now_ms = unix_ms()
         hours = get_inbox().hours(self.tenant(), now_ms)
         counts = [{**asdict(hour), "limit": LIMIT_OF.get(hour.reason, "")} for hour in hours]
-        return json_response({"now_ms": now_ms, "counts": counts, "enabled": settings.INGEST.inbox_rows > 0})
+        since_ms = get_inbox().counted_since_ms(self.tenant()) or now_ms
+        if hours and hours[0].hour_ms + MS_PER_HOUR <= since_ms:  # counted by a release that did not record the start
+            since_ms = hours[0].hour_ms
+        is_enabled = settings.INGEST.inbox_rows > 0
+        return json_response({"now_ms": now_ms, "since_ms": since_ms, "counts": counts, "enabled": is_enabled})
 
 
 class FindingsView(ApiView):

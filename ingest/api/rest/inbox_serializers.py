@@ -118,6 +118,7 @@ class HoursResponse(serializers.Serializer):
     """Outcomes of a tenant's profiles per hour, oldest first."""
 
     now_ms = serializers.IntegerField()
+    since_ms = serializers.IntegerField(help_text="When counting began. A restart of Redis resets the counts.")
     counts = HourCountResponse(many=True)
     enabled = serializers.BooleanField(help_text="Whether the push inbox is enabled. These counts require the inbox.")
 

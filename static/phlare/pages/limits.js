@@ -14,28 +14,36 @@ const SERIES = 'max_global_series_per_tenant';
 const LISTED_SHARE = 0.5; // of the series limit, from which the largest services are listed
 const RATE = 'ingestion_rate_bytes_per_second';
 
+/** The time that the counts cover. It is shorter than a day after a restart of Redis, which loses them. */
+const periodOf = ({ now_ms: now, since_ms: since }) =>
+  now - since >= (HOURS - 1) * HOUR_MS ? 'in the last 24 h' : `since ${dateTime(since)}`;
+
 function show([limits, hours]) {
+  const period = periodOf(hours);
+  for (const node of document.querySelectorAll('[data-period]')) node.textContent = period;
   showLimits(
-    withRate(limits, hours),
+    withRate(limits, hours, period),
     Object.groupBy(hours.counts, (entry) => entry.limit),
+    period,
   );
   showServices(limits);
-  showHours(hours);
+  showHours(hours, period);
 }
 
 /**
  * The limits, with the rate of the last day's busiest hour as usage: pushes come in bursts, so the current rate is not
  * representative.
  */
-function withRate({ tenant, limits }, { now_ms: now, counts }) {
+function withRate({ tenant, limits }, { now_ms: now, since_ms: since, counts }, period) {
+  const countedMs = (hour) => Math.max(MIN_MS, Math.min(now, hour + HOUR_MS) - Math.max(since, hour));
   const rates = Object.entries(Object.groupBy(counts, (entry) => entry.hour_ms)).map(
-    ([hour, of]) => (1000 * sum(of, 'raw_bytes')) / Math.max(MIN_MS, Math.min(now - Number(hour), HOUR_MS)),
+    ([hour, of]) => (1000 * sum(of, 'raw_bytes')) / countedMs(Number(hour)),
   );
   return {
     tenant,
     limits: limits.map((row) =>
       row.name === RATE && rates.length
-        ? { ...row, used: Math.max(...rates), when: 'per second in the busiest hour of the last 24 h' }
+        ? { ...row, used: Math.max(...rates), when: `per second in the busiest hour ${period}` }
         : row,
     ),
   };
@@ -53,8 +61,8 @@ const level = (share) => (share >= 1 ? 'level-full' : share >= 0.8 ? 'level-high
 const titleOf = (name) => capitalise(name.replace(/(_per)?_tenant/, '').replaceAll('_', ' '));
 
 /** A limit counts as reached if it is used up, or if it caused `rejections`, which are hourly counts by limit name. */
-function showLimits({ tenant, limits: all }, rejections) {
-  const limits = all.map((row) => ({ ...row, rejected: sum(rejections[row.name] ?? []) }));
+function showLimits({ tenant, limits: all }, rejections, period) {
+  const limits = all.map((row) => ({ ...row, rejected: sum(rejections[row.name] ?? []), period }));
   const used = limits.filter((row) => shareOf(row) !== null);
   const full = limits.filter((row) => row.rejected || shareOf(row) >= 1).length;
   showFigures([
@@ -66,7 +74,7 @@ function showLimits({ tenant, limits: all }, rejections) {
       level(shareOf(row)),
     ]),
     ['Overrides', `${limits.filter((row) => row.own !== null).length}`],
-    ['Limits reached', `${full}`, ' in 24 h', full ? 'level-full' : ''],
+    ['Limits reached', `${full}`, ` ${period}`, full ? 'level-full' : ''],
   ]);
   // Only for users who may change limits.
   const form = $('limits').dataset.change?.replace('TENANT', encodeURIComponent(tenant));
@@ -117,7 +125,7 @@ function line(row, form) {
       'td',
       { class: 'used' },
       shareOf(row) === null ? amount(row.used, row.unit) : meter(row, shareOf(row)),
-      row.rejected > 0 && element('div', { class: 'level-full' }, `${quantity(row.rejected)} rejected in 24 h`),
+      row.rejected > 0 && element('div', { class: 'level-full' }, `${quantity(row.rejected)} rejected ${row.period}`),
     ),
   );
 }
@@ -139,7 +147,7 @@ function meter(row, share) {
   );
 }
 
-function showHours({ now_ms: now, counts }) {
+function showHours({ now_ms: now, since_ms: since, counts }, period) {
   const last = Math.floor(now / HOUR_MS) * HOUR_MS;
   const byHour = Object.groupBy(counts, (entry) => entry.hour_ms);
   const bars = Array.from({ length: HOURS }, (_, index) => {
@@ -155,7 +163,10 @@ function showHours({ now_ms: now, counts }) {
         'span',
         {
           class: 'hour',
-          title: `${dateTime(hour)}: ${good.toLocaleString()} without and ${bad.toLocaleString()} with problems, ${quantity(bytes, 'bytes')}`,
+          title:
+            hour + HOUR_MS <= since
+              ? `${dateTime(hour)}: not counted`
+              : `${dateTime(hour)}: ${good.toLocaleString()} without and ${bad.toLocaleString()} with problems, ${quantity(bytes, 'bytes')}`,
         },
         part('bad', bad),
         part('good', good),
@@ -167,7 +178,7 @@ function showHours({ now_ms: now, counts }) {
   const bad = counts.filter(isBad);
   const stored = sum(counts.filter(isStored));
   $('received-total').textContent =
-    `last 24 h: ${stored.toLocaleString('en')} stored, ${(sum(counts) - stored).toLocaleString('en')} not stored; ${quantity(sum(bars, 'bytes'), 'bytes')} uncompressed`;
+    `${period}: ${stored.toLocaleString('en')} stored, ${(sum(counts) - stored).toLocaleString('en')} not stored; ${quantity(sum(bars, 'bytes'), 'bytes')} uncompressed`;
   showCauses(Object.values(Object.groupBy(bad, (entry) => `${entry.verdict}/${entry.reason}`)), last);
 }
 

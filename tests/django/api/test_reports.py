@@ -156,3 +156,18 @@ def test_the_command_writes_markdown_or_the_named_file(
     assert phlare("--json", "--format=html")[0] == 2
     code, said = phlare("-o", str(tmp_path / "no" / "week.md"))
     assert (code, "cannot be written" in said) == (1, True)
+
+
+@pytest.mark.parametrize(
+    "times", [{}, {"until": END_MS}, {"from": END_MS - 86_400_000, "until": END_MS}, {"from": "now-1h"}]
+)
+def test_the_period_control_describes_and_keeps_the_shown_period(shop: Site, times: dict[str, object]) -> None:
+    def choice_and_length(page: str) -> tuple[str, str, int]:
+        [(value, label)] = re.findall(r'(?s)name="until">.*?<option value="([^"]*)" selected>([^<]*)', page)
+        start_ms, end_ms = (int(re.findall(rf'[?;]{end}=(\d+)[^"]*format=html', page)[0]) for end in ("from", "until"))
+        return value, label, end_ms - start_ms
+
+    value, label, length_ms = choice_and_length(text_of(shop, "/report", service="shop", **times))
+    assert (label == "Last 7 days") is (not times)
+    submitted = shop.client.get("/report", {"service": "shop", "until": value}, follow=True)
+    assert choice_and_length(submitted.content.decode())[::2] == (value, length_ms)

@@ -100,10 +100,10 @@ def test_with_label_sets_one_matcher_and_preserves_the_others(
         assert sorted((one.name, one.op, one.value) for one in parsed) == sorted([*remaining, ("version", "=", value)])
 
 
-def test_comparing_two_label_values_uses_the_same_range_for_both_sides() -> None:
+def test_comparing_two_label_values_uses_the_same_range_and_other_labels_for_both_sides() -> None:
     made = changed("m.compareLabelValues(data.state, 'version', '1', '2')")
     assert made == {
-        "left_query": '{old="1", version="1"}',
+        "left_query": '{service_name="web", version="1"}',
         "right_query": '{service_name="web", version="2"}',
         "left_from": "now-1h",
         "left_until": "now",

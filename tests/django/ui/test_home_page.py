@@ -112,3 +112,19 @@ def test_of_many_findings_the_first_are_listed_and_a_link_shows_all(client: Clie
     assert (first.count('class="finding"'), "<summary>40 more</summary>" in first) == (30, True)
     assert '<a href="/overview?all=1">Show all</a>' in first
     assert html_of(client.get("/overview?all=1").content).count('class="finding"') == 50
+
+
+@pytest.mark.parametrize(
+    ("referrer", "target"),
+    [
+        ("http://testserver/overview?from=now-6h&sort=cpu&q=shop", "/overview?from=now-6h&sort=cpu&q=shop"),
+        ("https://elsewhere.example//elsewhere.example/", "/"),
+        ("http://[", "/"),
+        ("", "/"),
+    ],
+)
+def test_dismissing_returns_to_the_page_as_it_was(
+    client: Client, inbox: FixedInbox, referrer: str, target: str
+) -> None:
+    response = client.post("/aside", {"finding": judged().id, "whom": "all"}, headers={"Referer": referrer})
+    assert response["Location"] == target

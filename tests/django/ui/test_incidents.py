@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from dataclasses import replace
 from typing import Any
@@ -171,3 +172,21 @@ def test_a_name_that_a_user_gave_wins_within_its_tenant(client: Client, outage: 
     assert client.post("/destinations", {"destination": "redis GET", "name": "cache"}).status_code == 400
     destination_records.save_matches(TENANT, {"a:1": "blog", **dict.fromkeys(LINKS, "")}, 2)
     assert (get_links([TENANT]), get_links(["other"])) == ({"a:1": "bank"}, {})
+
+
+@pytest.mark.parametrize("fields", [{"destination": "a\x07:1", "name": "bank"}, {"destination": "a:1", "name": "\x07"}])
+def test_a_rejected_form_gets_a_page_with_the_cause_and_a_way_back(client: Client, outage: Outage, fields) -> None:
+    response = client.post("/destinations?service=x", fields)
+    assert (response.status_code, response["Content-Type"]) == (400, "text/html; charset=utf-8")
+    assert re.search(r'role="alert">A (destination|service).*href="/service\?service=x"', html_of(response.content))
+
+
+def test_a_dismissed_row_leaves_its_incident(client: Client, outage: Outage) -> None:
+    outage.run(2, 6)
+    *_, culprit = findings = cascade(6, outage.start_ms)
+    for dismissed in findings[:-1]:
+        assert dismissed.id in html_of(client.get("/").content).partition("dismissed</summary>")[0]
+        client.post("/aside", {"finding": dismissed.id, "whom": "all"})
+    shown, _, folded = html_of(client.get("/").content).partition("2 dismissed</summary>")
+    assert re.findall(r'<li class="finding"([^>]*)>', shown) == [f' data-key="{culprit.id}"']
+    assert all(dismissed.id in folded for dismissed in findings[:-1])

@@ -13,7 +13,7 @@ import pytest
 from ingest.profiles.call_types import PROFILER_COST
 from ingest.profiles.process_state import EARLIER_SAMPLE, HEAP_PEAK, LAST_STACKS, RESIDENT, WORKER_BUSY, WORKER_CAPACITY
 from ingest.text.process_state_lines import death_lines, run_lines, running_lines
-from tests.support.findings.simulated_process import MIB, Call, added, at_line, steady
+from tests.support.findings.simulated_process import MIB, Call, SimulatedProcess, added, at_line, steady
 from tests.support.site.page_text import figures, line_rows, text_of
 from tests.support.site.process_state_site import END_MS, MARKUP, process, section, site_with
 
@@ -162,3 +162,15 @@ def test_busy_workers_are_weighted_by_capacity_and_shown_only_where_it_is_known(
     with site_with(tmp_path, *senders) as site:
         assert "Workers busy 37.5 %" in text_of(site.page("/service", service="shop"))
         assert "Workers busy" not in site.page("/service", service="async")
+
+
+def test_only_a_tab_that_depends_on_the_release_offers_a_choice_of_one(tmp_path: Path) -> None:
+    senders = [
+        SimulatedProcess((("service_name", "shop"), ("version", version)), END_MS, 30).serve(
+            start, start + 240, steady(start, start + 240), "signal SIGSEGV"
+        )
+        for version, start in (("1", -600), ("2", -300))
+    ]
+    with site_with(tmp_path, *senders) as site:
+        pages = {tab: site.page("/service", service="shop", tab=tab) for tab in ("overview", "deaths", "checks")}
+    assert [tab for tab, page in pages.items() if 'name="release"' in page] == ["overview"]

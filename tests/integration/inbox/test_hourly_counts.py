@@ -72,7 +72,7 @@ def test_hours_older_than_a_day_are_neither_shown_nor_retained(client: redis.Red
         process.now_ms = hour * HOUR_MS
         process.push(1)
         assert process.writer.write()
-        assert client.hlen(inbox_hours_key("team-a")) <= 2 * RETAINED_HOURS + 1
+        assert client.hlen(inbox_hours_key("team-a")) <= 2 * RETAINED_HOURS + 2
     hours = [hour for hour, *_ in counted(process)]
     assert hours == list(range(100 + 2 * RETAINED_HOURS, 100 + 3 * RETAINED_HOURS))
     process.now_ms += 10 * HOUR_MS  # nothing was pushed meanwhile
@@ -102,3 +102,17 @@ def test_an_unavailable_redis_is_reported(server: Server, client: redis.Redis) -
     server.kill()
     with pytest.raises(UnavailableError):
         process.inbox.hours("team-a", 0)
+
+
+@pytest.mark.quick
+def test_the_counts_begin_with_the_first_push_that_redis_still_has(client: redis.Redis) -> None:
+    process, starts_ms = Process(client), []
+    for hour in (100, 101, 102):
+        if hour == 102:
+            client.flushall()
+            starts_ms.append(process.inbox.counted_since_ms("team-a"))
+        process.now_ms = hour * HOUR_MS
+        process.push(1)
+        assert process.writer.write()
+        starts_ms.append(process.inbox.counted_since_ms("team-a"))
+    assert starts_ms == [100 * HOUR_MS, 100 * HOUR_MS, None, 102 * HOUR_MS]

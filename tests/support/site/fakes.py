@@ -148,6 +148,9 @@ class FixedInbox:
         """Return no tenants: the rows belong to whichever tenant is queried."""
         return {}
 
+    def counted_since_ms(self, tenant: str) -> int | None:
+        return None
+
     def hours(self, tenant: str, now_ms: int) -> list[HourCount]:
         """Return a count for each row, all in the hour that contains ``now_ms``."""
         hour_ms = now_ms - now_ms % 3_600_000

@@ -182,6 +182,7 @@ function offerPresets({ lookback }) {
 
 /** Load all data of the current state. */
 async function load() {
+  updateLabels();
   fillForm();
   notices = {};
   cause.forget();
@@ -466,8 +467,12 @@ form.elements.sync.addEventListener('change', () => state.set({ sync: form.eleme
 for (const button of presets) button.addEventListener('click', () => go(before(button)));
 $('swap').addEventListener('click', () => go(swapSides(state.values)));
 $('halve').addEventListener('click', () => split(({ from, until }) => (from + until) / 2));
-listLabels(form, $('label-details'), {
-  range: () => rangeOf(resolveTimes(state.values, Date.now()), 'right'),
+const updateLabels = listLabels(form, $('label-details'), {
+  selection: () => ({
+    ...rangeOf(resolveTimes(state.values, Date.now()), 'right'),
+    query: state.values.right_query,
+    profile_type: state.values.type,
+  }),
   onnotices: (list) => setNotices('labels', list),
 });
 $('label-compare').addEventListener('click', () =>

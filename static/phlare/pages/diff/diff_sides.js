@@ -75,13 +75,19 @@ export function swapSides(state) {
   return Object.fromEntries(FIELDS.map((name, at) => [name, state[FIELDS[(at + FIELDS.length / 2) % FIELDS.length]]]));
 }
 
-/** A selector that requires this value of a label. A profile type in front of the braces is dropped. */
-export const withLabel = (query, name, value) =>
-  formatSelector(including(parseSelector(query.slice(query.indexOf('{'))) ?? [], name, value));
+/** The matchers of a query. A profile type in front of the braces is dropped. */
+const matchersOf = (query) => parseSelector(query.slice(query.indexOf('{'))) ?? [];
 
-/** The state change that compares two values of one label. */
+/** A selector that requires this value of a label. */
+export const withLabel = (query, name, value) => formatSelector(including(matchersOf(query), name, value));
+
+/** A selector that allows every value of a label. */
+export const withoutLabel = (query, name) =>
+  formatSelector(matchersOf(query).filter((matcher) => matcher.name !== name));
+
+/** The state change that compares two values of one label within B, so that the sides differ in nothing else. */
 export const compareLabelValues = (state, name, left, right) => ({
-  left_query: withLabel(state.left_query, name, left),
+  left_query: withLabel(state.right_query, name, left),
   right_query: withLabel(state.right_query, name, right),
   left_from: state.right_from,
   left_until: state.right_until,
