@@ -30,7 +30,7 @@ from rest_framework.authentication import CSRFCheck
 
 from ingest.access.tokens import looks_like_token
 from ingest.access.types import UNKNOWN, Principal
-from ingest.api.access.gate import credentials_needed
+from ingest.api.access.gate import CredentialsNeeded, credentials_needed
 from ingest.application.access import count_denied, get_token_table, note_denial, principal_of_user, source_address
 from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
@@ -61,8 +61,8 @@ class Request(Protocol):
 def principal_of(request: Request) -> Principal | Rejection:
     """Authenticate a request, and return its principal or a rejection.
 
-    The rejection is ``unauthenticated`` for missing or wrong credentials, ``forbidden`` for a session without the CSRF
-    token, and ``database_unavailable`` if the credentials cannot be checked.
+    The rejection is ``unauthenticated`` for missing or wrong credentials, ``forbidden`` for a foreign host name or a
+    session without the CSRF token, and ``database_unavailable`` if the credentials cannot be checked.
     """
     known = getattr(request, "principal", None)
     if isinstance(known, Principal):
@@ -207,6 +207,8 @@ def _by_session(request: Request) -> Principal | Rejection:
     user: Any = getattr(request, "user", None)
     if user is None or not user.is_authenticated:
         needed = credentials_needed(request.META)
+        if needed is CredentialsNeeded.FOREIGN_HOST:  # the usual remedy is a setting, not a sign-in
+            return Rejection(Reason.FORBIDDEN, needed.value)
         return _unauthenticated(f"{needed} {_SEND_CREDENTIALS} {_CREATE_CREDENTIALS}" if needed else _SEND_CREDENTIALS)
     site_request: Any = request
     if site_request.method not in _SAFE:

@@ -42,8 +42,8 @@ class CredentialsNeeded(StrEnum):
 
     ACCESS_CONTROL = "This server has access control."
     FOREIGN_HOST = (
-        "Without credentials, this server responds only under its IP address, localhost, and the host names in "
-        "PHLARE_SITE_URL and PHLARE_ALLOWED_HOSTS."
+        "Without credentials, this server responds only under its IP address and as localhost. To use this host name, "
+        "put it into the server's PHLARE_SITE_URL or PHLARE_ALLOWED_HOSTS."
     )
     PROXY = f"{_ONLY_THE_OWNER} This request has come through a proxy."
     OTHER_USER = f"{_ONLY_THE_OWNER} This connection belongs to another user."

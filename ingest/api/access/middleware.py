@@ -16,7 +16,6 @@ from django.contrib.auth.views import redirect_to_login
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
-from ingest.access.types import Principal
 from ingest.api.access.administrators import staff_rejection
 from ingest.api.access.credentials import audit_denial, is_secret, principal_of, token_of
 from ingest.api.access.gate import credentials_needed, cross_origin_rejection
@@ -92,7 +91,7 @@ class AccessMiddleware:
         if rejection is None:
             return None
         audit_denial(request, rejection, name)
-        return _denial_response(request, rejection, _is_page_request(request, view), principal)
+        return _denial_response(request, rejection, _is_page_request(request, view))
 
 
 def audience_of(view: Any) -> Audience:
@@ -109,12 +108,10 @@ def _is_page_request(request: HttpRequest, view: Any) -> bool:
     return is_read and is_ours and "application/json" not in request.META.get("HTTP_ACCEPT", "")
 
 
-def _denial_response(
-    request: HttpRequest, rejection: Rejection, is_page: bool, principal: Principal | Rejection
-) -> HttpResponse:
+def _denial_response(request: HttpRequest, rejection: Rejection, is_page: bool) -> HttpResponse:
     if is_page and rejection.reason is Reason.UNAUTHENTICATED and not request.META.get("HTTP_AUTHORIZATION"):
         return redirect_to_login(request.get_full_path())
-    if is_page and isinstance(principal, Principal):
+    if is_page and rejection.reason is Reason.FORBIDDEN:
         return render(
             request, "ingest/refused.html", {"message": rejection.message}, status=http_status(rejection.reason)
         )

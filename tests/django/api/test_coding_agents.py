@@ -194,12 +194,12 @@ PING = '{"jsonrpc": "2.0", "id": 1, "method": "ping"}'
     ("origin", "host", "status"),
     [
         (None, "profiles.example", 200),
-        (None, "rebound.example", 401),
+        (None, "rebound.example", 403),
         ("http://localhost:4040", "localhost:4040", 200),
         ("https://10.0.0.1", "10.0.0.1", 200),
         ("http://evil.example", "localhost:4040", 403),
         ("null", "localhost:4040", 403),
-        ("http://rebound.example:4040", "rebound.example:4040", 401),
+        ("http://rebound.example:4040", "rebound.example:4040", 403),
         ("https://trusted.example", "profiles.example", 200),
     ],
 )

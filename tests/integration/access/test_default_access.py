@@ -133,6 +133,11 @@ def test_a_refusal_says_how_to_get_in_and_that_works(cluster: Cluster) -> None:
         assert client.request("GET", "/api/v1/tokens", headers=headers)[0] == 403
 
 
+def test_a_page_under_a_foreign_host_name_names_the_setting(cluster: Cluster) -> None:
+    status, page, _ = cluster.request("GET", "/", headers={"Host": FOREIGN_HOST})
+    assert (status, b"PHLARE_SITE_URL" in page, b"payroll" in page) == (403, True, False)
+
+
 def test_other_users_can_read_nothing_that_the_server_or_a_backup_writes(cluster: Cluster, tmp_path: Path) -> None:
     tmp_path.chmod(0o755)
     cluster.manage("backup", str(tmp_path))
