@@ -222,9 +222,6 @@ class IngestConfig:
 
     # -------------------------------------------------------------------------------------------------------- roll-ups
 
-    rollup_retention_seconds: float = 365 * 86_400.0
-    """Retention period of the hourly per-function roll-ups. A tenant's longer block retention takes precedence."""
-
     rollup_labels: tuple[str, ...] = (
         "version", "service_version", "env", "environment", "deployment_environment", "deployment_environment_name",
         "region", "cloud_region", "cluster", "k8s_cluster_name", "namespace", "k8s_namespace_name",

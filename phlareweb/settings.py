@@ -174,7 +174,6 @@ INGEST = IngestConfig(
         minimum=_ingest.compaction_memory_bytes,
     ),
     compaction_grace_seconds=env.env_duration("PHLARE_COMPACTION_GRACE_SECONDS", _ingest.compaction_grace_seconds),
-    rollup_retention_seconds=env.env_duration("PHLARE_ROLLUP_RETENTION_SECONDS", _ingest.rollup_retention_seconds),
     rollup_labels=tuple(env.env_list("PHLARE_ROLLUP_LABELS", _ingest.rollup_labels)),
     inbox_rows=env.env_int("PHLARE_INBOX_ROWS", _ingest.inbox_rows, unit="rows", maximum=10_000),
     inbox_tenants=env.env_int("PHLARE_INBOX_TENANTS", _ingest.inbox_tenants, unit="tenants", minimum=1, maximum=10_000),

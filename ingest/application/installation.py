@@ -118,7 +118,7 @@ def synchronize(copied: CopiedSettings | None = None) -> Pairing:
     if pairing.is_consistent and not pairing.database.bucket_id:
         advance_sequence(bucket)
         pairing = read_pairing(bucket)
-    current = None if copied is None else (bucket_metadata.current_retention(), revocations.current_grants())
+    current = None if copied is None else _copied_settings()
     is_copied = copied is not None and copied.get(pairing) == current
     if pairing.is_consistent and not is_copied:
         bucket_metadata.write_retention_settings(bucket)
@@ -129,6 +129,10 @@ def synchronize(copied: CopiedSettings | None = None) -> Pairing:
         if copied is not None:
             copied[pairing] = current
     return pairing
+
+
+def _copied_settings() -> object:
+    return bucket_metadata.current_retention(), bucket_metadata.current_rollup_periods(), revocations.current_grants()
 
 
 def recover_if_behind() -> Pairing:

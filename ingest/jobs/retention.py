@@ -9,16 +9,23 @@ import redis
 import structlog
 from django.conf import settings
 
+from ingest.adapters.catalogue.bucket_metadata import write_expired_blocks
 from ingest.adapters.catalogue.orm_metrics import OrmMetricRetention
 from ingest.adapters.catalogue.orm_retention import OrmRetention
 from ingest.adapters.catalogue.overdue_data import save_overdue
+from ingest.adapters.catalogue.storages_bucket import blocks_bucket
+from ingest.adapters.db.database import database
 from ingest.adapters.write_path.metrics import count_retention
+from ingest.application.deletions import clear_inboxes
+from ingest.clock import unix_ms
 from ingest.jobs.runs import JobFailedError
 from ingest.maintenance.retention.service import (
     ClockSkewError,
     RetentionDatabaseError,
     RetentionResult,
 )
+from ingest.querier.types import UnavailableError
+from ingest.storage.files.errors import StorageError
 from ingest.time_units import NS_PER_HOUR
 from ingest.wiring import processes
 from ingest.wiring.retention import get_metric_retention, get_retention, get_rollup_retention
@@ -39,7 +46,8 @@ def retain() -> None:
         done = get_retention().round(round(ROUND_SECONDS * 1e9))
         rollups = get_rollup_retention().round(round(ROLLUP_SECONDS * 1e9))
         metrics = get_metric_retention().round(round(ROLLUP_SECONDS * 1e9))
-        _report([*done.problems, *rollups.problems, *metrics.problems, *_awaiting_rules()])
+        _report([*done.problems, *rollups.problems, *metrics.problems, *_awaiting_rules(), *_list_expired()])
+        _clear_inboxes()
     except (RetentionDatabaseError, ClockSkewError) as error:
         log.error("retention_not_run", problem=str(error))
         if isinstance(error, ClockSkewError):  # the database has a health check of its own
@@ -52,6 +60,24 @@ def retain() -> None:
         log.info("rollup_retention_round", **asdict(rollups))
     if metrics != RetentionResult():
         log.info("metric_retention_round", **asdict(metrics))
+
+
+def _list_expired() -> list[str]:
+    """Update the bucket's list of hidden blocks, and describe a failure."""
+    try:
+        with database(RetentionDatabaseError):
+            write_expired_blocks(blocks_bucket())
+    except StorageError as error:
+        return [f"SQL over the bucket may still show expired blocks, because their list cannot be written: {error}"]
+    return []
+
+
+def _clear_inboxes() -> None:
+    try:
+        with database(RetentionDatabaseError):
+            clear_inboxes(unix_ms())
+    except UnavailableError as error:  # Redis has a health check of its own
+        log.warning("inbox_not_cleared", problem=str(error))
 
 
 def _awaiting_rules() -> list[str]:

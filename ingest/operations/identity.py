@@ -21,6 +21,10 @@ from typing import Final
 METADATA_FOLDER: Final = "installation.meta"
 IDENTITY_KEY: Final = f"{METADATA_FOLDER}/identity.json"
 RETENTION_SETTINGS_KEY: Final = f"{METADATA_FOLDER}/retention.json"
+#: Not part of the previous object, which the workers of an earlier release would rewrite without it.
+ROLLUP_PERIODS_KEY: Final = f"{METADATA_FOLDER}/rollup_retention.json"
+#: The ULIDs of the blocks that have expired but are not deleted yet, for readers that have no catalogue.
+EXPIRED_BLOCKS_KEY: Final = f"{METADATA_FOLDER}/expired.json"
 GRANTS_KEY: Final = f"{METADATA_FOLDER}/grants.json"
 DELETIONS_FOLDER: Final = f"{METADATA_FOLDER}/deletions"
 JOURNAL_FOLDER: Final = f"{METADATA_FOLDER}/journal"

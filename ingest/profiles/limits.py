@@ -124,6 +124,9 @@ class Limits:
     compactor_retention_rules: str = ""
     """Retention periods by selector, see :mod:`ingest.profiles.retention_rules`."""
 
+    compactor_rollup_retention_period_ns: int = 0
+    """A roll-up outlives its block until its newest profile is older than this; with 0 it expires with the block."""
+
     max_query_lookback_ns: int = 0
     """How far back a query may reach; earlier start times are clamped. 0 disables the limit. Pyroscope's default of
     seven days would omit the first three weeks of a one-month query.

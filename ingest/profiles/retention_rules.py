@@ -77,6 +77,12 @@ def periods_of(limits: Limits) -> Periods:
     return Periods(limits.compactor_blocks_retention_period_ns, rules)
 
 
+def rollup_period_ns(limits: Limits) -> int:
+    """Return the age at which a roll-up without a visible block expires. 0 if none of the tenant's profiles expire."""
+    blocks_ns = periods_of(limits).shortest_ns
+    return max(limits.compactor_rollup_retention_period_ns, blocks_ns) if blocks_ns else 0
+
+
 @lru_cache(maxsize=256)
 def parse_retention_rules(text: str) -> tuple[RetentionRule, ...] | Rejection:
     """Parse the rules in order. A rejection names the invalid rule."""

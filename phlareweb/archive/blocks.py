@@ -22,6 +22,9 @@ _OF_METRICS: Final = (4, 5, _WITH_HISTOGRAMS)
 #: Matches the ``meta.json`` of a block under its tenant's folder. Deeper paths are excluded: in a data directory
 #: without a bucket, they are the ingesters' local blocks.
 _PATH: Final = re.compile(r"([^/]+/){0,2}meta\.json|[^/]+/metrics/[^/]+/meta\.json")
+#: The server's own objects, see ``ingest.operations.identity``.
+METADATA_FOLDER: Final = "installation.meta"
+_DELETION_PATH: Final = re.compile(rf"{re.escape(METADATA_FOLDER)}/deletions/[^/]+/[0-9a-f]+\.json")
 #: The number of meta files that are read concurrently. Each is one request to the bucket.
 _AT_ONCE: Final = 16
 
@@ -51,24 +54,40 @@ class BucketListing:
 
     blocks: tuple[StoredBlock, ...]
     left_out: tuple[str, ...]  #: one message per unreadable block
+    deletion_paths: tuple[str, ...]
 
 
 def find_blocks(place: BucketLocation) -> BucketListing:
-    """Read the metadata of every block. Raises ``ArchiveError`` if the bucket cannot be read."""
+    """Read the metadata of every block that has not expired. Raises ``ArchiveError`` if the bucket cannot be read."""
     fs = library("pyarrow.fs")
     try:
         entries = place.files.get_file_info(fs.FileSelector(place.folder, recursive=True))
-        paths = sorted(
-            entry.path for entry in entries if _PATH.fullmatch(entry.path.removeprefix(place.folder).strip("/"))
-        )
+        keys = {entry.path: entry.path.removeprefix(place.folder).strip("/") for entry in entries}
+        expired = _expired_blocks(place)
+        paths = sorted(path for path, key in keys.items() if _PATH.fullmatch(key))
         with ThreadPoolExecutor(_AT_ONCE) as readers:
             read = list(readers.map(lambda path: _read(place, path), paths))
     except OSError as error:
         raise ArchiveError(f"{place.folder} cannot be read: {error}") from error
     return BucketListing(
-        tuple(outcome for outcome in read if isinstance(outcome, StoredBlock)),
+        tuple(outcome for outcome in read if isinstance(outcome, StoredBlock) and outcome.ulid not in expired),
         tuple(outcome for outcome in read if isinstance(outcome, str)),
+        tuple(path for path, key in keys.items() if _DELETION_PATH.fullmatch(key)),
     )
+
+
+def _expired_blocks(place: BucketLocation) -> frozenset[str]:
+    """Return the ULIDs of the blocks that retention has hidden, and will delete after its delay."""
+    path = f"{place.folder}/{METADATA_FOLDER}/expired.json"
+    try:
+        with place.files.open_input_stream(path) as stream:
+            return frozenset(json.loads(stream.read()))
+    except FileNotFoundError:
+        return frozenset()
+    except (ValueError, TypeError) as error:
+        raise ArchiveError(
+            f"{path} is damaged. The next run of retention rewrites it, or you can delete it."
+        ) from error
 
 
 def _read(place: BucketLocation, path: str) -> StoredBlock | str | None:

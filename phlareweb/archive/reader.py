@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import warnings
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from types import TracebackType
@@ -12,8 +12,19 @@ from typing import Any
 
 from phlareweb.archive import views
 from phlareweb.archive.blocks import StoredBlock, find_blocks, overlapping
+from phlareweb.archive.deletions import (
+    NEEDED_SYMBOLS,
+    REMAINING_SERIES,
+    REMAINING_SYMBOLS,
+    StoredDeletion,
+    find_deleted_groups,
+    metrics_condition,
+    read_deletions,
+    remaining_rows,
+)
 from phlareweb.archive.errors import ArchiveError, library, utf8
 from phlareweb.archive.location import BucketLocation, find_place
+from phlareweb.archive.recent import recency_notice, upload_recent
 from phlareweb.archive.tables import BlockSlice, dataset, stack_range
 
 
@@ -32,7 +43,7 @@ class ArchiveFilter:
 
 
 class Archive:
-    """Stored data as DuckDB views, with replicas deduplicated.
+    """Stored data as DuckDB views, with replicas deduplicated, and without deleted or expired profiles.
 
     The views for profiles are ``profiles``, ``whole_profiles``, ``samples``, ``gauges``, ``stacks``, ``functions``,
     ``series``, ``blocks`` and ``locations``. The views for metrics are ``metrics`` and ``histograms``.
@@ -41,11 +52,18 @@ class Archive:
 
     def __init__(self, place: BucketLocation, wanted: ArchiveFilter) -> None:
         duckdb = library("duckdb")
+        is_flushed = upload_recent(place)
         found = find_blocks(place)
-        self.left_out = found.left_out  #: one message per unreadable block
+        blocks = [block for block in found.blocks if _can_match(block, wanted)]
+        deletions = [
+            deletion for deletion in read_deletions(place, found.deletion_paths) if any(map(deletion.overlaps, blocks))
+        ]
+        notice = None if is_flushed else recency_notice(place, blocks, wanted.until_ns)
+        #: One message per unreadable block, and one if recent profiles may be missing.
+        self.left_out = found.left_out if notice is None else (*found.left_out, notice)
         self.duckdb = duckdb.connect()  #: the underlying connection
         try:
-            _create(self.duckdb, place, wanted, [block for block in found.blocks if _can_match(block, wanted)])
+            _create(self.duckdb, place, wanted, blocks, deletions)
         except BaseException as error:
             self.duckdb.close()
             if isinstance(error, (OSError, library("pyarrow").ArrowException, duckdb.Error)):
@@ -100,6 +118,9 @@ def open_archive(
     ``profile_type`` is a full profile type or just the sample type, such as ``cpu``. Times are datetimes or strings
     such as ``2026-12-20 08:00``, in UTC by default; ``until`` is exclusive. Only files that can match are read. Raises
     ``ArchiveError`` if the archive cannot be opened.
+
+    If this user runs the server of a data directory, the server first uploads its recent profiles. Otherwise there is a
+    warning if they may be missing.
     """
     wanted = ArchiveFilter(
         tenant,
@@ -129,44 +150,67 @@ def _can_match(block: StoredBlock, wanted: ArchiveFilter) -> bool:
     return not is_early and not is_late and wanted.tenant in (None, block.tenant)
 
 
-def _create(connection: Any, place: BucketLocation, wanted: ArchiveFilter, blocks: Sequence[StoredBlock]) -> None:
+def _create(
+    connection: Any,
+    place: BucketLocation,
+    wanted: ArchiveFilter,
+    blocks: Sequence[StoredBlock],
+    deletions: Sequence[StoredDeletion],
+) -> None:
     """Create the views over these blocks."""
     parts = [BlockSlice(number, block) for number, block in enumerate(blocks)]
     _create_blocks(connection, parts)
-    _create_metrics(connection, place, wanted, [part for part in parts if part.block.is_of_metrics])
+    _create_metrics(connection, place, wanted, [part for part in parts if part.block.is_of_metrics], deletions)
     parts = [part for part in parts if not part.block.is_of_metrics]
     connection.register("series_file", dataset(place, "series", parts))
     labelled = [part for part in parts if part.block.has_label_sets]
     connection.register("label_sets", dataset(place, "label_sets", labelled))
     connection.execute(views.SENDERS.format(chosen=_chosen_with_surplus(wanted)))
     connection.execute(views.LABELLED_SERIES)
+    affected = find_deleted_groups(connection, deletions)
     stacks = parts
     if wanted.service is not None or wanted.profile_type is not None:
         parts = _matching(connection, parts)
         stacks = [_stacks_of(place, part) for part in parts]
     whole = [BlockSlice(part.number, part.block) for part in parts]
-    connection.register("stack_nodes", dataset(place, "stacks", stacks))
-    for name in ("locations", "functions", "mappings"):
-        connection.register(name, dataset(place, name, whole))
+    symbols = {"stack_nodes": dataset(place, "stacks", stacks)}
+    symbols |= {name: dataset(place, name, whole) for name in ("locations", "functions", "mappings")}
     connection.register("span_lists", dataset(place, "spans", [part for part in whole if part.block.has_span_file]))
     has_shared = _register(connection, place, "profiles", parts, ("alone_rows", "shared_rows"))
     rows = [views.ALONE, views.SHARED] if has_shared else [views.ALONE]
     all_rows = " UNION ALL ".join(rows).format(range=_in_range(wanted))
+    if affected:
+        all_rows = remaining_rows(all_rows)
+        _create_remaining_symbols(connection, place, symbols, [part for part in parts if part.number in affected])
+    else:
+        for name, table in symbols.items():
+            connection.register(name, table)
     connection.execute(views.WHOLE_PROFILES.format(rows=all_rows))
     if labelled:
         connection.execute(views.LABELLED_ROWS.format(rows=all_rows))
         connection.execute(views.LABELLED_PROFILES)
     else:
         connection.execute(views.PROFILES)
-    with_sets = [part for part in parts if part.block.has_label_sets]
+    with_sets = [part for part in parts if part.block.has_label_sets and part.number not in affected]
     connection.register("rows_with_label_sets", dataset(place, "profiles", with_sets))
-    connection.execute(views.SERIES)
+    connection.execute(views.SERIES.format(series=f"({REMAINING_SERIES})" if affected else "labelled_series"))
     connection.execute(views.SAMPLES)
     for name in views.FILTERED_VIEWS:
         connection.execute(f"CREATE VIEW {name} AS FROM all_{name} WHERE {_filter_condition(wanted)}")
     connection.execute(views.GAUGES)
     connection.execute(views.STACKS)
     connection.execute(views.CPU_SAMPLES)
+
+
+def _create_remaining_symbols(
+    connection: Any, place: BucketLocation, symbols: Mapping[str, Any], affected: Sequence[BlockSlice]
+) -> None:
+    """Create the views of stacks and symbols without those that only the deleted profiles of some blocks have."""
+    connection.register("stored_affected_rows", dataset(place, "profiles", affected))
+    connection.execute(f"CREATE VIEW affected_rows AS {remaining_rows('FROM stored_affected_rows')}")
+    for name, (key, needed) in NEEDED_SYMBOLS.items():
+        connection.register(f"stored_{name}", symbols[name])
+        connection.execute(REMAINING_SYMBOLS.format(name=name, key=key, needed=needed))
 
 
 def _register(
@@ -183,9 +227,16 @@ def _register(
     return bool(shared)
 
 
-def _create_metrics(connection: Any, place: BucketLocation, wanted: ArchiveFilter, parts: Sequence[BlockSlice]) -> None:
+def _create_metrics(
+    connection: Any,
+    place: BucketLocation,
+    wanted: ArchiveFilter,
+    parts: Sequence[BlockSlice],
+    deletions: Sequence[StoredDeletion],
+) -> None:
     """Create the metric views. The service and profile type filters do not apply to them."""
     inside = _in_range(wanted).replace("time_ns", "epoch_ns(time)")
+    remains = metrics_condition(connection, deletions)
     for view, table, select, some in (
         ("metrics", "samples", views.METRICS, parts),
         ("histograms", "histograms", views.HISTOGRAMS, [part for part in parts if part.block.has_histograms]),
@@ -193,7 +244,7 @@ def _create_metrics(connection: Any, place: BucketLocation, wanted: ArchiveFilte
         rows = {f"alone_{view}": "", f"shared_{view}": "DISTINCT"}
         _register(connection, place, table, some, (f"alone_{view}", f"shared_{view}"))
         selects = (select.format(rows=name, distinct=distinct, range=inside) for name, distinct in rows.items())
-        connection.execute(f"CREATE VIEW {view} AS {' UNION ALL '.join(selects)}")
+        connection.execute(f"CREATE VIEW {view} AS FROM ({' UNION ALL '.join(selects)}) m WHERE {remains}")
 
 
 def _create_blocks(connection: Any, parts: Sequence[BlockSlice]) -> None:

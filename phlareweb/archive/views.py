@@ -111,7 +111,8 @@ FROM (
 """
 
 #: One row per profile type and set of all labels, as if sample labels were stored as series. Each row has its own
-#: times and its own ``series_index``, which does not depend on the archive's filter.
+#: times and its own ``series_index``, which does not depend on the archive's filter. ``{series}`` is
+#: ``labelled_series``, or what deletions leave of it.
 SERIES: Final = """
 CREATE VIEW all_series AS
 WITH indexes AS (
@@ -125,7 +126,7 @@ times AS (
 )
 SELECT tenant, block, own_index AS series_index, fingerprint, profile_type, service_name, labels, rows,
        coalesce(first_ns, min_time_ns) AS min_time_ns, coalesce(last_ns, max_time_ns) AS max_time_ns, type
-FROM labelled_series JOIN indexes USING (block, series_index, label_set_id)
+FROM {series} JOIN indexes USING (block, series_index, label_set_id)
      LEFT JOIN times USING (block, series_index, label_set_id)
 """
 

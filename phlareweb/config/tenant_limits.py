@@ -16,10 +16,10 @@ from phlareweb.config.env import Environment, Problem, ProblemId
 def variable_name(info: LimitInfo) -> str:
     """Return the name of the environment variable for a limit.
 
-    The name is derived from the limit's database column. It has no ``_ns`` suffix, because the value of a duration
-    includes its own unit.
+    By default the name is derived from the limit's database column. It has no ``_ns`` suffix, because the value of a
+    duration includes its own unit.
     """
-    return "PHLARE_LIMIT_" + info.column.upper()
+    return info.variable or "PHLARE_LIMIT_" + info.column.upper()
 
 
 def limits_from_environment(env: Environment) -> Limits:

@@ -7,24 +7,31 @@ delete blocks using the wrong retention period. All functions raise BucketError 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 import structlog
+from django.conf import settings
 
 from ingest.adapters.catalogue.deletion_watermarks import (
     insert_deletion,
 )
 from ingest.adapters.catalogue.identity_records import record_change
-from ingest.models import ProfileDeletion, Tenant
-from ingest.operations.identity import DELETIONS_FOLDER, RETENTION_SETTINGS_KEY
+from ingest.maintenance.retention.plan import BlockState
+from ingest.maintenance.retention.preview import PERIOD, ROLLUP_PERIOD, RULES
+from ingest.models import BlockRecord, MetricBlockRecord, ProfileDeletion, RollupRecord, Tenant, limit_value
+from ingest.operations.identity import DELETIONS_FOLDER, EXPIRED_BLOCKS_KEY, RETENTION_SETTINGS_KEY, ROLLUP_PERIODS_KEY
+from ingest.profiles.tenant_limits.limit_table import LimitInfo
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.files.fs import escape_component
+from ingest.time_units import NS_PER_DAY
 
 log = structlog.get_logger(__name__)
+
+Content = TypeVar("Content")
 
 
 class _Deletion(msgspec.Struct, frozen=True):
@@ -45,17 +52,21 @@ class RetentionSettings(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class RetentionDifference:
-    """A tenant whose retention settings differ between the database and the bucket."""
+    """A retention setting of a tenant that differs between the database and the bucket."""
 
     tenant: str
-    recorded: RetentionSettings
-    current: RetentionSettings
+    setting: LimitInfo
+    recorded: int | str | None  #: the value in the bucket; None is the server's default
 
 
 _DEFAULTS: Final = RetentionSettings()
 # Created at import time, because building a decoder is not thread-safe.
 _DELETION_DECODER: Final = msgspec.json.Decoder(_Deletion)
 _RETENTION_DECODER: Final = msgspec.json.Decoder(dict[str, RetentionSettings])
+_ROLLUP_PERIODS_DECODER: Final = msgspec.json.Decoder(dict[str, int])
+_EXPIRED_DECODER: Final = msgspec.json.Decoder(list[str])
+#: The default period for roll-ups in the releases that did not record it in the bucket.
+_EARLIER_ROLLUP_PERIOD_NS: Final = 365 * NS_PER_DAY
 
 
 def write_deletions(bucket: Bucket) -> None:
@@ -100,23 +111,59 @@ def recover_deletions(bucket: Bucket, keys: Collection[str] | None = None, rerea
 
 def write_retention_settings(bucket: Bucket) -> None:
     """Write the retention settings of all tenants to the bucket, unless the bucket's copy is up to date."""
-    current, recorded = current_retention(), _recorded_retention(bucket)
-    if current != (recorded or {}):
+    current = {RETENTION_SETTINGS_KEY: current_retention(), ROLLUP_PERIODS_KEY: current_rollup_periods()}
+    recorded = {
+        RETENTION_SETTINGS_KEY: _read(bucket, RETENTION_SETTINGS_KEY, _RETENTION_DECODER),
+        ROLLUP_PERIODS_KEY: _read(bucket, ROLLUP_PERIODS_KEY, _ROLLUP_PERIODS_DECODER),
+    }
+    if any(content != (recorded[key] or {}) for key, content in current.items()):
         record_change(bucket)  # so that an older copy of the database does not bring the previous settings back
-    if current != recorded:
-        bucket.put(RETENTION_SETTINGS_KEY, msgspec.json.encode(current))
+    for key, content in current.items():
+        if content != recorded[key]:
+            bucket.put(key, msgspec.json.encode(content))
+
+
+def write_expired_blocks(bucket: Bucket) -> None:
+    """List the hidden blocks in the bucket, so that SQL over the bucket omits them too."""
+    marked = (records.objects.filter(state=BlockState.MARKED) for records in (BlockRecord, MetricBlockRecord))
+    ulids = sorted(ulid for rows in marked for ulid in rows.values_list("ulid", flat=True))
+    if ulids != _read(bucket, EXPIRED_BLOCKS_KEY, _EXPIRED_DECODER) and (ulids or bucket.exists(EXPIRED_BLOCKS_KEY)):
+        bucket.put(EXPIRED_BLOCKS_KEY, msgspec.json.encode(ulids))
 
 
 def retention_differences(bucket: Bucket) -> list[RetentionDifference]:
-    """Return the tenants whose retention settings differ from the copy in the bucket.
-
-    The result is empty if the bucket has no copy.
-    """
-    recorded, current = _recorded_retention(bucket), current_retention()
+    """Return the retention settings that differ from the copy in the bucket, if it has one."""
+    differences = []
+    recorded, current = _read(bucket, RETENTION_SETTINGS_KEY, _RETENTION_DECODER), current_retention()
     if recorded is None:
-        return []
-    pairs = [(name, recorded.get(name, _DEFAULTS), current.get(name, _DEFAULTS)) for name in {*recorded, *current}]
-    return [RetentionDifference(*pair) for pair in sorted(pairs) if pair[1] != pair[2]]
+        recorded = current
+    for tenant in sorted({*recorded, *current}):
+        then, now = recorded.get(tenant, _DEFAULTS), current.get(tenant, _DEFAULTS)
+        if then.period_ns != now.period_ns:
+            differences.append(RetentionDifference(tenant, PERIOD, then.period_ns))
+        if then.rules != now.rules:
+            differences.append(RetentionDifference(tenant, RULES, then.rules))
+    return [*differences, *_rollup_differences(bucket)]
+
+
+def _rollup_differences(bucket: Bucket) -> list[RetentionDifference]:
+    recorded, current = _read(bucket, ROLLUP_PERIODS_KEY, _ROLLUP_PERIODS_DECODER), current_rollup_periods()
+    if recorded is None:
+        recorded = _implied_rollup_periods() | current
+    return [
+        RetentionDifference(tenant, ROLLUP_PERIOD, recorded.get(tenant))
+        for tenant in sorted({*recorded, *current})
+        if recorded.get(tenant) != current.get(tenant)
+    ]
+
+
+def _implied_rollup_periods() -> dict[str, int]:
+    """Return the periods that keep the roll-ups of expired profiles in the bucket of an earlier release."""
+    if settings.LIMITS.compactor_rollup_retention_period_ns:
+        return {}
+    visible = BlockRecord.objects.filter(state=BlockState.KEPT).values("ulid")
+    alone = RollupRecord.objects.filter(state=BlockState.KEPT).exclude(ulid__in=visible)
+    return dict.fromkeys(alone.values_list("tenant", flat=True), _EARLIER_ROLLUP_PERIOD_NS)
 
 
 def deletion_key(row: ProfileDeletion) -> str:
@@ -149,8 +196,15 @@ def current_retention() -> dict[str, RetentionSettings]:
     return found
 
 
-def _recorded_retention(bucket: Bucket) -> Mapping[str, RetentionSettings] | None:
+def current_rollup_periods() -> dict[str, int]:
+    """Return the periods for roll-ups of the tenants that have their own, in nanoseconds."""
+    own = Tenant.objects.exclude(compactor_rollup_retention_period=None).values_list("name", ROLLUP_PERIOD.column)
+    return {tenant: int(limit_value(period) or 0) for tenant, period in own}
+
+
+def _read(bucket: Bucket, key: str, decoder: msgspec.json.Decoder[Content]) -> Content | None:
+    """Return the content of an object, or None if it is missing or damaged."""
     try:
-        return _RETENTION_DECODER.decode(bucket.get(RETENTION_SETTINGS_KEY))
+        return decoder.decode(bucket.get(key))
     except (ObjectNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
         return None

@@ -15,23 +15,20 @@ from ingest.adapters.catalogue.retention_preview import database_now_ns, limits_
 from ingest.adapters.db.database import database
 from ingest.adapters.db.orm_audit import record_access
 from ingest.maintenance.retention.plan import BlockState, CatalogueBlock
+from ingest.maintenance.retention.preview import RETENTION_LIMITS
 from ingest.maintenance.retention.service import RetentionCatalogue, RetentionDatabaseError
 from ingest.models import BlockRecord, MetricBlockRecord, RollupRecord, Tenant, limit_value
 from ingest.operations.types import Actor
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of
-from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
+from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.text.units import counted, shown_ns
 from ingest.time_units import NS_PER_MS
 
 #: The actor recorded in the audit log.
 RETENTION = Actor("retention", "worker")
 #: Maps each retention-related field of Limits to its column.
-_COLUMNS = {
-    info.name: info.column
-    for info in LIMIT_TABLE
-    if info.name in ("compactor_blocks_retention_period_ns", "compactor_retention_rules", "reject_older_than_ns")
-}
+_COLUMNS = {info.name: info.column for info in (*RETENTION_LIMITS, BY_COLUMN["reject_older_than"])}
 
 
 class OrmRetention(RetentionCatalogue):
@@ -61,7 +58,7 @@ class OrmRetention(RetentionCatalogue):
         with database(RetentionDatabaseError):
             for limits, rows in self._by_setting():
                 periods = periods_of(limits)
-                kinds = [rows] if isinstance(periods, str) else _kinds(rows, periods, now_ns, waited_since_ns)
+                kinds = [rows] if isinstance(periods, str) else self._kinds(rows, periods, now_ns, waited_since_ns)
                 for kind in kinds:
                     found.update(kind.order_by().values_list("tenant", flat=True).distinct())
         return sorted(found)
@@ -78,7 +75,7 @@ class OrmRetention(RetentionCatalogue):
 
         `most` is the maximum number of blocks for each kind of state change.
         """
-        kinds = _kinds(self._expirable().filter(tenant=tenant), periods, now_ns, waited_since_ns)
+        kinds = self._kinds(self._rows().filter(tenant=tenant), periods, now_ns, waited_since_ns)
         with database(RetentionDatabaseError):
             return [_to_block(row) for kind in kinds for row in kind[:most]]
 
@@ -126,9 +123,33 @@ class OrmRetention(RetentionCatalogue):
                     )
         return problems
 
-    def _expirable(self) -> QuerySet:
-        """Return the rows that retention may change."""
+    def _rows(self) -> QuerySet:
+        """Return all rows, with any annotations that :meth:`_is_old` and :meth:`_may_delete` need."""
         return self._records.objects.all()
+
+    def _is_old(self, periods: Periods, now_ns: int) -> Q:
+        return too_old(periods, now_ns)
+
+    def _may_delete(self) -> Q:
+        """Return a filter for the marked rows that may be deleted once their delay has passed."""
+        return Q()
+
+    def _kinds(
+        self, rows: QuerySet, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int]
+    ) -> tuple[QuerySet, ...]:
+        """Return one queryset per kind of state change, with the rows that may be due. The most overdue come first."""
+        is_old = self._is_old(periods, now_ns)
+        is_marked, has_waited = Q(state=BlockState.MARKED), Q(state=BlockState.DELETING)
+        for state in (BlockState.MARKED, BlockState.GONE, BlockState.SUPERSEDED, BlockState.PENDING):
+            has_waited |= Q(state=state, state_since_ms__lte=waited_since_ns[state] // NS_PER_MS)
+        return (
+            rows.filter(is_marked).exclude(is_old).order_by("-max_time_ns", "ulid"),
+            rows.exclude(state=BlockState.KEPT)
+            .exclude(is_marked & ~(is_old & self._may_delete()))
+            .filter(has_waited)
+            .order_by("state_since_ms", "ulid"),
+            rows.filter(is_old, state=BlockState.KEPT).order_by("max_time_ns", "ulid"),
+        )
 
     def _for_these(self, limits: Limits) -> Limits:
         """Return the limits that apply to this kind of record. Subclasses override this method to adjust a tenant's
@@ -140,14 +161,14 @@ class OrmRetention(RetentionCatalogue):
         """Group the catalogue rows by their tenants' retention settings. Yield ``(limits, rows)`` for each group."""
         defaults = dict.fromkeys(_COLUMNS.values())
         others = Tenant.objects.exclude(**defaults)
-        yield self._for_these(settings.LIMITS), self._expirable().exclude(tenant__in=others.values("name"))
+        yield self._for_these(settings.LIMITS), self._rows().exclude(tenant__in=others.values("name"))
         for setting in others.order_by().values(*_COLUMNS.values()).distinct():
             values = {name: limit_value(setting[column]) for name, column in _COLUMNS.items()}
             own = {name: value for name, value in values.items() if value is not None}
             whose = Tenant.objects.filter(**setting)
             yield (
                 self._for_these(replace(settings.LIMITS, **own)),
-                self._expirable().filter(tenant__in=whose.values("name")),
+                self._rows().filter(tenant__in=whose.values("name")),
             )
 
     def _as_read(self, block: CatalogueBlock) -> QuerySet:
@@ -159,28 +180,8 @@ class OrmRetention(RetentionCatalogue):
         )
 
 
-def _kinds(
-    rows: QuerySet, periods: Periods, now_ns: int, waited_since_ns: Mapping[BlockState, int]
-) -> tuple[QuerySet, ...]:
-    """Return one queryset per kind of state change. Each selects the rows that may be due, with the most
-    overdue first.
-    """
-    is_old = too_old(periods, now_ns)
-    is_marked, has_waited = Q(state=BlockState.MARKED), Q(state=BlockState.DELETING)
-    for state in (BlockState.MARKED, BlockState.GONE, BlockState.SUPERSEDED, BlockState.PENDING):
-        has_waited |= Q(state=state, state_since_ms__lte=waited_since_ns[state] // NS_PER_MS)
-    return (
-        rows.filter(is_marked).exclude(is_old).order_by("-max_time_ns", "ulid"),
-        rows.exclude(state=BlockState.KEPT)
-        .exclude(is_marked & ~is_old)
-        .filter(has_waited)
-        .order_by("state_since_ms", "ulid"),
-        rows.filter(is_old, state=BlockState.KEPT).order_by("max_time_ns", "ulid"),
-    )
-
-
 def _to_block(row: BlockRecord | RollupRecord | MetricBlockRecord) -> CatalogueBlock:
-    return CatalogueBlock(
+    block = CatalogueBlock(
         row.ulid,
         row.tenant,
         row.prefix,
@@ -190,5 +191,7 @@ def _to_block(row: BlockRecord | RollupRecord | MetricBlockRecord) -> CatalogueB
         BlockState(row.state),
         row.state_since_ms * NS_PER_MS,
         row.is_superseded,
-        *(() if isinstance(row, RollupRecord) else (row.level, row.retention_rule)),
     )
+    if isinstance(row, RollupRecord):
+        return replace(block, is_needed=row.has_visible_block)
+    return replace(block, level=row.level, retention_rule=row.retention_rule)

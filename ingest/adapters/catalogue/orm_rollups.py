@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from django.conf import settings
 from django.db.models import Exists, Manager, Min, OuterRef, Q, QuerySet, Subquery
 from django.db.models.lookups import IsNull
 
@@ -22,7 +21,7 @@ from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.limits import Limits
-from ingest.profiles.retention_rules import periods_of
+from ingest.profiles.retention_rules import Periods, rollup_period_ns
 from ingest.querier.history import RollupCatalogue, StoredRollup
 from ingest.querier.rollups import FlameGraphCatalogue, StoredFlameGraphs
 from ingest.querier.types import UnavailableError
@@ -174,22 +173,27 @@ def swap_rollups(tenant: str, outputs: Sequence[str], since_ms: int) -> None:
 
 
 class OrmRollupRetention(OrmRetention):
-    """Retention of roll-ups. Roll-ups go through the same states as blocks, but have their own retention period."""
+    """Retention of roll-ups, which go through the same states as blocks.
+
+    A roll-up is hidden and restored with its block, unless the tenant's period for roll-ups is longer.
+    """
 
     _records = RollupRecord
     _noun = "roll-up"
 
-    def _expirable(self) -> QuerySet:
-        """Omit the visible roll-ups of blocks that still exist, or that a longer period could restore."""
-        block = BlockRecord.objects.filter(ulid=OuterRef("ulid"), state__in=[BlockState.KEPT, BlockState.MARKED])
-        return RollupRecord.objects.exclude(Exists(block), state=BlockState.KEPT)
+    def _rows(self) -> QuerySet:
+        block = BlockRecord.objects.filter(ulid=OuterRef("ulid"))
+        return RollupRecord.objects.annotate(has_visible_block=Exists(block.filter(state=BlockState.KEPT))).alias(
+            has_marked_block=Exists(block.filter(state=BlockState.MARKED))
+        )
+
+    def _is_old(self, periods: Periods, now_ns: int) -> Q:
+        return super()._is_old(periods, now_ns) & Q(has_visible_block=False)
+
+    def _may_delete(self) -> Q:
+        """A longer period can still restore a marked block, which then needs its roll-up."""
+        return Q(has_marked_block=False)
 
     def _for_these(self, limits: Limits) -> Limits:
-        """Return the limits with the retention period for roll-ups.
-
-        Blocks with a longer period than the tenant's shortest protect their roll-ups, see :meth:`_expirable`.
-        """
-        own_ns = round(settings.INGEST.rollup_retention_seconds * 1e9)
-        blocks_ns = periods_of(limits).shortest_ns
-        period_ns = max(own_ns, blocks_ns) if blocks_ns else 0
+        period_ns = rollup_period_ns(limits)
         return replace(limits, compactor_blocks_retention_period_ns=period_ns, compactor_retention_rules="")

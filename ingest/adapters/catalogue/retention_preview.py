@@ -16,20 +16,26 @@ from django.db.models import Count, Max, Min, Q, QuerySet, Sum
 from ingest.adapters.tenants import tenant_records
 from ingest.maintenance.retention.plan import BlockState, cutoff_ns
 from ingest.maintenance.retention.preview import Preview, Total
-from ingest.models import BlockRecord, MetricBlockRecord, Tenant
+from ingest.models import BlockRecord, MetricBlockRecord, RollupRecord, Tenant
 from ingest.profiles.limits import Limits
-from ingest.profiles.retention_rules import Periods, periods_of, rules_of_metrics
+from ingest.profiles.retention_rules import Periods, periods_of, rollup_period_ns, rules_of_metrics
 from ingest.time_units import NS_PER_MS
 
 
 def previews(tenant: str, limits: Limits) -> Sequence[Preview]:
-    """Return what retention would do to the tenant's profile blocks and metric blocks under `limits`.
+    """Return what retention would do to the tenant's profile blocks, metric blocks and roll-ups under `limits`.
 
     Raises django.db.DatabaseError.
     """
+    now_ns = database_now_ns()
+    blocks, is_old = BlockRecord.objects.filter(tenant=tenant), too_old(periods_of(limits), now_ns)
+    is_old_metric = too_old(periods_of(limits_of_metrics(limits)), now_ns)
+    retained = blocks.filter(state__in=[BlockState.KEPT, BlockState.MARKED]).exclude(is_old)
+    is_old_rollup = _before(rollup_period_ns(limits), now_ns) & ~Q(ulid__in=retained.values("ulid"))
     return [
-        _preview("profiles", BlockRecord.objects.filter(tenant=tenant), periods_of(limits)),
-        _preview("metrics", MetricBlockRecord.objects.filter(tenant=tenant), periods_of(limits_of_metrics(limits))),
+        _preview("profiles", blocks, is_old, now_ns),
+        _preview("metrics", MetricBlockRecord.objects.filter(tenant=tenant), is_old_metric, now_ns),
+        replace(_preview("stacks", RollupRecord.objects.filter(tenant=tenant), is_old_rollup, now_ns), noun="roll-up"),
     ]
 
 
@@ -38,10 +44,8 @@ def limits_of_metrics(limits: Limits) -> Limits:
     return replace(limits, compactor_retention_rules=rules_of_metrics(limits.compactor_retention_rules))
 
 
-def _preview(content: str, blocks: QuerySet, periods: Periods) -> Preview:
-    now_ns = database_now_ns()
+def _preview(content: str, blocks: QuerySet, is_old: Q, now_ns: int) -> Preview:
     delay_ns = round(settings.INGEST.retention_delay_seconds * 1e9)
-    is_old = too_old(periods, now_ns)
     visible, marked = blocks.filter(state=BlockState.KEPT), blocks.filter(state=BlockState.MARKED)
     first_ms = marked.filter(is_old).aggregate(first=Min("state_since_ms"))["first"]
     return Preview(

@@ -26,7 +26,7 @@ therefore cannot hide one failing agent.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import redis
@@ -191,6 +191,24 @@ class RedisInbox:
 
     def rows(self, tenant: str) -> list[Row]:
         """Return a tenant's rows, most recently changed first. Raises UnavailableError if Redis is unavailable."""
+        return list(self._rows_by_name(tenant).values())
+
+    def remove(self, tenant: str, is_removed: Callable[[Row], bool]) -> None:
+        """Delete some of a tenant's rows. Raises UnavailableError if Redis is unavailable."""
+        names = [name for name, row in self._rows_by_name(tenant).items() if is_removed(row)]
+        if not names:
+            return
+        hash_key, *orders = inbox_keys(tenant)
+        pipeline = self._client.pipeline()
+        pipeline.hdel(hash_key, *_fields_of(names))
+        for order in orders:
+            pipeline.zrem(order, *names)
+        try:
+            pipeline.execute()
+        except redis.RedisError as error:
+            raise UnavailableError(f"Redis cannot be reached: {error}") from error
+
+    def _rows_by_name(self, tenant: str) -> dict[bytes, Row]:
         hash_key, *orders = inbox_keys(tenant)
         try:
             pipeline = self._client.pipeline(transaction=False)
@@ -200,18 +218,22 @@ class RedisInbox:
                 ((int(score), name) for found in pipeline.execute() for name, score in found), reverse=True
             )
             if not ordered:
-                return []
-            fields = [prefix + name for _, name in ordered for prefix in (b"r:", b"n:", b"f:")]
-            values: Any = self._client.hmget(hash_key, fields)
+                return {}
+            values: Any = self._client.hmget(hash_key, _fields_of(name for _, name in ordered))
         except redis.RedisError as error:
             raise UnavailableError(f"Redis cannot be reached: {error}") from error
-        rows: list[Row] = []
-        for index, (sequence, _) in enumerate(ordered):
+        rows: dict[bytes, Row] = {}
+        for index, (sequence, name) in enumerate(ordered):
             text, count, first_ms = values[3 * index : 3 * index + 3]
             document = decode_document(text) if text is not None else None
             if document is not None and count is not None and first_ms is not None:
-                rows.append(Row(sequence, int(count), int(first_ms), document))
+                rows[name] = Row(sequence, int(count), int(first_ms), document)
         return rows
+
+
+def _fields_of(names: Iterable[bytes]) -> list[Any]:
+    """Return the three hash fields of each row."""
+    return [prefix + name for name in names for prefix in (b"r:", b"n:", b"f:")]
 
 
 def _retained(tallies: list[tuple[Cause, Tally]], max_rows: int) -> list[tuple[Cause, Tally]]:

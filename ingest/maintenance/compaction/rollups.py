@@ -1,4 +1,4 @@
-"""Builds roll-ups: small summaries of compacted blocks. A roll-up is retained after its block is deleted.
+"""Builds roll-ups: small summaries of compacted blocks. A roll-up can be retained for longer than its block.
 
 A roll-up belongs to one compacted block and is built while that block is still on the worker's disk. A block and its
 roll-up are published in the same transaction. When a later compaction replaces the block, the same transaction replaces

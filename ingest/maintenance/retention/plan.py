@@ -96,6 +96,7 @@ class CatalogueBlock:
     is_superseded: bool = False  #: replaced by compacted blocks, or a compaction output that was never published
     level: int = 1  #: 1 for a block written by an ingester
     retention_rule: str = ""  #: selector of the rule that applies to all its profiles, or empty
+    is_needed: bool = False  #: a roll-up whose block is visible, and which therefore does not expire
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +164,7 @@ def _due(
     block: CatalogueBlock, periods: Periods, now_ns: int, waits: StateDelays, since_step_ns: int | None
 ) -> RetentionAction | None:
     cutoff = cutoff_ns(periods.of(block.level, block.retention_rule), now_ns)
-    is_old = cutoff is not None and block.max_time_ns < cutoff
+    is_old = cutoff is not None and block.max_time_ns < cutoff and not block.is_needed
     waited_ns = now_ns - block.since_ns
     has_waited = (waited_ns if since_step_ns is None else min(waited_ns, since_step_ns)) >= waits.of(block.state)
     match block.state:

@@ -14,6 +14,9 @@ from ingest.text.units import counted, quantity, shown_ns
 PERIOD = BY_COLUMN["compactor_blocks_retention_period"]
 #: The limit that overrides the period for profiles that match a selector.
 RULES = BY_COLUMN["compactor_retention_rules"]
+#: The limit that retains roll-ups for longer than their profiles.
+ROLLUP_PERIOD = BY_COLUMN["compactor_rollup_retention_period"]
+RETENTION_LIMITS = (PERIOD, RULES, ROLLUP_PERIOD)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +33,7 @@ class Total:
 class Preview:
     """The blocks of one tenant that retention would hide, delete, restore or retain under a given period."""
 
-    content: str  #: ``profiles`` or ``metrics``
+    content: str  #: ``profiles``, ``metrics`` or ``stacks``
     now_ns: int
     to_mark: Total  #: would be hidden by the next run
     files_go_ns: int  #: earliest time at which their objects are deleted
@@ -38,6 +41,7 @@ class Preview:
     marked_go_ns: int  #: earliest time at which the first of those is deleted
     to_unmark: Total  #: already hidden, and would be restored
     kept: Total  #: would be retained
+    noun: str = "block"
 
     @property
     def deletes_something(self) -> bool:
@@ -70,10 +74,10 @@ def sentences(previews: Iterable[Preview], zone: tzinfo = UTC) -> list[str]:
 
 
 def _sentences(found: Preview, zone: tzinfo) -> Iterator[str]:
-    shown = partial(_format_total, content=found.content, zone=zone)
+    shown = partial(_format_total, noun=found.noun, content=found.content, zone=zone)
     if found.to_mark.blocks:
         yield (
-            f"The next run hides {shown(found.to_mark)}. The hidden blocks are deleted after "
+            f"The next run hides {shown(found.to_mark)}. The hidden {found.noun}s are deleted after "
             f"{shown_ns(found.files_go_ns, zone)} {zone}; until then, a longer retention period restores them."
         )
     if found.marked.blocks:
@@ -84,9 +88,9 @@ def _sentences(found: Preview, zone: tzinfo) -> Iterator[str]:
         yield f"Retained: {shown(found.kept)}."
 
 
-def _format_total(total: Total, content: str, zone: tzinfo) -> str:
+def _format_total(total: Total, noun: str, content: str, zone: tzinfo) -> str:
     together = "" if total.blocks == 1 else " together"
     return (
-        f"{counted(total.blocks, 'block')} of {quantity(total.size_bytes, 'bytes')}{together}, with {content} from "
+        f"{counted(total.blocks, noun)} of {quantity(total.size_bytes, 'bytes')}{together}, with {content} from "
         f"{shown_ns(total.min_time_ns, zone)} to {shown_ns(total.max_time_ns, zone)} {zone}"
     )

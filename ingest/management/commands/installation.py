@@ -18,8 +18,9 @@ from ingest.cli.output import printable
 from ingest.management.operator_name import operator_name
 from ingest.operations.identity import Mismatch, Pairing
 from ingest.operations.types import Actor
+from ingest.profiles.tenant_limits.limit_table import format_limit
 from ingest.storage.files.errors import StorageError
-from ingest.text.units import counted, format_duration
+from ingest.text.units import counted
 
 
 class Command(BaseCommand):
@@ -91,11 +92,7 @@ def _commands(differences: Sequence[RetentionDifference]) -> str:
     """Return the ``manage.py`` commands that restore the recorded retention settings, one command per line."""
     settings = []
     for difference in differences:
-        period_ns, rules = difference.recorded.period_ns, difference.recorded.rules
-        if period_ns != difference.current.period_ns:
-            period = "default" if period_ns is None else format_duration(period_ns / 1e9)
-            settings.append((difference.tenant, "retention-period", period))
-        if rules != difference.current.rules:
-            settings.append((difference.tenant, "retention-rules", "default" if rules is None else rules))
+        value = "default" if difference.recorded is None else format_limit(difference.setting, difference.recorded)
+        settings.append((difference.tenant, difference.setting.option, value))
     lines = "".join(f"\n  phlareweb tenant set {shlex.join(words)}" for words in settings)
     return "\n".join(map(printable, lines.split("\n")))

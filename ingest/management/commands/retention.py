@@ -14,7 +14,7 @@ from django.db import DatabaseError
 from ingest.adapters.catalogue.retention_preview import limits_in_force, previews, tenants_with_blocks
 from ingest.adapters.catalogue.rule_shares import rule_shares
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.maintenance.retention.preview import PERIOD, RULES, sentences
+from ingest.maintenance.retention.preview import PERIOD, ROLLUP_PERIOD, RULES, sentences
 from ingest.management.examples import CommandWithExamples
 from ingest.profiles.tenant_limits.limit_rules import retention_contradiction
 from ingest.profiles.tenant_limits.limit_table import InvalidLimit, LimitInfo, format_limit, parse_limit
@@ -47,6 +47,7 @@ class Command(CommandWithExamples):
         parser.add_argument("action", choices=["preview"], help="what to do")
         parser.add_argument("--tenant", help="only this tenant; default: every tenant with blocks")
         parser.add_argument("--period", help="preview with this period, such as 30d; 0 keeps blocks indefinitely")
+        parser.add_argument("--rollup-period", help="preview with this period for roll-ups; 0 is that of their blocks")
         parser.add_argument(
             "--rules",
             help="preview with these retention rules; reads all blocks to measure how much data each rule matches",
@@ -56,8 +57,9 @@ class Command(CommandWithExamples):
         """Print the retention preview for one tenant or for all tenants."""
         try:
             selected = options["tenant"]
+            tried = {PERIOD: options["period"], RULES: options["rules"], ROLLUP_PERIOD: options["rollup_period"]}
             for tenant in [selected] if selected else tenants_with_blocks(also_of_metrics=True):
-                self._show(tenant, {PERIOD: options["period"], RULES: options["rules"]})
+                self._show(tenant, tried)
         except DatabaseError as error:
             raise CommandError(f"The database is unavailable: {error}") from error
 

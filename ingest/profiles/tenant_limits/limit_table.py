@@ -64,6 +64,7 @@ class LimitInfo:
     minimum: int = 0
     longest_ns: int = MAX_DURATION_NS  #: maximum, for durations
     short_option: str = ""  #: CLI option name, if it differs from the column name
+    variable: str = ""  #: the environment variable with the default, if its name is not derived from the column name
     check: Callable[[str], str | None] | None = None  #: for text limits: returns an error message or None
     check_written: Callable[[str], str | None] | None = None  #: additional check for new input, not for stored values
     choices: tuple[str, ...] = ()  #: for text limits: the allowed values, if there are only a few
@@ -240,6 +241,15 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
         short_option="retention-rules",
         check=lambda text: _error_message(parse_retention_rules(text)),
         check_written=missing_unit_error,
+    ),
+    LimitInfo(
+        "compactor_rollup_retention_period_ns",
+        _RETENTION,
+        "How long roll-ups are retained if their profiles expire earlier. Roll-ups have the stacks of each hour, for "
+        "flame graphs and the history of functions. With 0 they expire with their profiles.",
+        longest_ns=MAX_RETENTION_NS,
+        short_option="rollup-retention",
+        variable="PHLARE_ROLLUP_RETENTION_SECONDS",
     ),
     LimitInfo(
         "max_query_lookback_ns",

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 from django.test import Client
 
-import phlareweb
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.maintenance.sums.service import GRACE_MS
@@ -23,6 +22,7 @@ from ingest.wiring import compaction
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema, Stack
+from tests.support.archive.stored import open_in_use
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.reference import Condition, Query
@@ -169,7 +169,7 @@ class Site:
 
     def sql(self, service: str) -> Values:
         query = f"SELECT functions[-1], sum(value) FROM cpu_samples(service_name LIKE '{service}%') GROUP BY ALL"
-        with phlareweb.open(self.deployment.bucket, profile_type="cpu") as archive:
+        with open_in_use(self.deployment.bucket, profile_type="cpu") as archive:
             assert archive.sql("SELECT DISTINCT type FROM samples").fetchall() == [("cpu",)]
             return dict(archive.sql(query).fetchall())
 

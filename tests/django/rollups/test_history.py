@@ -134,8 +134,8 @@ def test_a_cancelled_history_query_stops(scene: Scene) -> None:
         scene.history()
 
 
-def test_the_history_outlives_the_profiles_and_has_its_own_retention(scene: Scene) -> None:
-    scene.retain_blocks(days=30)
+def test_the_history_outlives_the_profiles_if_it_has_a_longer_retention(scene: Scene) -> None:
+    scene.retain_blocks(days=30, rollup_days=365)
     scene.upload(profile(minute) for minute in (0, 30))
     scene.compact()
     scene.retain(days=40)
@@ -153,8 +153,6 @@ def test_the_history_of_a_retention_rule_expires_although_other_profiles_stay_fo
     scene.upload([profile(0), profile(60, version="1.6")])
     scene.compact()
     scene.retain(days=40)
-    assert scene.totals() == {0: 10, 1: 10}
-    scene.retain(days=340)
     assert scene.totals() == {0: 10}
     assert RollupRecord.objects.count() == 1
 

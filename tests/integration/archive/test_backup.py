@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-import phlareweb
+from tests.support.archive.stored import open_in_use
 from tests.support.cluster.cluster import OF_ANY_TIME, ROOT, Cluster, clean_environment
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.findings.stored_incidents import store_cascade
@@ -96,7 +96,7 @@ def test_every_profile_is_restored_exactly_once(tmp_path: Path) -> None:
 
     run(backup, tmp_path, cluster.data_dir)  # the server was killed, so the last profile is only in the WALs
     assert "0 findings" in run(restoration, tmp_path, cluster.data_dir)
-    with phlareweb.open(tmp_path / "restored", service="shop", profile_type="samples") as archive:
+    with open_in_use(tmp_path / "restored", service="shop", profile_type="samples") as archive:
         stacks = "samples JOIN stacks USING (block, stack_id)"
         found = archive.sql(f"SELECT functions[-1] AS mark, sum(value) FROM {stacks} GROUP BY mark").fetchall()
         assert dict(found) == expected

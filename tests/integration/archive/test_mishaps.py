@@ -22,11 +22,10 @@ from typing import Any
 import psycopg
 import pytest
 
-import phlareweb
 from ingest.adapters.catalogue.s3_blocks import S3Blocks
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from phlareweb.host import server_settings
-from tests.support.archive.stored import MINUTE_NS, MORNING_NS, damage, merge, profile, upload
+from tests.support.archive.stored import MINUTE_NS, MORNING_NS, SERVICES, damage, merge, open_in_use, profile, upload
 from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.fault_runs import IS_LONG
@@ -113,9 +112,10 @@ class Site:
         assert self.sql("SELECT name FROM ingest_apitoken") == [("agent",)]
         assert self.sql("SELECT selector FROM ingest_profiledeletion") == [('{service_name="mail"}',)]
         assert self.sql("SELECT sum(profiles) FROM ingest_blockrecord WHERE state = 'kept'") == [(len(PROFILES),)]
-        with phlareweb.open(bucket, profile_type="cpu") as archive:
+        undeleted = [number for number in PROFILES if SERVICES[number % 3] != "mail"]
+        with open_in_use(bucket, profile_type="cpu") as archive:
             times = archive.sql("SELECT DISTINCT epoch_ns(time) FROM samples ORDER BY 1").fetchall()
-        assert [(time_ns - MORNING_NS) // MINUTE_NS for (time_ns,) in times] == PROFILES
+        assert [(time_ns - MORNING_NS) // MINUTE_NS for (time_ns,) in times] == undeleted
 
 
 def remove_database(site: Site) -> None:

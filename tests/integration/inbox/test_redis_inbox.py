@@ -18,8 +18,11 @@ from ingest.adapters.write_path.redis_inbox import (
     PERIOD_SECONDS,
 )
 from ingest.distributor.types import Outcome
+from ingest.inbox.removal import is_expired, may_quote
+from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
+from ingest.storage.parts.deletions import Deletion
 from tests.support.ring.real_redis import Server, eventually
 from tests.support.writing.inbox_process import Process
 
@@ -69,6 +72,21 @@ def test_a_tenant_sees_only_its_own_pushes(client: redis.Redis) -> None:
     assert process.shown("team-a") == [("1", "accepted", 1)]
     assert process.shown("team-b") == [("2", "accepted", 1)]
     assert process.shown("stranger") == []
+
+
+@pytest.mark.quick
+def test_a_deletion_removes_the_rows_about_its_profiles_and_no_later_ones(client: redis.Redis) -> None:
+    process = Process(client)
+    deletion = Deletion(matchers_to_json([Matcher("pod", "=~", "1|3")]), 0, 2**62)
+    for pod in (1, 2, 3):
+        process.push(pod)
+        assert process.writer.write()
+        process.now_ms += 1
+    process.inbox.remove("team-a", lambda row: may_quote(row, deletion, created_ms=1_001))
+    assert process.shown() == [("3", "accepted", 1), ("2", "accepted", 1)]
+    assert client.hlen(inbox_keys("team-a")[0]) == 2 * 3 + 1
+    process.inbox.remove("team-a", lambda row: is_expired(row, 10**9, now_ms=2_002))
+    assert process.shown() == [("3", "accepted", 1)]
 
 
 @pytest.mark.quick

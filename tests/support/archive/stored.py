@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
+import warnings
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+import phlareweb
+from ingest.operations.identity import DELETIONS_FOLDER
+from ingest.profiles.labels.selector import parse_selector, selector_text
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
 from ingest.time_units import NS_PER_HOUR
+from phlareweb.archive.reader import Archive
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, Sample
@@ -62,6 +68,23 @@ def merge(
     for source in () if with_sources else sources:
         shutil.rmtree(source)
     return [folder / meta.ulid for meta in done]
+
+
+def record_deletion(bucket: Path, selector: str, start_ns: int, end_ns: int, tenant: str = "team-a") -> None:
+    """Put a deletion into a bucket, with its selector in the form that the server stores."""
+    matchers = parse_selector(selector)
+    assert isinstance(matchers, tuple)
+    folder = bucket / DELETIONS_FOLDER / tenant
+    folder.mkdir(parents=True, exist_ok=True)
+    record = {"tenant": tenant, "selector": selector_text(matchers), "start_ns": start_ns, "end_ns": end_ns}
+    (folder / f"{len(list(folder.iterdir())):032x}.json").write_text(json.dumps(record))
+
+
+def open_in_use(folder: Path | str, **selection: str) -> Archive:
+    """Open the bucket of a server that the archive cannot flush, and ignore the warning about that."""
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Recent profiles may be missing")
+        return phlareweb.open(folder, **selection)
 
 
 def damage(path: Path) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import timedelta
 from pathlib import Path
 
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
@@ -19,13 +20,12 @@ from ingest.maintenance.compaction.planner import Planner
 from ingest.maintenance.compaction.rollups import rollups_folder
 from ingest.maintenance.compaction.worker import Compactor, Scratch
 from ingest.maintenance.retention.service import Retention
-from ingest.models import Tenant, column_value
+from ingest.models import Tenant
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.addresses import CodeAddress, NativeFrame
-from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.history import FunctionHistory, History, HistoryQuery
 from ingest.querier.ports import BUCKET, CanDoWithout, ReadSet
@@ -45,7 +45,6 @@ TENANT = "team-a"
 START_NS = 20_000 * NS_PER_DAY
 START_MS = START_NS // 1_000_000
 TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
-PERIOD = "compactor_blocks_retention_period"
 DELAY_NS, GRACE_NS, HELD_NS = 12 * NS_PER_HOUR, NS_PER_HOUR // 4, 2 * NS_PER_HOUR
 
 
@@ -106,13 +105,22 @@ class Scene:
         self.now_ns += round(days * NS_PER_DAY)
         for _ in range(4):
             self.now_ns += DELAY_NS
-            shared = self.bucket, HELD_NS, DELAY_NS, lambda: self.now_ns, GRACE_NS
-            Retention(_at(OrmRetention, self), *shared, derived_key=making.calls_key).round(10**12)
-            Retention(_at(OrmRollupRetention, self), *shared, rollups_folder).round(10**12)
+            self.retain_once()
 
-    def retain_blocks(self, days: int) -> None:
-        """Set the tenant's block retention period."""
-        Tenant.objects.create(name=TENANT, **{PERIOD: column_value(BY_COLUMN[PERIOD], days * NS_PER_DAY)})
+    def retain_once(self, with_blocks: bool = True) -> None:
+        """Run retention once. Without ``with_blocks``, as if its time ran out before this tenant's blocks."""
+        shared = self.bucket, HELD_NS, DELAY_NS, lambda: self.now_ns, GRACE_NS
+        if with_blocks:
+            Retention(_at(OrmRetention, self), *shared, derived_key=making.calls_key).round(10**12)
+        Retention(_at(OrmRollupRetention, self), *shared, rollups_folder).round(10**12)
+
+    def retain_blocks(self, days: int, rollup_days: int = 365) -> None:
+        """Set the tenant's retention periods. By default its roll-ups outlive their blocks."""
+        Tenant.objects.create(
+            name=TENANT,
+            compactor_blocks_retention_period=timedelta(days),
+            compactor_rollup_retention_period=timedelta(rollup_days),
+        )
 
     def history(self, function: str = "work", **more: object) -> FunctionHistory:
         """Return the history of a function over the first two days, by the hour."""

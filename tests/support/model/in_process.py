@@ -68,7 +68,12 @@ from tests.support.site.fakes import NoTenants
 
 _NS_PER_MS = 1_000_000
 _MIB = 1 << 20
-_LIMITS = Limits(reject_older_than_ns=0, max_query_lookback_ns=0, max_query_length_ns=0)
+_LIMITS = Limits(
+    reject_older_than_ns=0,
+    max_query_lookback_ns=0,
+    max_query_length_ns=0,
+    compactor_rollup_retention_period_ns=365 * 86_400 * 10**9,
+)
 _CATALOGUE_TABLES = (
     models.InstallationRecord,
     models.BlockRecord,
@@ -180,6 +185,8 @@ class InProcessDeployment:
         matchers = parse_selector(deletion.selector)
         assert isinstance(matchers, tuple)
         range_ns = deletion.first_ms * _NS_PER_MS, (deletion.last_ms + 1) * _NS_PER_MS
+        if read_pairing(blocks_bucket()).bucket is None:
+            installation.synchronize()  # as a worker does at its start; only a paired bucket gets the deletion
         with TestCase.captureOnCommitCallbacks(execute=True):
             save_deletion(new_deletion(DEFAULT_TENANT, matchers, *range_ns), Actor("model", "test"))
 

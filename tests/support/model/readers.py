@@ -10,8 +10,8 @@ from collections.abc import Hashable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
-import phlareweb
 from ingest.api.proto import profile_pb2
+from tests.support.archive.stored import open_in_use
 from tests.support.model.deployment import Deployment
 from tests.support.model.reference import Condition, Model, Query, Row, Selection, Stacks, self_and_total
 from tests.support.model.workload import CPU, FUNCTIONS, GAUGES, HOUR_MS, IN_USE, MINUTE_MS, Stack
@@ -203,17 +203,17 @@ class Readers:
             )
 
     def sql(self, uploaded: list[Row]) -> None:
-        """Check SQL over the bucket. Each ``uploaded`` row must appear once, and any other pushed row may appear."""
+        """Check SQL over the bucket. Each ``uploaded`` row must appear once, and any other undeleted row may appear."""
         if not self._deployment.bucket.exists():
             return
         columns = "profile_type, labels['pod'], coalesce(labels['route'], ''), time_ns // 1000000, total_value"
-        with phlareweb.open(self._deployment.bucket) as archive:
+        with open_in_use(self._deployment.bucket) as archive:
             found = Counter(archive.sql(f"SELECT {columns} FROM profiles").fetchall())
 
         def key(row: Row) -> Hashable:
             return row.profile_type, row.labels["pod"], row.labels.get("route", ""), row.time_ms, row.total
 
-        pushed = {key(row) for row in (*self._model.rows.values(), *self._model.deleted_rows)}
+        pushed = {key(row) for row in self._model.rows.values()}
         self._compare("sql", "profiles", found, dict.fromkeys((pushed & set(found)) | set(map(key, uploaded)), 1))
 
     def _promql(self, metric: str, query: Query, step_ms: int, *more: str) -> Iterator[tuple[int, float]]:

@@ -69,21 +69,17 @@ class Model:
 
     def __init__(self) -> None:
         self.rows: dict[Hashable, Row] = {}  #: keyed by identity, so a repeated push changes nothing
-        self.deleted_rows: list[Row] = []
         self.retained_from_ms = 0  #: older profiles exist only in hourly roll-ups
         self._deletions: list[Query] = []
 
     def push(self, profiles: Iterable[Profile]) -> None:
         for row in (row for profile in profiles for row in _rows(profile)):
-            if any(_covers(deletion, row) for deletion in self._deletions):
-                self.deleted_rows.append(row)
-            else:
+            if not any(_covers(deletion, row) for deletion in self._deletions):
                 self.rows[row.profile_type, row.process, row.labels.get("route"), row.time_ms] = row
 
     def delete(self, deletion: Query) -> None:
         """Delete the matching profiles of every type, also those that arrive later."""
         self._deletions.append(deletion)
-        self.deleted_rows += [row for row in self.rows.values() if _covers(deletion, row)]
         self.rows = {key: row for key, row in self.rows.items() if not _covers(deletion, row)}
 
     def select(self, query: Query, *, with_expired: bool = False) -> Selection:

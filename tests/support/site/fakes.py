@@ -159,6 +159,9 @@ class FixedInbox:
             for row in self.rows(tenant)
         ]
 
+    def remove(self, tenant: str, is_removed: Callable[[InboxRow], bool]) -> None:
+        self.kept = [row for row in self.kept if not is_removed(row)]
+
     def rows(self, tenant: str) -> list[InboxRow]:
         self.queries.append(tenant)
         if self.is_down:

@@ -6,6 +6,8 @@ from dataclasses import fields
 from pathlib import Path
 
 from ingest.config import IngestConfig
+from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
+from phlareweb.config.tenant_limits import variable_name
 from phlareweb.settings import PHLARE_ENVIRONMENT
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -19,7 +21,8 @@ def words_of_code(pattern: str, *folders: str) -> set[str]:
 
 def test_every_variable_is_described_once_and_no_other_is():
     sections = tomllib.loads((ROOT / "phlareweb" / "config" / "descriptions.toml").read_text(encoding="utf-8"))
-    declared = {name.removesuffix("_FILE") for name in PHLARE_ENVIRONMENT.declared if "PHLARE_LIMIT_" not in name}
+    of_limits = {variable_name(info) for info in LIMIT_TABLE}
+    declared = {name.removesuffix("_FILE") for name in PHLARE_ENVIRONMENT.declared} - of_limits
     assert sorted(name for section in sections.values() for name in section) == sorted(declared)
 
 

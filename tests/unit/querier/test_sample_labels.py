@@ -37,6 +37,7 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 from ingest.storage.rollups.writer import write_rollup
 from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
+from tests.support.archive.stored import record_deletion
 from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
 from tests.support.profiles.stack_model import read_profile
 from tests.support.storage.merging import ulids
@@ -263,6 +264,34 @@ def test_roll_ups_count_groups_and_retain_sample_labels(name, tmp_path):
         [block] = compacted([block_of(head_of(uploads(), from_ns), tmp_path)], tmp_path, NS_PER_DAY)
         tables.append(pq.read_table(block.directory / name).to_pylist())
     assert tables[0] == tables[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("from_ns", [0, NEVER_NS], ids=["in groups", "in series"])
+def test_sql_views_omit_what_compaction_would_delete(from_ns, tmp_path):
+    head, rng, deletions = head_of(uploads(), from_ns), random.Random(from_ns), []
+    replicas = [block_of(head_of(uploads(), from_ns, owner), tmp_path / "hidden") for owner in "ab"]
+    block_of(head, tmp_path / "alone")
+    for selector in (*SELECTORS[1:], '{route!~"/[ab]", "no \\"such\\", label"=""}'):
+        start_ns = START_NS + rng.randrange(NS_PER_HOUR)
+        times = start_ns, start_ns + rng.randrange(NS_PER_HOUR)
+        deletions.append(Deletion(matchers_to_json(parse_selector(selector)), *times))
+        for folder in ("hidden", "alone"):
+            record_deletion(tmp_path / folder, selector, *times)
+    record_deletion(tmp_path / "hidden", "{}", 0, 2**62, tenant="team-b")
+    compacted(replicas, tmp_path / "removed", NS_PER_DAY, deletions=deletions)
+    with (
+        phlareweb.open(tmp_path / "hidden") as hidden,
+        phlareweb.open(tmp_path / "alone") as alone,
+        phlareweb.open(tmp_path / "removed") as removed,
+    ):
+        for archive, query in (
+            (hidden, "SELECT labels::TEXT, time_ns, total_value, profile_id FROM profiles"),
+            (hidden, "SELECT labels, time, functions, value, span_id, trace_id FROM samples NATURAL JOIN stacks"),
+            (hidden, "SELECT time_ns, profile_type, total_value, len(stack_ids) FROM whole_profiles"),
+            (alone, "SELECT labels, rows, min_time_ns, max_time_ns FROM series"),
+        ):
+            assert archive.sql(f"{query} ORDER BY ALL").fetchall() == removed.sql(f"{query} ORDER BY ALL").fetchall()
 
 
 @pytest.mark.slow
