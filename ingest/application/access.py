@@ -9,12 +9,14 @@ from typing import Any
 
 from django.conf import settings
 from django.db import transaction
+from django.utils.crypto import salted_hmac
 
 from ingest.access.new_tenants import NewTenant, find_new
 from ingest.access.tokens import RANDOM_BYTES, KnownToken, is_prefix, new_token
 from ingest.access.types import AccessAction, Scope
 from ingest.adapters import login_backend, sso_backend
 from ingest.adapters.catalogue.revocations import write_revocations_on_commit
+from ingest.adapters.db.orm_audit import record_access
 from ingest.adapters.redis.redis_copy import RedisCopy
 from ingest.adapters.tenants import membership_records, token_owners, token_records
 from ingest.adapters.tenants.tenant_names import known_tenants
@@ -89,6 +91,19 @@ def create_token(token: ApiToken, actor: Actor) -> str:
     return new.text
 
 
+def create_token_once(token: ApiToken, actor: Actor, seed: str) -> tuple[ApiToken, str]:
+    """Like :func:`create_token`, but a repeated call with the same secret ``seed`` returns the token of the first.
+
+    Returns the saved row and the plain-text token.
+    """
+    new = new_token(salted_hmac("API token", seed, algorithm="sha512").digest()[:RANDOM_BYTES])
+    earlier = ApiToken.objects.filter(digest=new.digest).first()
+    if earlier is None:
+        token.full_clean(exclude=["prefix", "digest"])
+        token_records.save_new_token(token, new, actor)
+    return earlier or token, new.text
+
+
 def change_token(token: ApiToken, actor: Actor) -> None:
     """Save changes to a token's name, scopes and expiry. Raises django.db.DatabaseError."""
     token_records.save_changed_token(token, actor)
@@ -156,6 +171,12 @@ def _document(token: ApiToken, suspended: Collection[Scope], owners: Mapping[int
         "revoked_at": _format_time(token.revoked_at),
         "last_used_at": _format_time(token.last_used_at),
     }
+
+
+def note_password_change(actor: Actor) -> None:
+    """Record that a user has changed their own password. Raises django.db.DatabaseError."""
+    record_access(actor, AccessAction.CHANGE_USER, "", f"{actor.name} (changed: password)")
+    write_revocations_on_commit()
 
 
 def note_denial(actor: Actor, tenant: str, reason: str, message: str) -> None:

@@ -16,10 +16,13 @@ from ingest.inbox.types import Row
 from ingest.insights.incidents.redaction import close_quoting, redact_findings
 from ingest.models import ProfileDeletion
 from ingest.operations.types import Actor
+from ingest.profiles.labels.selector import names_metrics
 from ingest.profiles.retention_rules import periods_of
-from ingest.querier.types import UnavailableError
+from ingest.querier.types import Selection, UnavailableError
 from ingest.storage.parts.deletions import Deletion
+from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
+from ingest.wiring.metrics import count_deletable
 from ingest.wiring.tenants import get_limits
 
 log = structlog.get_logger(__name__)
@@ -33,16 +36,29 @@ list_deletions = deletion_records.list_deletions
 def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
     """Save a deletion, and clear what the inbox, the current findings and the incidents quote from its profiles.
 
-    Raises django.db.DatabaseError, in which case nothing is deleted.
+    If an equal deletion exists, return that one. Raises django.db.DatabaseError, in which case nothing is deleted.
     """
     try:
         with transaction.atomic():
+            if (earlier := deletion_records.find_equal(row)) is not None:
+                return earlier
             deletion_records.save_deletion(row, actor)
             _redact(row.tenant, deletion_records.as_deletion(row), row.created_ms)
             transaction.on_commit(lambda: _try_to_clear_inbox(row))
     except UnavailableError as error:
         raise DatabaseError(str(error)) from error
     return row
+
+
+def describe_matches(selection: Selection) -> list[str]:
+    """Count what a deletion of ``selection`` would remove. Raises QueryRejectedError and UnavailableError."""
+    profiles = processes.get_querier().count(selection)
+    note = "" if profiles.sources.complete else " at least; some sources did not respond"
+    lines = [f"{profiles.value} profiles, each counted once per sample type{note}"]
+    if names_metrics(selection.conditions):
+        samples, are_all = count_deletable(selection)
+        lines.append(f"{samples} samples of metrics{'' if are_all else ' at least'}")
+    return lines
 
 
 def clear_inboxes(now_ms: int) -> None:

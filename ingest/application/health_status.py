@@ -37,6 +37,7 @@ from ingest.operations.outages import Outages
 from ingest.operations.outcomes import HEALTH_BUCKETS, RecentOutcomes, judge_outcomes
 from ingest.operations.query_load import QueryLoad
 from ingest.operations.storage_monitor import StorageMonitor
+from ingest.operations.types import RingAction
 from ingest.operations.watch import PERIOD_SECONDS, HealthWatch
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.wiring import processes
@@ -93,14 +94,24 @@ def has_started() -> bool:
     return verdict.is_ready or verdict.state is not HealthState.STARTING
 
 
-def forecast(ingester: str, leaves: bool) -> HealthStatus:
-    """Predict the health status after a change to one ingester.
+def forecast(ingester: str, action: RingAction) -> dict[str, object]:
+    """Predict the health status after making an ingester read-only, shutting it down or forgetting it.
 
-    The ingester is assumed to leave the ring if `leaves` is true, and to become read-only if `leaves` is false.
+    Returns the status as a document. Its field ``loss`` warns if the action may drop the last copy of some data.
     """
     ring = processes.get_ring()  # the ring is newer than the monitor's facts and reflects recent operator actions
-    facts = replace(get_health_watch().facts, ring=ring.snapshot, now_ms=ring.now_ms())
-    return judge_without(facts, stopped=[ingester]) if leaves else judge_without(facts, read_only=[ingester])
+    snapshot, roster = ring.membership()
+    facts = replace(get_health_watch().facts, ring=snapshot, roster=roster, now_ms=ring.now_ms())
+    loss = ""
+    match action:
+        case RingAction.FORGET:
+            status = judge_without(facts, forgotten=[ingester])
+            loss = roster.loss_by_forgetting(ingester, snapshot.rules.replication)
+        case RingAction.SHUTDOWN:
+            status = judge_without(facts, stopped=[ingester])
+        case _:
+            status = judge_without(facts, read_only=[ingester])
+    return {**status.as_json(), "loss": loss}
 
 
 @singleton

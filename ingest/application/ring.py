@@ -63,7 +63,7 @@ def get_ring_actions() -> RingActions:
 def _ring_actions(slow_seconds: float) -> RingActions:
     config: RingConfig = settings.RING
     return RingActions(
-        StoredEntries(RedisRingStore(get_redis(), config.name), config.silence_ms),
+        StoredEntries(RedisRingStore(get_redis(), config.name), config),
         RedisIngesters(get_redis()),
         SettledQueues(reroute_queue, purge_queue),
         OrmAuditLog(),

@@ -1,10 +1,13 @@
-"""The confirmation prompt that commands show before they create a tenant."""
+"""The confirmation prompts that commands show before they create a tenant or delete its data."""
 
 from __future__ import annotations
 
+import sys
 from argparse import ArgumentParser
+from collections.abc import Iterable
 from typing import Any
 
+import click
 from django.core.management.base import CommandError
 
 from ingest.access.new_tenants import find_new
@@ -16,7 +19,7 @@ from ingest.profiles.tenant import validate_tenant
 
 def add_yes(parser: ArgumentParser) -> None:
     """Add the ``--yes`` option, which skips the prompt."""
-    parser.add_argument("--yes", action="store_true", help="create a new tenant without confirmation")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def confirm_if_new(tenant: str, options: dict[str, Any]) -> None:
@@ -30,3 +33,16 @@ def confirm_if_new(tenant: str, options: dict[str, Any]) -> None:
     rejection = "" if options["yes"] else rejection_of(find_new(tenant, known_tenants()))
     if rejection:
         raise CommandError(rejection)
+
+
+def is_interactive(options: dict[str, Any]) -> bool:
+    """Return whether the command may prompt: it runs in a terminal, without ``--yes``."""
+    return not options["yes"] and sys.stdin.isatty()
+
+
+def confirm_loss(effects: Iterable[str]) -> None:
+    """Print what would be deleted, and prompt. Raises ``CommandError`` unless the user agrees."""
+    try:
+        click.confirm("\n".join([*effects, "Delete this data?"]), abort=True, err=True)
+    except click.Abort:
+        raise CommandError("Nothing was changed.") from None

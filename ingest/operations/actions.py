@@ -122,7 +122,7 @@ class RingActions:
         """Remove a permanently lost instance from the ring, and apply `queue_action` to its queue.
 
         Without ``force``, the action is rejected if the instance sent a heartbeat recently, because the next heartbeat
-        would register the instance again.
+        would register the instance again. It is also rejected if the instance may have the last copy of some data.
         """
 
         def act() -> ActionResult:
@@ -133,6 +133,8 @@ class RingActions:
                     "force option."
                 )
                 return ActionResult(ActionOutcome.CONFLICT, message)
+            if not force and (loss := self._entries.loss_by_forgetting(instance)):
+                return ActionResult(ActionOutcome.CONFLICT, f"{loss} To forget it anyway, use the force option.")
             if not self._entries.remove(instance, f"forgotten by {actor.name}"):
                 return _unknown(instance)
             settled = self._queues.settle(instance, queue_action)

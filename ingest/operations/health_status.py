@@ -113,12 +113,17 @@ def judge(facts: HealthFacts) -> HealthStatus:
     return verdict if verdict.state is HealthState.OK else replace(verdict, since_ms=_since(facts, verdict))
 
 
-def judge_without(facts: HealthFacts, read_only: Collection[str] = (), stopped: Collection[str] = ()) -> HealthStatus:
+def judge_without(
+    facts: HealthFacts, read_only: Collection[str] = (), stopped: Collection[str] = (), forgotten: Collection[str] = ()
+) -> HealthStatus:
     """Predict the health status after a change to the ring.
 
-    Assumes that the ingesters in `read_only` become read-only, and that the ingesters in `stopped` leave the ring.
+    Assumes that the ingesters in `read_only` become read-only, that those in `stopped` upload their data and leave the
+    ring, and that those in `forgotten` are removed without uploading it.
     """
-    members = [member for member in facts.ring.instances if member.id not in stopped]
+    members = [member for member in facts.ring.instances if member.id not in {*stopped, *forgotten}]
+    for name in forgotten:
+        facts = replace(facts, roster=facts.roster.after_forgetting(name))
     for name in stopped:
         facts = replace(facts, roster=facts.roster.without(name))
     return _judge(
@@ -156,9 +161,12 @@ def stop_risks(facts: HealthFacts) -> dict[str, str]:
     mute, not_storing = _in(member_conditions, MUTE), _in(member_conditions, UNRELIABLE)
 
     def quorum_risk(name: str) -> str:
-        if read_extent(facts.ring, facts.now_ms, mute | {name}, facts.roster) is not Coverage.ALL:
-            return "Queries would fail, because too few other replicas are available."
-        if may_lose_a_shard(facts.ring, facts.now_ms, not_storing | {name}):
+        fails_queries = read_extent(facts.ring, facts.now_ms, mute | {name}, facts.roster) is not Coverage.ALL
+        fails_pushes = may_lose_a_shard(facts.ring, facts.now_ms, not_storing | {name})
+        if fails_queries:
+            failing = "Pushes and queries" if fails_pushes else "Queries"
+            return f"{failing} would fail, because too few other replicas are available."
+        if fails_pushes:
             return "Pushes would be rejected, because too few other replicas accept them."
         if facts.outcomes.failing and name not in not_storing:
             return "Requests are failing already, so the other replicas may not suffice."

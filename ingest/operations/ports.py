@@ -26,6 +26,9 @@ class RingEntries(Protocol):
     def is_registered(self, instance: str) -> bool:
         """Return whether the ring has an entry for the instance, even if the entry is unreadable."""
 
+    def loss_by_forgetting(self, instance: str) -> str:
+        """Return a warning if the instance may have the last copy of some data, or else an empty string."""
+
     def set_read_only(self, instance: str, read_only: bool, reason: str) -> bool:
         """Set the read-only flag. Return False if the instance is not in the ring."""
 

@@ -1,14 +1,20 @@
-"""The page where users of this site sign in."""
+"""The pages where users of this site sign in and change their password."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from django.contrib.auth.forms import AuthenticationForm
-from django.contrib.auth.views import LoginView
+from django.contrib.auth import authenticate
+from django.contrib.auth.forms import AuthenticationForm, PasswordChangeForm
+from django.contrib.auth.views import LoginView, PasswordChangeView
+from django.core.exceptions import ValidationError
+from django.db import transaction
+from django.http import HttpRequest, HttpResponse
 
+from ingest.api.access.credentials import actor_of
 from ingest.api.access.gate import CredentialsNeeded, credentials_needed
 from ingest.api.access.middleware import Audience, audience
+from ingest.application.access import note_password_change
 
 
 class SignInForm(AuthenticationForm):
@@ -38,3 +44,40 @@ class SignInView(LoginView):
         why = credentials_needed(self.request.META)
         reason = "" if why is CredentialsNeeded.ACCESS_CONTROL else why or ""
         return {**super().get_context_data(**kwargs), "reason": reason}
+
+
+class PasswordForm(PasswordChangeForm):
+    """Checks the current password as a sign-in does, so that wrong guesses are limited and recorded."""
+
+    def __init__(self, request: HttpRequest, **options: Any) -> None:
+        super().__init__(**options)
+        self._request = request
+
+    def clean_old_password(self) -> str:
+        password: str = self.cleaned_data["old_password"]
+        if authenticate(self._request, username=self.user.get_username(), password=password) is None:
+            raise ValidationError("The current password is incorrect, or there were too many failed attempts.")
+        return password
+
+
+class PasswordView(PasswordChangeView):
+    """Changes the password of the signed-in user, which ends their other sessions."""
+
+    template_name = "ingest/password.html"
+    form_class = PasswordForm
+
+    def get_form_kwargs(self) -> dict[str, Any]:
+        return {**super().get_form_kwargs(), "request": self.request}
+
+    def get_success_url(self) -> str:
+        return f"{self.request.path}?changed=yes"
+
+    def get_context_data(self, **kwargs: Any) -> dict[str, Any]:
+        is_changed = self.request.method == "GET" and "changed" in self.request.GET
+        return {**super().get_context_data(**kwargs), "is_changed": is_changed}
+
+    def form_valid(self, form: PasswordForm) -> HttpResponse:
+        with transaction.atomic():
+            response: HttpResponse = super().form_valid(form)
+            note_password_change(actor_of(self.request, form.user.get_username()))
+        return response

@@ -31,5 +31,6 @@ urlpatterns = [
     path("tokens", views.tokens, name="tokens-page"),
     path("limits", views.limits, name="limits-page"),
     path("accounts/login/", sign_in.SignInView.as_view(), name="login"),
+    path("accounts/password/", sign_in.PasswordView.as_view(), name="password"),
     path("accounts/logout/", LogoutView.as_view(next_page=settings.LOGOUT_REDIRECT_URL or "home"), name="logout"),
 ]

@@ -89,6 +89,19 @@ class Roster:
                 causes[name] = "earlier pushes may have used fewer replicas or zones"
         return causes
 
+    def loss_by_forgetting(self, name: str, expected: Replication) -> str:
+        """Return a warning if forgetting ``name`` may drop the last copy of a write, or else an empty string."""
+        member = self.members.get(name)
+        cause = self.required_members(expected).get(name)
+        if cause is None and member is not None and any(written.factor == 1 for written in member.replications):
+            cause = "its pushes were stored without replicas"
+        if cause is None:
+            return ""
+        return (
+            f"{name} may have the last copy of acknowledged data, because {cause}. If it is forgotten, queries "
+            "succeed without that data. Start it on its disk instead, if you can."
+        )
+
     def displaced_members(self, expected: Replication) -> set[str]:
         """Return the members that may have data of tenants whose shuffle shard no longer includes them."""
         return {

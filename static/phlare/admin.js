@@ -102,3 +102,12 @@ document.addEventListener('click', async (event) => {
     message.textContent = 'Press Ctrl+C to copy.';
   }
 });
+
+// The second click of a double-click would submit a form again, or confirm the page that the first one has opened.
+document.addEventListener(
+  'click',
+  (event) => {
+    if (event.detail > 1 && event.target.closest?.('button, input')?.type === 'submit') event.preventDefault();
+  },
+  true,
+);

@@ -184,6 +184,22 @@ def test_a_token_is_created_copied_and_revoked_after_confirmation(page: Page) ->
     expect(page.get_by_role("row", name="agents of team-a")).to_contain_text("revoked")
 
 
+def test_a_double_click_or_a_reload_creates_no_second_token(page: Page) -> None:
+    page.goto("/admin/ingest/apitoken/add/?name=once&tenant=anonymous&can_push=1")
+    page.get_by_role("button", name="Save", exact=True).dblclick()
+    token = page.locator("#token").inner_text()
+    page.reload()
+    expect(page.locator("#token")).to_have_text(token)
+    page.get_by_role("link", name="View all tokens").click()
+    expect(page.get_by_role("row", name="once anonymous")).to_have_count(1)
+
+
+def test_the_effective_limits_fit_a_laptop(page: Page, pages: dict[str, str]) -> None:
+    page.set_viewport_size({"width": 1280, "height": 800})
+    page.goto(pages["tenant"])
+    assert page.get_by_role("region", name="Effective limits").evaluate("box => box.scrollWidth <= box.clientWidth")
+
+
 def test_a_retention_period_is_previewed_on_the_page_of_a_tenant(page: Page, pages: dict[str, str]) -> None:
     signed_in(page)
     page.goto(pages["tenant"])

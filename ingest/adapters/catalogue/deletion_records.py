@@ -16,6 +16,7 @@ from ingest.adapters.catalogue.bucket_metadata import write_deletions
 from ingest.adapters.catalogue.deletion_watermarks import (
     PositionedDeletions,
     insert_deletion,
+    lock_watermarks,
     position_of,
 )
 from ingest.adapters.catalogue.identity_records import read_pairing, record_change, upload_bucket
@@ -89,6 +90,16 @@ def save_deletion(row: ProfileDeletion, actor: Actor) -> ProfileDeletion:
         record_access(actor, AccessAction.DELETE_PROFILES, row.tenant, detail)
         transaction.on_commit(_copy_to_bucket)
     return row
+
+
+def find_equal(row: ProfileDeletion) -> ProfileDeletion | None:
+    """Return a stored deletion of the same profiles. No other can be saved until the end of the transaction."""
+    lock_watermarks()
+    equal = ProfileDeletion.objects.filter(
+        tenant=row.tenant, selector=row.selector, start_ns=row.start_ns, end_ns=row.end_ns
+    )
+    found: ProfileDeletion | None = equal.first()
+    return found
 
 
 def _copy_to_bucket() -> None:

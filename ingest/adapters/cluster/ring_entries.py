@@ -10,6 +10,7 @@ import redis
 from ingest.distributor.reroute import QueueOutcome
 from ingest.operations.ports import RingEntries, RingEntry
 from ingest.operations.types import QueueAction, ServiceUnreachableError
+from ring.config import RingConfig
 from ring.errors import RingStoreError
 from ring.redis_store import RedisRingStore
 
@@ -17,10 +18,9 @@ from ring.redis_store import RedisRingStore
 class StoredEntries(RingEntries):
     """Reads and changes ring entries directly in the store, because a cached view can be two seconds old."""
 
-    def __init__(self, store: RedisRingStore, silence_ms: int) -> None:
-        """Wrap a ring store. An instance is shown as unhealthy once its heartbeat is older than ``silence_ms``."""
+    def __init__(self, store: RedisRingStore, config: RingConfig) -> None:
         self._store = store
-        self._silence_ms = silence_ms
+        self._config = config
 
     def find(self, instance: str) -> RingEntry | None:
         """Return an instance's entry, or None if it is missing or unreadable. Raises ServiceUnreachableError."""
@@ -28,12 +28,17 @@ class StoredEntries(RingEntries):
             found, now_ms = self._store.entry(instance)
         if found is None:
             return None
-        return RingEntry(found.is_fresh(now_ms, self._silence_ms), found.read_only, found.read_only_updated_ms)
+        return RingEntry(found.is_fresh(now_ms, self._config.silence_ms), found.read_only, found.read_only_updated_ms)
 
     def is_registered(self, instance: str) -> bool:
         """Return whether the ring has an entry for the instance, readable or not. Raises ServiceUnreachableError."""
         with _redis_is_needed():
             return self._store.has(instance)
+
+    def loss_by_forgetting(self, instance: str) -> str:
+        """Return a warning if the instance may have the last copy of some data. Raises ServiceUnreachableError."""
+        with _redis_is_needed():
+            return self._store.load().roster.loss_by_forgetting(instance, self._config.rules.replication)
 
     def set_read_only(self, instance: str, read_only: bool, reason: str) -> bool:
         """Set the read-only flag. Return False if the instance is not in the ring. Raises ServiceUnreachableError."""

@@ -17,7 +17,7 @@ def principal_of_user(user: Any, chosen_tenant: str = "") -> Principal:
     """Load a user's permissions in one query. Raises django.db.DatabaseError.
 
     A superuser may do everything. A staff user may view the installation and operate the ring, but needs a role to read
-    a tenant's data.
+    a tenant's data. ``chosen_tenant`` is ignored once the user has no role there.
     """
     roles = list(Membership.objects.filter(user=user).values_list("tenant", "role"))
     release_connection()  # the request may go on to wait for ingesters
@@ -26,7 +26,7 @@ def principal_of_user(user: Any, chosen_tenant: str = "") -> Principal:
         {tenant: SCOPES_OF_ROLE[Role(role)] for tenant, role in roles if role in set(Role)},
         is_operator=user.is_superuser,
         is_staff=user.is_staff or user.is_superuser,
-        chosen_tenant=chosen_tenant,
+        chosen_tenant=chosen_tenant if user.is_superuser or chosen_tenant in dict(roles) else "",
         user_id=user.pk,
     )
 

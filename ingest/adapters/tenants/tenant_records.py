@@ -83,9 +83,6 @@ def save_tenant(tenant: Tenant, changed_by: str, source: str = "") -> None:
     """
     with transaction.atomic():
         before = Tenant.objects.select_for_update().filter(pk=tenant.pk).first()
-        if before is not None and before.name != tenant.name:
-            _record(before.name, values_of(before), _NOTHING, changed_by, source)
-            before = None
         tenant.save()
         had = values_of(before) if before is not None else _NOTHING
         _record(tenant.name, had, values_of(tenant), changed_by, source)

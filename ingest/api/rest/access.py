@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 
 from django.conf import settings
 from django.core.exceptions import ValidationError
+from django.db import DatabaseError
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework.request import Request
@@ -35,6 +37,7 @@ from ingest.application.access import (
     token_documents,
     unsaved_token,
 )
+from ingest.application.tenants import all_tenants
 from ingest.models import ApiToken, AuditEntry
 from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
@@ -201,7 +204,12 @@ def _principal(request: HttpRequest) -> Principal:
 
 
 def _who(principal: Principal, has_access_control: bool) -> dict[str, object]:
+    tenants = frozenset(principal.grants)
+    if settings.INGEST.multitenancy_enabled and (principal.is_operator or not has_access_control):
+        with suppress(DatabaseError):  # tokens work during an outage of the database
+            tenants |= all_tenants()
     return {
+        "tenants": sorted(tenants),
         "access_enabled": has_access_control,
         "multitenancy_enabled": settings.INGEST.multitenancy_enabled,
         "name": principal.name,

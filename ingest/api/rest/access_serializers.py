@@ -91,6 +91,7 @@ class WhoResponse(serializers.Serializer):
         help_text="Whether the caller may see the installation's status and change the ring."
     )
     tenant = serializers.CharField(allow_blank=True, help_text="The tenant selected in the session.")
+    tenants = serializers.ListField(child=serializers.CharField(), help_text="The tenants that the caller can select.")
     grants = GrantResponse(many=True)
 
 

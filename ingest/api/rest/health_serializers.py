@@ -40,3 +40,9 @@ class VerdictResponse(serializers.Serializer):
         allow_null=True, help_text="Unix time at which this state began; null if healthy or unknown."
     )
     lines = serializers.ListField(child=serializers.CharField(), help_text="A human-readable summary.")
+
+
+class ForecastResponse(VerdictResponse):
+    """State of pushes and queries after an action."""
+
+    loss = serializers.CharField(allow_blank=True, help_text="A warning if the action may lose acknowledged data.")

@@ -18,7 +18,7 @@ from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
 from ingest.api.rest import ring_serializers as shapes
-from ingest.api.rest.health_serializers import VerdictResponse
+from ingest.api.rest.health_serializers import ForecastResponse
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.api.ring_document import ring_document
@@ -93,11 +93,11 @@ class ForecastView(ApiView):
 
     scope = None
 
-    @extend_schema(operation_id="ringForecast", parameters=[shapes.ForecastQuery], responses={200: VerdictResponse})
+    @extend_schema(operation_id="ringForecast", parameters=[shapes.ForecastQuery], responses={200: ForecastResponse})
     def get(self, request: Request, instance: str) -> HttpResponse:
-        """Predict which pushes and queries would fail if this ingester became read-only or left the ring."""
+        """Predict which pushes and queries would fail if this ingester became read-only, left or was forgotten."""
         action = RingAction(self.read_query(shapes.ForecastQuery)["action"])
-        return json_response(forecast(instance, leaves=action is RingAction.SHUTDOWN).as_json())
+        return json_response(forecast(instance, action))
 
 
 @audience(Audience.STAFF)
@@ -247,7 +247,7 @@ class ForgetView(AdministrationView):
     def post(self, request: Request, instance: str) -> HttpResponse:
         """Remove an instance that is permanently gone, and handle its queued pushes as `queue` specifies.
 
-        Returns 409 if the instance still sends heartbeats, unless `force` is set.
+        Without `force`, returns 409 if the instance still sends heartbeats or may have the last copy of some data.
         """
         query = self.read_query(shapes.ForgetQuery)
         queue_action = QueueAction(query["queue"])

@@ -52,7 +52,7 @@ class ForgetQuery(serializers.Serializer):
     """Options for removing an instance."""
 
     force = serializers.BooleanField(
-        default=False, help_text="Remove the instance from the ring even if it still sends heartbeats."
+        default=False, help_text="Remove the instance even if it sends heartbeats or may have the last copy of data."
     )
     queue = serializers.ChoiceField(
         choices=[queue_action.value for queue_action in QueueAction],
@@ -64,7 +64,9 @@ class ForgetQuery(serializers.Serializer):
 class ForecastQuery(serializers.Serializer):
     """The action to predict."""
 
-    action = serializers.ChoiceField(choices=[RingAction.SET_READ_ONLY.value, RingAction.SHUTDOWN.value])
+    action = serializers.ChoiceField(
+        choices=[RingAction.SET_READ_ONLY.value, RingAction.SHUTDOWN.value, RingAction.FORGET.value]
+    )
 
 
 class UnregisterQuery(serializers.Serializer):

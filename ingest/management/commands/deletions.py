@@ -10,19 +10,25 @@ from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
-from ingest.application.deletions import deletion_document, list_deletions, new_deletion, save_deletion
+from ingest.application.deletions import (
+    deletion_document,
+    describe_matches,
+    list_deletions,
+    new_deletion,
+    save_deletion,
+)
 from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
+from ingest.management.tenant_prompt import confirm_loss, is_interactive
 from ingest.models import ProfileDeletion
 from ingest.operations.types import Actor
-from ingest.profiles.labels.selector import names_metrics, parse_selector
+from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.text.units import no_time, parse_time_ns, shown_ns
 from ingest.time_units import NS_PER_MS
-from ingest.wiring.metrics import count_deletable
-from ingest.wiring.processes import get_querier, get_ring
+from ingest.wiring.processes import get_ring
 from ring.errors import NotReadyError
 
 _EXAMPLES = """
@@ -56,6 +62,7 @@ class Command(CommandWithExamples):
             "--until", default="now", help="end of the range in which profiles are deleted (default: now)"
         )
         create.add_argument("--dry-run", action="store_true", help="only count what would be deleted")
+        create.add_argument("--yes", action="store_true", help="delete without confirmation, as without a terminal")
         listing = actions.add_parser("list", help="list deletions, newest first")
         listing.add_argument("tenant", nargs="?", help="list only the deletions of this tenant")
         listing.add_argument("--json", action="store_true", help="print JSON")
@@ -76,23 +83,16 @@ class Command(CommandWithExamples):
             raise CommandError(matchers.message)
         now_ns = time.time_ns()
         start_ms, end_ms = _time_ms(options["start"], now_ns), _time_ms(options["until"], now_ns)
+        selection = Selection((options["tenant"],), matchers, None, start_ms, end_ms)
         if options["dry_run"]:
-            try:
-                get_ring().wait_until_ready(10)
-                selection = Selection((options["tenant"],), matchers, None, start_ms, end_ms)
-                counted = get_querier().count(selection)
-                samples, are_all = count_deletable(selection)
-            except (NotReadyError, QueryRejectedError, UnavailableError) as error:
-                raise CommandError(str(error)) from error
-            note = "" if counted.sources.complete else " at least; some sources did not respond"
-            self.stdout.write(f"{counted.value} profiles, each counted once per sample type{note}")
-            if names_metrics(matchers):
-                self.stdout.write(f"{samples} samples of metrics{'' if are_all else ' at least'}")
+            self.stdout.write("\n".join(_count(selection)))
             return
         try:
             row = new_deletion(options["tenant"], matchers, start_ms * NS_PER_MS, (end_ms + 1) * NS_PER_MS)
         except ValidationError as error:
             raise CommandError(" ".join(error.messages)) from error
+        if is_interactive(options):
+            confirm_loss(_count(selection))
         self.stdout.write(_line(save_deletion(row, Actor(operator_name(), "manage.py"))))
 
     def _list(self, tenant: str | None, as_json: bool) -> None:
@@ -103,6 +103,14 @@ class Command(CommandWithExamples):
         for row in rows:
             self.stdout.write(_line(row))
         self.stdout.write(f"{len(rows)} deletions")
+
+
+def _count(selection: Selection) -> list[str]:
+    try:
+        get_ring().wait_until_ready(10)
+        return describe_matches(selection)
+    except (NotReadyError, QueryRejectedError, UnavailableError) as error:
+        raise CommandError(f"The profiles cannot be counted: {error}") from error
 
 
 def _time_ms(text: str, now_ns: int) -> int:

@@ -67,7 +67,7 @@ class Command(BaseCommand):
         forget = actions.add_parser("forget", help="remove an instance that will not come back")
         forget.add_argument("instance")
         forget.add_argument(
-            "--force", action="store_true", help="remove the instance from the ring even if it is healthy"
+            "--force", action="store_true", help="remove it even if it is healthy, or may have the last copy of data"
         )
         queue_actions = [queue_action.value for queue_action in QueueAction]
         forget.add_argument(

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from dataclasses import replace
 from typing import Any
 
 import redis
 from django.conf import settings
 from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
-from django.db import DatabaseError
+from django.db import DatabaseError, transaction
 
+from ingest.adapters.catalogue.retention_preview import previews
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.tenants.tenant_records import PROPAGATION, SHARD_SIZE, save_tenant
 from ingest.cli.output import printable
+from ingest.maintenance.retention.preview import RETENTION_LIMITS, sentences
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
-from ingest.management.tenant_prompt import add_yes, confirm_if_new
+from ingest.management.tenant_prompt import add_yes, confirm_if_new, confirm_loss, is_interactive
 from ingest.management.typed_options import whole_number
 from ingest.models import Tenant, TenantChange, column_value
 from ingest.profiles.tenant_limits.limit_table import (
@@ -24,6 +27,7 @@ from ingest.profiles.tenant_limits.limit_table import (
     BY_OPTION,
     LIMIT_TABLE,
     InvalidLimit,
+    LimitInfo,
     format_limit,
     parse_limit,
 )
@@ -153,14 +157,19 @@ class Command(CommandWithExamples):
 
     def _set(self, options: dict[str, Any]) -> None:
         name, setting, text = options["tenant"], options["setting"], options["value"]
-        tenant = Tenant.objects.filter(name=name).first() or Tenant(name=name)
         info = BY_OPTION[setting]
         value = None if text == _DEFAULT else parse_limit(info, text)
         if isinstance(value, InvalidLimit):
             raise CommandError(value.message)
-        setattr(tenant, info.column, column_value(info, value))
         confirm_if_new(name, options)
-        save_tenant(_validate(tenant), operator_name())
+        if info in RETENTION_LIMITS and is_interactive(options):
+            effects = previews(
+                name, replace(settings.LIMITS, **_changed(Tenant.objects, name, info, value).own_limits())
+            )
+            if any(effect.deletes_something for effect in effects):
+                confirm_loss(sentences(effects))
+        with transaction.atomic():  # the row is read after the prompts, so that no change made meanwhile is undone
+            save_tenant(_changed(Tenant.objects.select_for_update(), name, info, value), operator_name())
         when = f"; takes effect for writes in {PROPAGATION.total_seconds():.0f} s" if info.name == SHARD_SIZE else ""
         self._print(f"{setting} of {name} is {_DEFAULT if value is None else format_limit(info, value)}{when}")
 
@@ -171,6 +180,13 @@ class Command(CommandWithExamples):
                 f"{change.changed_at:%Y-%m-%dT%H:%M:%SZ}  {change.tenant or '(default)'}  "
                 f"{_format_change(change)}  by {change.changed_by}"
             )
+
+
+def _changed(rows: Any, name: str, info: LimitInfo, value: int | str | None) -> Tenant:
+    """Return a tenant's row with one setting changed, without saving it."""
+    tenant = rows.filter(name=name).first() or Tenant(name=name)
+    setattr(tenant, info.column, column_value(info, value))
+    return _validate(tenant)
 
 
 def _validate(tenant: Tenant) -> Tenant:

@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from django import forms
 from django.core.exceptions import ValidationError
 from django.http import HttpRequest
+from django.utils.timezone import get_current_timezone
 from unfold.decorators import display
 from unfold.widgets import UnfoldAdminTextInputWidget
 
-from ingest.application.deletions import new_deletion, save_deletion
+from ingest.access.new_tenants import find_new
+from ingest.application.deletions import describe_matches, new_deletion, save_deletion
+from ingest.application.tenants import all_tenants
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
 from ingest.time_units import NS_PER_MS
-from ingest.ui.admin.base import EditableAdmin, actor_of
+from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, is_confirmed
 from ingest.ui.admin.filters import TenantNameFilter
 from ingest.ui.admin.time_fields import TimestampField, local_time_ns
+from ring.errors import NotReadyError
 
 
 class DeletionForm(forms.ModelForm):
@@ -34,6 +40,14 @@ class DeletionForm(forms.ModelForm):
         fields = ("tenant", "selector")
         widgets = {"selector": UnfoldAdminTextInputWidget}
 
+    def clean_tenant(self) -> str:
+        """Reject a tenant that does not exist, so that a typo does not pass for a deletion."""
+        tenant: str = self.cleaned_data["tenant"]
+        if (unknown := find_new(tenant, all_tenants())) is not None:
+            meant = f" Did you mean {unknown.similar}?" if unknown.similar else ""
+            raise ValidationError(f"There is no tenant {tenant}.{meant}")
+        return tenant
+
     def clean(self) -> dict[str, Any]:
         """Validate the selector and time range, and build the deletion."""
         found: dict[str, Any] = super().clean() or {}
@@ -42,8 +56,9 @@ class DeletionForm(forms.ModelForm):
         matchers = parse_selector(found["selector"])
         if isinstance(matchers, Rejection):
             raise ValidationError({"selector": matchers.message})
-        end_ns = (found["end"] // NS_PER_MS + 1) * NS_PER_MS
-        found["deletion"] = new_deletion(found["tenant"], matchers, found["start"], end_ns)
+        first_ms, last_ms = found["start"] // NS_PER_MS, found["end"] // NS_PER_MS
+        found["deletion"] = new_deletion(found["tenant"], matchers, first_ms * NS_PER_MS, (last_ms + 1) * NS_PER_MS)
+        found["selection"] = Selection((found["tenant"],), matchers, None, first_ms, last_ms)
         return found
 
 
@@ -52,8 +67,7 @@ class ProfileDeletionAdmin(EditableAdmin):
 
     effect_note = (
         "Queries ignore deleted profiles at once, including replicas that arrive later. Workers remove the "
-        "profiles from the bucket within hours. This cannot be undone. To count the profiles first, run "
-        "phlareweb deletions create --dry-run."
+        "profiles from the bucket within hours. This cannot be undone. The profiles are counted before you confirm."
     )
     form = DeletionForm
     list_display = ("tenant", "selector", "first", "last", "created_by", "removed")
@@ -93,6 +107,26 @@ class ProfileDeletionAdmin(EditableAdmin):
         return False
 
     def save_model(self, request: HttpRequest, obj: ProfileDeletion, form: Any, change: bool) -> None:
-        """Delete the profiles."""
+        """Delete the profiles, once the user has confirmed their number."""
+        if not is_confirmed(request):
+            raise UnconfirmedError(lambda: _confirmation(form.cleaned_data["deletion"], form.cleaned_data["selection"]))
         saved = save_deletion(form.cleaned_data["deletion"], actor_of(request))
         obj.pk, obj.selector = saved.pk, saved.selector
+
+
+def _confirmation(row: ProfileDeletion, selection: Selection) -> Confirmation:
+    try:
+        matches = describe_matches(selection)
+    except (NotReadyError, QueryRejectedError, UnavailableError) as error:
+        matches = [f"The profiles could not be counted: {error}"]
+    times = f"from {local_time_ns(row.start_ns)} until {local_time_ns(row.end_ns - 1)} {get_current_timezone()}"
+    return Confirmation(
+        f"Delete profiles of {row.tenant}?",
+        f"This deletes {row.selector} {times}, also what arrives later for that range. It cannot be undone.",
+        matches,
+        pinned={"start": _absolute(selection.start_ms), "end": _absolute(selection.end_ms)},
+    )
+
+
+def _absolute(time_ms: int) -> str:
+    return (datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time_ms)).isoformat(timespec="milliseconds")

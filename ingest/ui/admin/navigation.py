@@ -22,7 +22,7 @@ _GROUPS: tuple[tuple[str, tuple[tuple[str, str, str], ...]], ...] = (
         "Users and access",
         (
             ("Users", "auth.user", "person"),
-            ("Tenant roles", "ingest.membership", "badge"),
+            ("Memberships", "ingest.membership", "badge"),
             ("Groups", "auth.group", "group"),
         ),
     ),

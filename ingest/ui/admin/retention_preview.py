@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -10,12 +11,15 @@ from django.conf import settings
 from django.utils.timezone import get_current_timezone
 
 from ingest.adapters.catalogue.retention_preview import limits_in_force, previews
-from ingest.maintenance.retention.preview import PERIOD, RULES, sentences
-from ingest.models import limit_value
+from ingest.maintenance.retention.preview import PERIOD, ROLLUP_PERIOD, RULES, sentences
+from ingest.models import Tenant, limit_value
 from ingest.profiles.limits import Limits
 from ingest.profiles.tenant_limits.limit_rules import retention_contradiction
 from ingest.profiles.tenant_limits.limit_table import format_limit
 from ingest.ui.admin.limit_fields import LimitField
+
+#: The settings in the preview's form, by field name.
+PREVIEWED = {"period": PERIOD, "rules": RULES, "rollup_period": ROLLUP_PERIOD}
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,21 +33,21 @@ class FormattedPreview:
 
 
 class RetentionPreviewForm(forms.Form):
-    """The retention period and rules to preview. Empty fields mean the defaults."""
+    """The retention settings to preview. Empty fields mean the defaults."""
 
     def __init__(self, *args: object, tenant: str, **kwargs: object) -> None:
         super().__init__(*args, **kwargs)
         self._tenant = tenant
-        self.fields["period"] = LimitField(PERIOD, PERIOD.value_in(settings.LIMITS))
-        self.fields["rules"] = LimitField(RULES, RULES.value_in(settings.LIMITS))
+        for name, info in PREVIEWED.items():
+            self.fields[name] = LimitField(info, info.value_in(settings.LIMITS))
 
     def clean(self) -> dict[str, Any]:
         """Validate the values as the tenant form does, and add the resulting limits to the cleaned data."""
         found: dict[str, Any] = super().clean() or {}
         if not self.errors:
-            own = {info.name: limit_value(found[name]) for name, info in (("period", PERIOD), ("rules", RULES))}
+            own = {info.name: limit_value(found[name]) for name, info in PREVIEWED.items()}
             tried: dict[str, Any] = {name: value for name, value in own.items() if value is not None}
-            defaults = {info.name: info.value_in(settings.LIMITS) for info in (PERIOD, RULES)}
+            defaults = {info.name: info.value_in(settings.LIMITS) for info in PREVIEWED.values()}
             found["limits"] = replace(limits_in_force(self._tenant), **{**defaults, **tried})
             wrong = retention_contradiction(found["limits"], round(settings.INGEST.held_seconds * 1e9))
             if wrong is not None:
@@ -67,9 +71,11 @@ def preview_limits(tenant: str, limits: Limits) -> FormattedPreview:
     )
 
 
-def default_retention_note() -> str:
-    """Return a note on the default retention period, or an empty string if retention is unlimited."""
-    period_ns = int(PERIOD.value_in(settings.LIMITS))
-    if not period_ns:
-        return ""
-    return f"The default retention period is {format_limit(PERIOD, period_ns)}: older blocks will be deleted."
+def losses_by_defaults(tenants: Iterable[Tenant]) -> list[str]:
+    """Describe what the default retention would delete of these tenants. Raises ``django.db.DatabaseError``."""
+    found = ((tenant, preview_limits(tenant.name, settings.LIMITS)) for tenant in tenants)
+    return [
+        f"{tenant.name} gets the default retention period of {preview.period}. {' '.join(preview.sentences)}"
+        for tenant, preview in found
+        if preview.deletes_something
+    ]

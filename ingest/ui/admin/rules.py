@@ -13,8 +13,9 @@ from unfold.widgets import UnfoldAdminTextareaWidget
 from ingest.adapters.alerting.rule_records import decode_group, delete_groups, save_groups
 from ingest.alerting.rules.groups import InvalidRulesError, group_document, parse_group, parse_groups, yaml_text
 from ingest.models import RuleGroup
-from ingest.ui.admin.base import EditableAdmin, actor_of
+from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, is_confirmed
 from ingest.ui.admin.filters import TenantNameFilter
+from ingest.ui.admin.new_tenants import check_tenants
 
 _EXAMPLE = """name: checkout
 interval: 1m
@@ -84,9 +85,20 @@ class RuleGroupAdmin(EditableAdmin):
     def save_model(self, request: HttpRequest, obj: RuleGroup, form: Any, change: bool) -> None:
         """Save all rule groups in the form. The admin's log entry and redirect then refer to the first group."""
         groups = form.cleaned_data["text"]
+        if not change:
+            check_tenants(request, [obj.tenant])
+            self._check_replacements(request, obj, [group.name for group in groups])
         save_groups(obj.tenant, obj.namespace, groups, actor_of(request))
         saved = RuleGroup.objects.get(tenant=obj.tenant, namespace=obj.namespace, name=groups[0].name)
         obj.pk, obj.name, obj.definition = saved.pk, saved.name, saved.definition
+
+    def _check_replacements(self, request: HttpRequest, new: RuleGroup, names: list[str]) -> None:
+        """Abort adding groups that exist already, unless the user has confirmed replacing them."""
+        rows = self.get_queryset(request).filter(tenant=new.tenant, namespace=new.namespace, name__in=names)
+        replaced = [f"{row.name}: {self.rules(row) or 'no rules'}" for row in rows]
+        if replaced and not is_confirmed(request):
+            consequence = "These groups exist already. Their present rules are lost."
+            raise UnconfirmedError(lambda: Confirmation("Replace rule groups?", consequence, replaced))
 
     def delete_model(self, request: HttpRequest, obj: RuleGroup) -> None:
         """Delete the group. Receivers are notified that its alerts are resolved."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlencode
@@ -21,16 +22,17 @@ from unfold.decorators import action, display
 from ingest.adapters.catalogue.retention_preview import limits_in_force
 from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
 from ingest.maintenance.retention.plan import BlockState
-from ingest.maintenance.retention.preview import PERIOD, RULES
+from ingest.maintenance.retention.preview import RETENTION_LIMITS
 from ingest.models import ApiToken, BlockRecord, Tenant
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN, LIMIT_TABLE, LimitKind, format_limit
 from ingest.text.units import counted, quantity
-from ingest.ui.admin.base import EditableAdmin, actor_of, confirmation, is_confirmed
+from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, confirmation, is_confirmed
 from ingest.ui.admin.filters import OverrideFilter
 from ingest.ui.admin.limit_fields import LimitField
 from ingest.ui.admin.limit_rows import MAX_CHANGES, shown_changes, shown_limits, used_share
 from ingest.ui.admin.navigation import list_url
-from ingest.ui.admin.retention_preview import RetentionPreviewForm, default_retention_note, preview_limits
+from ingest.ui.admin.new_tenants import check_tenants
+from ingest.ui.admin.retention_preview import PREVIEWED, RetentionPreviewForm, losses_by_defaults, preview_limits
 from ingest.ui.admin.rule_tester import RuleTestForm, run_rules
 from ingest.ui.admin.time_fields import local_time_ns
 from ingest.wiring.tenants import get_limits
@@ -76,6 +78,10 @@ class TenantAdmin(EditableAdmin):
         """Omit the effective limits and the history from the form for a new tenant."""
         known = ("effective_limits", "changes")
         return [row for row in self.fieldsets if obj is not None or not set(row[1]["fields"]) & set(known)]
+
+    def get_readonly_fields(self, request: HttpRequest, obj: Tenant | None = None) -> tuple[str, ...]:
+        """The name cannot be changed, because the data would stay under the old name and lose its settings."""
+        return self.readonly_fields if obj is None else (*self.readonly_fields, "name")
 
     def get_urls(self) -> list[Any]:
         """Add a URL that finds a tenant by its tenant ID, because other pages do not know the row's primary key."""
@@ -160,13 +166,21 @@ class TenantAdmin(EditableAdmin):
         return LimitField(info, info.value_in(settings.LIMITS))
 
     def save_model(self, request: HttpRequest, obj: Tenant, form: Any, change: bool) -> None:
-        """Save the tenant and record the change in the settings history."""
+        """Save the tenant and record the change in the settings history. Retention that deletes blocks is confirmed."""
+        if not change:
+            check_tenants(request, [obj.name])
+        if not is_confirmed(request) and _changes_retention(form):
+            preview = preview_limits(obj.name, replace(settings.LIMITS, **obj.own_limits()))
+            if preview.deletes_something:
+                question = f"Delete the expired data of {obj.name}?"
+                consequence = f"With a retention period of {preview.period}:"
+                raise UnconfirmedError(lambda: Confirmation(question, consequence, preview.sentences))
         _save(request, obj)
 
     def save_related(self, request: HttpRequest, form: Any, formsets: Any, change: bool) -> None:
-        """If the retention period or the retention rules changed, show which blocks will be deleted as a result."""
+        """If a retention setting changed, show which blocks will be deleted as a result."""
         super().save_related(request, form, formsets, change)
-        if {PERIOD.column, RULES.column} & set(form.changed_data):
+        if _changes_retention(form):
             tenant = form.instance.name
             preview = preview_limits(tenant, limits_in_force(tenant))
             level = messages.WARNING if preview.deletes_something else messages.INFO
@@ -181,11 +195,10 @@ class TenantAdmin(EditableAdmin):
         for tenant in queryset:
             _delete(request, tenant)
 
-    def delete_view(self, request: HttpRequest, object_id: str, extra_context: Any = None) -> Any:
-        """Show the confirmation page, with a warning if the default retention period would delete profiles."""
-        return super().delete_view(
-            request, object_id, {**(extra_context or {}), "retention_note": default_retention_note()}
-        )
+    def get_deleted_objects(self, objs: Any, request: HttpRequest) -> Any:
+        """List on the confirmation pages what the default retention settings would delete."""
+        listed, *others = super().get_deleted_objects(objs, request)
+        return [*listed, *(losses_by_defaults(objs) or ["No profiles are deleted."])], *others
 
     @admin.action(description="Reset selected tenants to default limits", permissions=["change"])
     def reset_to_defaults(self, request: HttpRequest, queryset: QuerySet[Tenant]) -> HttpResponse | None:
@@ -197,8 +210,8 @@ class TenantAdmin(EditableAdmin):
         if not is_confirmed(request):
             consequence = (
                 "This removes all limits and relabelling rules of these tenants. The defaults take effect within "
-                f"seconds, the default shard size after 30 s. {default_retention_note() or 'No profiles are deleted.'} "
-                "The history keeps the previous values."
+                f"seconds, the default shard size after 30 s. The history keeps the previous values. "
+                f"{' '.join(losses_by_defaults(tenants)) or 'No profiles are deleted.'}"
             )
             title = f"Reset {counted(len(tenants), 'tenant')} to the default limits?"
             return confirmation(self, request, "reset_to_defaults", tenants, title, consequence)
@@ -234,7 +247,7 @@ class TenantAdmin(EditableAdmin):
         if tenant is None:
             return self._get_obj_does_not_exist_redirect(request, self.opts, object_id)
         is_post = request.method == "POST"
-        current = {"period": getattr(tenant, PERIOD.column), "rules": getattr(tenant, RULES.column)}
+        current = {name: getattr(tenant, info.column) for name, info in PREVIEWED.items()}
         form = (
             RetentionPreviewForm(request.POST, tenant=tenant.name)
             if is_post
@@ -251,6 +264,10 @@ class TenantAdmin(EditableAdmin):
             else None,
         }
         return TemplateResponse(request, "ingest/admin/retention_preview.html", context)
+
+
+def _changes_retention(form: Any) -> bool:
+    return any(info.column in form.changed_data for info in RETENTION_LIMITS)
 
 
 def _rules_of(tenant: Tenant) -> dict[str, str]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import secrets
 from datetime import UTC, datetime
 from typing import Any
 
 from django.contrib import admin
+from django.contrib.auth import get_user_model
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.template.response import TemplateResponse
@@ -13,15 +15,15 @@ from unfold.decorators import display
 
 from ingest.adapters.tenants.token_owners import lost_scopes, owner_names, suspended_of
 from ingest.adapters.tenants.token_records import scopes_of
-from ingest.application.access import change_token, create_token, revoke_token, take_over_token
+from ingest.application.access import change_token, create_token_once, revoke_token, take_over_token
 from ingest.models import ApiToken
 from ingest.text.units import counted
 from ingest.ui.admin.base import EditableAdmin, actor_of, confirmation, is_confirmed
 from ingest.ui.admin.filters import TenantNameFilter, TokenScopeFilter, TokenStateFilter
-from ingest.ui.admin.new_tenants import NewTenantConfirmationAdmin
+from ingest.ui.admin.new_tenants import check_tenants
 
 
-class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
+class ApiTokenAdmin(EditableAdmin):
     """API tokens. A token is shown only when it is created. Expired and revoked tokens stay listed."""
 
     effect_note = "Changes take effect within seconds. Tokens are only required if access control is enabled."
@@ -81,13 +83,20 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
         """Tokens are revoked, not deleted."""
         return False
 
+    def render_change_form(self, request: HttpRequest, context: dict[str, Any], *args: Any, **options: Any) -> Any:
+        """Add the random value that identifies a submission of this form."""
+        return super().render_change_form(request, {**context, "submission": secrets.token_urlsafe()}, *args, **options)
+
     def save_model(self, request: HttpRequest, obj: ApiToken, form: Any, change: bool) -> None:
         """Create a new token, or save the changes to an existing token. A new token is shown in the response."""
         if change:
             change_token(obj, actor_of(request))
             return
-        self.check_tenants(request, [obj.tenant])
-        obj.shown_once = create_token(obj, actor_of(request))
+        check_tenants(request, [obj.tenant])
+        actor = actor_of(request)
+        get_user_model().objects.select_for_update().get(pk=actor.user_id)  # a repeated submission waits for this one
+        saved, obj.shown_once = create_token_once(obj, actor, _seed_of(request))
+        obj.pk, obj.prefix, obj.expires_at, obj.revoked_at = saved.pk, saved.prefix, saved.expires_at, saved.revoked_at
 
     def response_add(self, request: HttpRequest, obj: ApiToken, post_url_continue: str | None = None) -> HttpResponse:
         """Show the new token once, in this response. The token is not stored in a session, cookie or cache."""
@@ -135,3 +144,9 @@ class ApiTokenAdmin(NewTenantConfirmationAdmin, EditableAdmin):
             take_over_token(token, actor_of(request))
         self.message_user(request, f"You now own {counted(len(tokens), 'token')}. This takes effect within seconds.")
         return None
+
+
+def _seed_of(request: HttpRequest) -> str:
+    """Return a secret that is the same only if this session submits the same form again, as a reload does."""
+    fields = sorted(item for item in request.POST.lists() if item[0] not in ("csrfmiddlewaretoken", "confirmed"))
+    return repr((request.session.session_key, request.POST.get("submission") or secrets.token_urlsafe(), fields))

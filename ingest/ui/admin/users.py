@@ -1,4 +1,4 @@
-"""Users, tenant roles, and groups in the admin. Every change is in the audit log."""
+"""Users, memberships and groups in the admin. Every change is in the audit log."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ingest.adapters.tenants.membership_records import delete_membership, save_m
 from ingest.models import Membership
 from ingest.ui.admin.base import EditableAdmin, actor_of
 from ingest.ui.admin.filters import TenantNameFilter
-from ingest.ui.admin.new_tenants import NewTenantConfirmationAdmin
+from ingest.ui.admin.new_tenants import check_tenants
 from ingest.ui.admin.token_notice import RightsAdmin
 
 #: The permissions that the admin pages check. Django's other permissions have no effect here.
@@ -46,8 +46,8 @@ class RolesOfUser(TabularInline):
     model = Membership
     extra = 0
     fields = ("tenant", "role")
-    verbose_name = "role"
-    verbose_name_plural = "Tenant roles"
+    verbose_name = "membership"
+    verbose_name_plural = "Memberships"
 
     def formfield_for_dbfield(self, db_field: Any, request: HttpRequest, **kwargs: Any) -> Any:
         """Add an ARIA label to each field, because table rows have no visible labels."""
@@ -57,7 +57,7 @@ class RolesOfUser(TabularInline):
         return field
 
 
-class OperatorUserAdmin(RightsAdmin, NewTenantConfirmationAdmin, UserAdmin, EditableAdmin):
+class OperatorUserAdmin(RightsAdmin, UserAdmin, EditableAdmin):
     """The admin for users. Roles grant access to tenants; staff status and permissions grant access to the admin.
 
     Only superusers may change privileges, so that users cannot grant privileges that they do not have themselves.
@@ -123,7 +123,7 @@ class OperatorUserAdmin(RightsAdmin, NewTenantConfirmationAdmin, UserAdmin, Edit
     def save_formset(self, request: HttpRequest, form: Any, formset: Any, change: bool) -> None:
         """Save roles, each with an audit log entry."""
         changed = formset.save(commit=False)
-        self.check_tenants(request, [membership.tenant for membership in changed])
+        check_tenants(request, [membership.tenant for membership in changed])
         for membership in formset.deleted_objects:
             delete_membership(membership, actor_of(request))
         for membership in changed:
@@ -192,7 +192,7 @@ class OperatorGroupAdmin(RightsAdmin, GroupAdmin, EditableAdmin):
         return super().log_deletions(request, queryset)
 
 
-class MembershipAdmin(RightsAdmin, NewTenantConfirmationAdmin, EditableAdmin):
+class MembershipAdmin(RightsAdmin, EditableAdmin):
     """Roles of users in tenants."""
 
     effect_note = "Changes apply to the user's next request. Roles are only checked if access control is enabled."
@@ -210,7 +210,7 @@ class MembershipAdmin(RightsAdmin, NewTenantConfirmationAdmin, EditableAdmin):
 
     def save_model(self, request: HttpRequest, obj: Membership, form: Any, change: bool) -> None:
         """Save the role with an audit log entry."""
-        self.check_tenants(request, [obj.tenant])
+        check_tenants(request, [obj.tenant])
         save_membership(obj, actor_of(request))
 
     def delete_model(self, request: HttpRequest, obj: Membership) -> None:

@@ -61,7 +61,10 @@ export function failure(what, error, retry = null) {
 
 /** Run an action on the server, and show the message of its response or the error. */
 export async function act(what, method, path) {
-  const showResult = (notice) => showNotices([notice], $('outcome'));
+  const showResult = (notice) => {
+    showNotices([notice], $('outcome'));
+    $('outcome').scrollIntoView({ block: 'nearest' });
+  };
   showResult(['info', `${what}…`]);
   try {
     const { message, problem } = await sendJson(method, path);
@@ -81,10 +84,11 @@ function explain({ reason, message }) {
     };
   }
   const field = $('tenant');
-  if (reason !== 'missing_tenant' || !field) return { message, actions: [] };
+  if (!field || !['missing_tenant', 'forbidden'].includes(reason)) return { message, actions: [] };
   const choose = () => {
     field.focus();
     field.showPicker();
   };
-  return { message: 'No tenant selected.', actions: [element('button', { onclick: choose }, 'Select tenant')] };
+  const actions = [element('button', { onclick: choose }, 'Select tenant')];
+  return { message: reason === 'forbidden' ? message : 'No tenant selected.', actions };
 }

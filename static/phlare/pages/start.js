@@ -63,14 +63,17 @@ function offer(scopes) {
   $('token-hint')?.toggleAttribute('hidden', canCreate);
 }
 
-/** Run the action of a button. Its error stays visible until the next action succeeds. */
-async function attempt(what, work) {
+/** Run the action of a clicked button, once. Its error stays visible until the next action succeeds. */
+async function attempt({ currentTarget: button, detail: clicks }, what, work) {
+  if (clicks > 1) return;
   let wrong = [];
+  button.disabled = true;
   try {
     await work();
   } catch (error) {
     wrong = [failure(what, error)];
   }
+  button.disabled = false;
   showNotices(wrong, $('outcome'));
 }
 
@@ -165,12 +168,8 @@ $('tabs').addEventListener('click', ({ target }) => {
 $('tabs').addEventListener('keydown', (event) => step(event, tabs, ['ArrowRight', 'ArrowLeft'], choose));
 for (const button of document.querySelectorAll('.copy'))
   button.addEventListener('click', () => copy(button, button.previousElementSibling.textContent));
-$('token-create')?.addEventListener('click', () => attempt('Could not create the token', createToken));
-$('demo').addEventListener('click', async () => {
-  $('demo').disabled = true;
-  await attempt('Could not send the demo profile', sendDemo);
-  $('demo').disabled = false;
-});
+$('token-create')?.addEventListener('click', (event) => attempt(event, 'Could not create the token', createToken));
+$('demo').addEventListener('click', (event) => attempt(event, 'Could not send the demo profile', sendDemo));
 allowedScopes().then(offer, () => {});
 showTab();
 fillIn();

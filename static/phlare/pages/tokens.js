@@ -65,7 +65,8 @@ function row(
 
 async function load() {
   try {
-    if (!(await allowedScopes()).has('admin')) {
+    const scopes = await allowedScopes(); // none if no tenant is selected, which the request below reports
+    if (scopes.size && !scopes.has('admin')) {
       showNotices([['info', 'Managing tokens requires the admin role. Ask an admin for a token.']]);
       return;
     }
@@ -80,7 +81,8 @@ async function load() {
   }
 }
 
-async function create({ target: button }) {
+async function create({ target: button, detail: clicks }) {
+  if (clicks > 1) return; // the response to the first click of a double-click may have enabled the button again
   const parameters = {
     name: $('token-name').value.trim() || button.name,
     scopes: button.value,

@@ -32,7 +32,7 @@ async function tenantSwitch() {
   input.addEventListener('change', () => choose(input.value.trim()));
   const who = await whoAmI();
   input.placeholder = who.tenant || 'Select tenant';
-  $('tenants').replaceChildren(...who.grants.map((grant) => new Option(grant.tenant)));
+  $('tenants').replaceChildren(...who.tenants.map((name) => new Option(name)));
   if (tenant() || !who.tenant) return;
   // Pin the tenant in the URL: switching in another tab changes the session, but must not change this page.
   const query = new URLSearchParams(location.search);

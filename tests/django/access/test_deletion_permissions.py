@@ -85,7 +85,7 @@ def test_a_superuser_deletes_in_the_admin_and_cannot_undo_a_deletion(site: Site)
     pages = "/admin/ingest/profiledeletion"
     assert client.post(f"{pages}/add/", form).status_code == 200
     assert not ProfileDeletion.objects.exists()
-    assert client.post(f"{pages}/add/", {**form, "end": "now"}).status_code == 302
+    assert client.post(f"{pages}/add/", {**form, "end": "now", "confirmed": "yes"}).status_code == 302
     row = ProfileDeletion.objects.get()
     assert (row.tenant, row.selector, row.created_by) == ("ours", LEAKY, "root")
     assert LEAKY.replace('"', "&quot;") in client.get(f"{pages}/").content.decode()

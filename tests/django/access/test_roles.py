@@ -74,6 +74,31 @@ def test_a_user_with_two_tenants_selects_one_by_header_or_in_the_session(site: S
     assert client.get("/api/v1/whoami").json()["tenant"] == "ours"
 
 
+def test_a_user_who_loses_the_selected_tenant_gets_the_remaining_one(site: Site) -> None:
+    client = signed_in(user("ada", ours=Role.MEMBER, theirs=Role.ADMIN))
+    client.post("/api/v1/whoami/tenant?tenant=theirs")
+    Membership.objects.filter(tenant="theirs").delete()
+    assert status(client, "GET", LABELS) == 200
+    assert site.querier.queries[-1][1].tenants == ("ours",)
+    assert status(client, "GET", LABELS, **{"X-Scope-OrgID": "theirs"}) == 403
+
+
+def test_only_an_operator_is_offered_every_tenant(site: Site) -> None:
+    root = signed_in(User.objects.create_superuser("root"))
+    assert root.get("/api/v1/whoami").json()["tenants"] == ["anonymous", "ours", "theirs"]
+    assert site.call(Persona.ADMIN, "GET", "/api/v1/whoami").json()["tenants"] == ["ours"]
+
+
+def test_a_user_changes_their_own_password_which_ends_their_other_sessions(site: Site) -> None:
+    (client, _), (other, _) = site.as_(Persona.MEMBER), site.as_(Persona.MEMBER)
+    form = {"old_password": "wrong", "new_password1": "a new password", "new_password2": "a new password"}
+    assert "current password is incorrect" in client.post("/accounts/password/", form).content.decode()
+    page = client.post("/accounts/password/", {**form, "old_password": "right"}, follow=True)
+    assert "Your password is changed" in page.content.decode()
+    assert User.objects.get(username="member").check_password("a new password")
+    assert (status(client, "GET", LABELS), status(other, "GET", LABELS)) == (200, 401)
+
+
 def test_two_tenants_are_read_together_only_with_a_role_in_each(site: Site) -> None:
     both = {"X-Scope-OrgID": "theirs|ours"}
     client = signed_in(user("ada", ours=Role.MEMBER, theirs=Role.MEMBER))
@@ -113,6 +138,7 @@ def test_a_caller_can_read_its_identity_and_permissions(site: Site) -> None:
         "is_operator": False,
         "is_staff": False,
         "tenant": "",
+        "tenants": ["ours", "theirs"],
         "grants": [{"tenant": "ours", "scopes": ["query"]}, {"tenant": "theirs", "scopes": ["push", "query"]}],
     }
     token = site.call(Persona.QUERY_TOKEN, "GET", "/api/v1/whoami").json()

@@ -36,7 +36,7 @@ def test_a_page_redirects_to_sign_in_and_back(site: Site) -> None:
     done = client.post("/accounts/login/", {"username": "member", "password": "right", "next": "/explore?range=1h"})
     assert (done.status_code, done["Location"]) == (302, "/explore?range=1h")
     shown = html_of(client.get("/explore?range=1h").content)
-    assert '<span class="dim">member</span>' in shown
+    assert 'title="Change password">member</a>' in shown
     assert client.post("/accounts/logout/").status_code == 302
     assert client.get("/").status_code == 302
 

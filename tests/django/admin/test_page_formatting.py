@@ -64,8 +64,8 @@ def test_an_id_in_the_breadcrumbs_keeps_its_case(site: Admin) -> None:
 def test_deleting_a_tenant_lists_the_data_that_remains(site: Admin) -> None:
     text = site.text(f"/admin/ingest/tenant/{site.tenant.pk}/delete/")
     (note,) = re.findall(r'<p class="admin-effect">(.*?)</p>', text, re.DOTALL)
-    for word in ("rofiles", "tokens", "roles"):
-        assert word in note
+    assert "Tokens and roles are kept" in note
+    assert "No profiles are deleted" in text
 
 
 def test_no_page_links_to_a_history_that_omits_command_changes(site: Admin) -> None:

@@ -115,7 +115,7 @@ def test_a_preview_saves_and_hides_nothing(site_with_blocks: Admin) -> None:
 def test_saving_a_period_reports_the_deletions_and_is_in_history_and_audit_log(site_with_blocks: Admin) -> None:
     address = f"/admin/ingest/tenant/{site_with_blocks.tenant.pk}/change/"
     form = {"name": "ours", "max_profile_size_bytes": "8MiB", "compactor_blocks_retention_period": "30d"}
-    saved = site_with_blocks.superuser.post(address, form, follow=True)
+    saved = site_with_blocks.superuser.post(address, {**form, "confirmed": "yes"}, follow=True)
     assert any("1 block of 2 KiB" in str(message) for message in saved.context["messages"])
     assert Tenant.objects.get(name="ours").compactor_blocks_retention_period == timedelta(days=30)
     assert TenantChange.objects.latest("id").setting == "compactor_blocks_retention_period"
@@ -193,7 +193,7 @@ def test_the_command_previews_one_tenant_or_all(site_with_blocks: Admin, capsys:
 def test_falling_back_to_the_defaults_warns_if_they_delete_data(site: Admin) -> None:
     deleting = f"/admin/ingest/tenant/{site.tenant.pk}/delete/"
     form = {"action": "reset_to_defaults", "_selected_action": [site.tenant.pk]}
-    note = "retention period is 30d"
+    note = "default retention period of 30d. The next run hides 1 block of 2 KiB"
     assert note not in site.text(deleting)
     assert note not in html_of(site.superuser.post("/admin/ingest/tenant/", form).content)
     with override_settings(LIMITS=replace(settings.LIMITS, compactor_blocks_retention_period_ns=30 * DAY_MS * 10**6)):

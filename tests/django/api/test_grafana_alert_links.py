@@ -65,7 +65,7 @@ def grafana(db: None, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     with several, override(**parts):
         admin = Client()
         admin.force_login(User.objects.create_superuser("root", password="right"))
-        form = {"tenant": TENANT, "namespace": "taxes", "text": RULES}
+        form = {"tenant": TENANT, "namespace": "taxes", "text": RULES, "confirmed": "yes"}
         assert admin.post("/admin/ingest/rulegroup/add/", form).status_code == 302
         with override(rule_lanes=InlineExecutor()):
             evaluate_due()

@@ -9,6 +9,8 @@ from django.test import Client
 
 from ingest.operations.facts import IngesterReport, Service
 from ingest.operations.health import HealthChecks
+from ring.core.hashring import Snapshot
+from ring.core.roster import NO_ROSTER, Roster
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
 from tests.support.singletons import override
 from tests.support.site.fixed_ring import FixedRingView
@@ -59,11 +61,14 @@ class FixedRing:
 
     snapshot = FixedHealth().facts.ring
 
+    def membership(self) -> tuple[Snapshot, Roster]:
+        return self.snapshot, NO_ROSTER
+
     def now_ms(self) -> int:
         return NOW_MS
 
 
-@pytest.mark.parametrize("action", ["set-read-only", "shutdown"])
+@pytest.mark.parametrize("action", ["set-read-only", "shutdown", "forget"])
 def test_the_reason_an_action_would_be_rejected_is_shown_beforehand(client: Client, action: str) -> None:
     path = f"/api/v1/ring/instances/i1/forecast?action={action}"
     with override(health_watch=FixedHealth(), ring=FixedRing()):

@@ -67,7 +67,7 @@ def store(server: str, settings) -> Iterator[RedisRingStore]:  # type: ignore[no
         assert made.publish(entry, None, "started")
     blocking = redis.Redis.from_url(server)
     actions = RingActions(
-        StoredEntries(made, CONFIG.silence_ms),
+        StoredEntries(made, CONFIG),
         RedisIngesters(blocking),
         SettledQueues(nothing_waits, nothing_waits),
         OrmAuditLog(),

@@ -20,6 +20,7 @@ from tests.support.site.page_text import html_of
 pytestmark = pytest.mark.django_db
 
 ADD = "/admin/ingest/tenant/add/"
+CONFIRMED = {"confirmed": "yes"}  #: that the tenant is new
 
 
 @pytest.fixture
@@ -49,7 +50,7 @@ def test_the_form_has_every_limit_with_its_meaning_and_default(page: Client) -> 
 
 def test_values_are_entered_and_shown_in_human_readable_form(page: Client) -> None:
     values = {"name": "team-a", "max_profile_size_bytes": "8MiB", "reject_older_than": "1d"}
-    assert page.post(ADD, values).status_code == 302
+    assert page.post(ADD, values | CONFIRMED).status_code == 302
     tenant = Tenant.objects.get(name="team-a")
     assert (tenant.max_profile_size_bytes, tenant.reject_older_than) == (8 << 20, timedelta(days=1))
     assert tenant.max_label_name_length is None
@@ -73,7 +74,7 @@ def test_the_limits_page_links_authorized_users_to_the_tenant_form(page: Client)
 
 
 def test_only_changed_settings_are_in_the_history(page: Client) -> None:
-    page.post(ADD, {"name": "team-a", "max_profile_size_bytes": "8MiB", "reject_older_than": "1d"})
+    page.post(ADD, {"name": "team-a", "max_profile_size_bytes": "8MiB", "reject_older_than": "1d"} | CONFIRMED)
     tenant = Tenant.objects.get(name="team-a")
     page.post(change(tenant), {"name": "team-a", "max_profile_size_bytes": "8192KiB", "reject_older_than": ""})
     assert list(TenantChange.objects.order_by("id").values_list("setting", "value")) == [
@@ -103,13 +104,13 @@ def test_an_invalid_limit_is_rejected_with_a_message(page: Client, values: dict[
 def test_a_setting_with_few_values_is_a_select_field(page: Client) -> None:
     form = {"name": "team-a", "ingestion_relabeling_default_rules_position": "last"}
     assert '<option value="disabled">' in html_of(page.get(ADD).content)
-    assert page.post(ADD, form).status_code == 302
+    assert page.post(ADD, form | CONFIRMED).status_code == 302
     assert Tenant.objects.get(name="team-a").ingestion_relabeling_default_rules_position == "last"
 
 
 def test_the_form_shows_the_origin_of_a_default_and_when_a_change_applies(page: Client, settings) -> None:  # type: ignore[no-untyped-def]
     settings.LIMITS = replace(settings.LIMITS, max_label_name_length=77)
-    page.post(ADD, {"name": "team-a", "ingestion_tenant_shard_size": "6"})
+    page.post(ADD, {"name": "team-a", "ingestion_tenant_shard_size": "6"} | CONFIRMED)
     text = html_of(page.get(change(Tenant.objects.get(name="team-a"))).content)
     assert row_of(text, "max_label_name_length")[1].split() == ["77", "PHLARE_LIMIT_MAX_LABEL_NAME_LENGTH"]
     assert "PHLARE" not in row_of(text, "max_label_value_length")[1]

@@ -49,14 +49,6 @@ def test_a_change_leaves_a_row_for_each_setting_that_it_changes() -> None:
     ]
 
 
-def test_renaming_a_tenant_records_a_reset_for_the_old_name_and_the_setting_for_the_new() -> None:
-    tenant = Tenant(name="team-a", ingestion_tenant_shard_size=6)
-    save_tenant(tenant, "ann")
-    tenant.name = "team-b"
-    save_tenant(tenant, "ann")
-    assert history()[1:] == [("team-a", SHARD_SIZE, None, "ann"), ("team-b", SHARD_SIZE, 6, "ann")]
-
-
 def test_writers_apply_a_shard_size_later_than_readers_and_other_settings_at_once() -> None:
     save_tenant(Tenant(name="a", ingestion_tenant_shard_size=6, out_of_order_window=timedelta(0)), "ann")
     waits = {change.setting: change.effective_at - change.changed_at for change in TenantChange.objects.all()}
@@ -92,7 +84,7 @@ def test_the_default_size_is_recorded_when_it_changes() -> None:
 
 
 def test_the_admin_writes_the_history_too(admin_user: object) -> None:
-    request = RequestFactory().post("/")
+    request = RequestFactory().post("/", {"confirmed": "yes"})
     request.user = admin_user  # type: ignore[assignment]
     autodiscover()  # as the site's URL configuration does
     admin = site._registry[Tenant]

@@ -38,6 +38,10 @@ class MemoryRing:
     now_ms: int = 5000
     changes: list[str] = field(default_factory=list)
     is_down: bool = False
+    losses: dict[str, str] = field(default_factory=dict)
+
+    def loss_by_forgetting(self, instance: str) -> str:
+        return self.losses.get(instance, "")
 
     def find(self, instance: str) -> RingEntry | None:
         if self.is_down:

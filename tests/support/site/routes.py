@@ -40,6 +40,7 @@ class Kind(StrEnum):
     ADMIN = "admin"
     KNOWN = "known"
     KNOWN_PAGE = "known, a page"
+    USER_PAGE = "a page for signed-in users, not for tokens"
     STAFF = "staff"
     STAFF_PAGE = "staff, a page"
     ADMIN_SITE = "the admin, which leads everybody but staff to its own sign-in"
@@ -47,7 +48,7 @@ class Kind(StrEnum):
     @property
     def is_administration(self) -> bool:
         """Whether the route requires authentication even while access control is off."""
-        return self in (Kind.STAFF, Kind.STAFF_PAGE, Kind.ADMIN_SITE)
+        return self in (Kind.USER_PAGE, Kind.STAFF, Kind.STAFF_PAGE, Kind.ADMIN_SITE)
 
 
 def _verdicts(kind: Kind) -> tuple[str, ...]:
@@ -66,6 +67,8 @@ def _verdicts(kind: Kind) -> tuple[str, ...]:
             return (UNKNOWN, IN, IN, IN, IN, IN, UNKNOWN)
         case Kind.KNOWN_PAGE:
             return (SIGN_IN, IN, IN, IN, IN, IN, UNKNOWN)
+        case Kind.USER_PAGE:
+            return (SIGN_IN, SIGN_IN, IN, IN, SIGN_IN, SIGN_IN, UNKNOWN)
         case Kind.STAFF:
             return (UNKNOWN, FORBIDDEN, FORBIDDEN, FORBIDDEN, FORBIDDEN, FORBIDDEN, UNKNOWN)
         case Kind.STAFF_PAGE:
@@ -333,6 +336,7 @@ ROWS = [
     Row("ring", "GET", Kind.STAFF_PAGE),
     Row("ring", "POST", Kind.STAFF, "forget=a", "application/x-www-form-urlencoded"),
     Row("accounts/login/", "GET", Kind.OPEN),
+    Row("accounts/password/", "GET", Kind.USER_PAGE),
     Row("accounts/logout/", "POST", Kind.KNOWN),
     Row("admin/", "GET", Kind.ADMIN_SITE),
     Row("admin/ingest/apitoken/", "GET", Kind.ADMIN_SITE),

@@ -101,6 +101,15 @@ def test_result_reports_the_fate_of_the_ingesters_queue(fate: QueueAction) -> No
     assert result.message == f"silent is forgotten. Its queue: {fate}."
 
 
+def test_the_last_copy_of_some_data_is_forgotten_only_by_force() -> None:
+    scene = office(silent=UNRESPONSIVE)
+    scene.ring.losses["silent"] = "It has the last copy."
+    result = scene.actions.forget(WHO, "silent", False, QueueAction.REROUTE)
+    assert (result.outcome, scene.ring.changes) == (ActionOutcome.CONFLICT, [])
+    assert result.message.startswith("It has the last copy.")
+    assert scene.actions.forget(WHO, "silent", True, QueueAction.REROUTE).outcome is ActionOutcome.DONE
+
+
 def test_uploads_get_a_longer_timeout_than_queries() -> None:
     scene = office()
     scene.actions.flush(WHO, "a", wait=True)

@@ -19,12 +19,13 @@ from ingest.operations.facts import (
     Shards,
     StorageFacts,
 )
-from ingest.operations.health_status import HealthState, judge, judge_without
+from ingest.operations.health_status import HealthState, judge, judge_without, stop_risks
 from ingest.operations.query_load import QueueLoad
 from ingest.profiles.tenant import DEFAULT_TENANT, SERVER_QUEUE, UNAUTHENTICATED_QUEUE
 from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
 from ring.core.replication import RingRejection
+from ring.core.roster import Roster, RosterMember
 from ring.core.states import WRITE
 from ring.core.tenant_shards import write_shard
 from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot, spaced
@@ -321,3 +322,17 @@ def test_an_overload_names_no_tenant_that_the_operator_did_not_create(name: str)
 def test_queries_that_wait_for_a_missing_worker_are_not_blamed() -> None:
     status = judge(facts(query_queues=(QueueLoad("analytics", 8, 30, 60.0),), away={Service.WORKER: None}))
     assert [cause.kind for cause in status.causes] == ["worker"]
+
+
+def test_forgetting_is_forecast_with_the_repairs_that_it_causes() -> None:
+    ring = three("ASS")
+    written = frozenset({ring.rules.replication})
+    roster = Roster("r", 1, {one.id: RosterMember("x", zone=one.zone, replications=written) for one in ring.instances})
+    assert judge_without(facts(ring, roster=roster), forgotten=["i1"]).queries is SOME
+    assert roster.loss_by_forgetting("i1", ring.rules.replication) == ""
+    warning = roster.after_forgetting("i1").loss_by_forgetting("i2", ring.rules.replication)
+    assert "i2 may have the last copy of acknowledged data, because i1 was forgotten" in warning
+
+
+def test_the_risk_of_a_stop_names_pushes_and_queries_if_both_would_fail() -> None:
+    assert stop_risks(facts(three("AAS")))["i0"].startswith("Pushes and queries would fail")

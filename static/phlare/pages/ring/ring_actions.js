@@ -89,11 +89,12 @@ function confirm(
     }
   };
   const controller = new AbortController();
-  showForecast(instance.id, forecast, controller.signal);
+  let isLossShown = false;
+  showForecast(instance.id, forecast, controller.signal).then((hasLoss) => (isLossShown = hasLoss));
   dialog.onclose = async () => {
     controller.abort();
     if (dialog.returnValue !== 'go') return;
-    await act(`${plain}: ${instance.id}`, method, `${pathOf(instance.id)}/${path}`);
+    await act(`${plain}: ${instance.id}`, method, `${pathOf(instance.id)}/${path}${isLossShown ? '?force=true' : ''}`);
     document.dispatchEvent(new Event('ringacted'));
   };
   dialog.returnValue = '';
@@ -101,15 +102,18 @@ function confirm(
   if (typed) field.focus();
 }
 
-/** Show in the dialog which requests would be rejected after an action, if any. */
+/** Show in the dialog which requests would be rejected after an action. Return whether it warns of lost data. */
 async function showForecast(id, action, signal) {
   const host = $('confirm-forecast');
   showNotices(action ? [['info', 'Checking which requests would be rejected…']] : [], host);
-  if (!action) return;
+  if (!action) return false;
   try {
-    showNotices(healthNotices(await getJson(`${pathOf(id)}/forecast`, { parameters: { action }, signal })), host);
+    const status = await getJson(`${pathOf(id)}/forecast`, { parameters: { action }, signal });
+    showNotices([...(status.loss ? [['bad', status.loss]] : []), ...healthNotices(status)], host);
+    return Boolean(status.loss);
   } catch (error) {
     if (!signal.aborted) showNotices([failure('Could not check which requests would be rejected', error)], host);
+    return false;
   }
 }
 
