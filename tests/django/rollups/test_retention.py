@@ -81,7 +81,7 @@ def test_the_migration_keeps_the_period_of_a_tenant_whose_profiles_expire(
     if has_expired:
         BlockRecord.objects.all().delete()
     InstallationRecord.objects.update_or_create(defaults={"worker_variables": worker_variables})
-    migration = importlib.import_module("ingest.migrations.0044_rollup_retention")
+    migration = importlib.import_module("ingest.migrations.0045_rollup_retention")
     migration.keep_rollup_periods(apps, SimpleNamespace(connection=connection))
     assert Tenant.objects.values_list("compactor_rollup_retention_period", flat=True).first() == expected
     assert TenantChange.objects.count() == (expected is not None)

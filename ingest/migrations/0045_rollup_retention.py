@@ -42,7 +42,7 @@ def keep_rollup_periods(apps, schema_editor):
 
 class Migration(migrations.Migration):
     dependencies = [
-        ("ingest", "0043_access_record"),
+        ("ingest", "0044_receiver_states"),
     ]
 
     operations = [
