@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import cast
 
 import redis
 
@@ -22,20 +24,21 @@ class RedisCounterReadings:
     def __init__(self, client: redis.Redis) -> None:
         self._client = client
 
-    def exchange(self, tenant: str, readings: Sequence[CounterReading]) -> list[tuple[CounterReading, CounterReading]]:
-        """Store the readings. Return each one that replaced another with that other one; none if Redis is down."""
-        key = counter_readings_key(tenant)
+    def last_readings(self, tenant: str, series: Iterable[int]) -> list[CounterReading]:
+        """Return the readings in the slots of ``series``, which is not empty. There are none if Redis is down."""
+        slots = list({str(number % _SLOTS) for number in series})
         try:
-            with self._client.pipeline() as transaction:
-                for reading in readings:
-                    transaction.hget(key, str(reading.series % _SLOTS))
-                    transaction.hset(key, mapping={reading.series % _SLOTS: _READING.pack(*reading)})
-                transaction.expire(key, _TTL_SECONDS)
-                replaced = transaction.execute()[:-1:2]
+            packed = cast("list[bytes | None]", self._client.hmget(counter_readings_key(tenant), slots))
         except redis.RedisError:
             return []
-        return [
-            (reading, CounterReading(*_READING.unpack(old)))
-            for reading, old in zip(readings, replaced, strict=True)
-            if old
-        ]
+        return [CounterReading(*_READING.unpack(reading)) for reading in packed if reading]
+
+    def record(self, tenant: str, readings: Sequence[CounterReading]) -> None:
+        """Store the readings, unless Redis is down."""
+        if not readings:
+            return
+        key = counter_readings_key(tenant)
+        with suppress(redis.RedisError), self._client.pipeline() as transaction:
+            transaction.hset(key, mapping={reading.series % _SLOTS: _READING.pack(*reading) for reading in readings})
+            transaction.expire(key, _TTL_SECONDS)
+            transaction.execute()

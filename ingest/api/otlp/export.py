@@ -12,15 +12,13 @@ from ingest.api.connect.pusher import push_error
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
 from ingest.api.push_handler import PushOrigin, reject_unread, store, store_samples
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, rejection_error
-from ingest.application.collisions import shared_series
-from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
-from ingest.metrics.otlp.collisions import CounterReading
+from ingest.application.collisions import colliding_resources
+from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.metrics.otlp.metrics import OtlpSamples, read_metrics
 from ingest.profiles.formats.otlp.convert import ConvertedRequest, convert_otlp
 from ingest.profiles.formats.otlp.decode import MAX_REQUEST_BYTES
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.suspects import Suspect
 from ingest.wiring import processes
 
 #: Maximum number of profiles listed in a message. The rest are only counted.
@@ -96,33 +94,19 @@ def _describe_rejections(converted: ConvertedRequest, rejected: dict[int, Reject
 
 def export_metrics(origin: PushOrigin, data: bytes) -> otlp_metrics_pb2.ExportMetricsServiceResponse:
     """Store the metrics of an encoded request. Raises ConnectError on a server failure or if everything is rejected."""
-    readings: dict[CounterReading, str] = {}
 
     def read(message: bytes) -> OtlpSamples | Rejection:
         samples = read_metrics(message)
-        if not isinstance(samples, Rejection):
-            readings.update(samples.readings)
-        return samples
+        colliding = {} if isinstance(samples, Rejection) else colliding_resources(origin.tenant, samples.readings)
+        return read_metrics(message, colliding) if colliding else samples
 
-    def review(stored: ItemResult) -> ItemResult:
-        if not (series := shared_series(origin.tenant, readings)):
-            return stored
-        warning = f"Several senders write to {series}. Give each process its own service.instance.id."
-        return stored._replace(message=warning, suspects=(Suspect.SHARED_SERIES,))
-
-    result = store_samples(origin, data, read, review)
-    warnings = [item.message for item in result.items if item.suspects]
+    result = store_samples(origin, data, read)
     bad = [item for item in result.items if item.outcome is not Outcome.STORED]
     if result.request_rejection is not None or result.failed or (bad and len(bad) == len(result.items)):
         raise push_error(result)
-    if not bad and not warnings:
+    if not bad:
         return otlp_metrics_pb2.ExportMetricsServiceResponse()
-    message = "; ".join(
-        [
-            *(f"{sum(rejection.dropped.values())} {rejection.reason}: {rejection.message}" for rejection in bad),
-            *warnings,
-        ]
-    )
+    message = "; ".join(f"{sum(item.dropped.values())} {item.reason}: {item.message}" for item in bad)
     partial = otlp_metrics_pb2.ExportMetricsPartialSuccess(
         rejected_data_points=sum(sum(rejection.dropped.values()) for rejection in bad),
         error_message=message[:MAX_MESSAGE_CHARS].encode("utf-8", "replace").decode(),

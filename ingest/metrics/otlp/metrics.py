@@ -49,12 +49,20 @@ _RESOURCE: Final = 0
 _DELTA, _CUMULATIVE = 1, 2
 #: Resource attributes that become ``job`` and ``instance``. All other attributes become labels of ``target_info``.
 _NAMING: Final = ("service.namespace", "service.name", "service.instance.id")
+#: A resource without an instance id gets one from these attributes: the first present one of each row, joined by "/".
+_IDENTIFYING: Final = (
+    ("k8s.pod.name", "k8s.pod.uid", "faas.instance", "host.name", "host.id"),
+    ("k8s.container.name", "container.id"),
+    ("process.pid",),
+)
+#: Precedes such an id in a series key. It does not replace a data point's own attribute ``instance``.
+_DERIVED: Final = b"\xfe"
 _MAX_NESTED: Final = 16
 #: Memory limit for all series keys of a request. A key typically takes 200 bytes, but a small request can expand to a
 #: million bucket series with long attributes.
 _MAX_KEYS_BYTES: Final = 128 << 20
 _KEY_BYTES: Final = 64
-#: Readings per request and metric kind that are checked for colliding senders.
+#: Readings per resource and metric kind that are checked for colliding senders.
 _MAX_READINGS: Final = 16
 _NOT_SUMMED: Final = Rejection(
     Reason.BAD_REQUEST,
@@ -67,14 +75,18 @@ _NOT_SUMMED: Final = Rejection(
 class OtlpSamples(SentSamples):
     """The samples of an OTLP request."""
 
-    #: Some counters of senders without an instance id, each with the name of its series.
-    readings: Mapping[CounterReading, str]
+    #: Some counters of senders without an instance id, by the index of their resource, each with its series' name.
+    readings: Mapping[int, Mapping[CounterReading, str]]
 
 
-def read_metrics(message: bytes) -> OtlpSamples | Rejection:
-    """Return the series of an ``ExportMetricsServiceRequest``."""
+def read_metrics(message: bytes, colliding: Mapping[int, str] | None = None) -> OtlpSamples | Rejection:
+    """Return the series of an ``ExportMetricsServiceRequest``.
+
+    ``colliding`` has the indexes of resources that write to another sender's series, each with the name of one. Their
+    data points are rejected, except for deltas, which add up correctly.
+    """
     try:
-        return _Conversion(message).samples()
+        return _Conversion(message, colliding or {}).samples()
     except TooManyFieldsError as error:
         return too_many_items("series, metrics or attributes", error.limit)
     except MalformedMessageError:
@@ -86,6 +98,7 @@ class _Metric(NamedTuple):
     owner: bytes  #: the ``job`` and ``instance`` part of its series keys
     metadata: Metadata
     may_collide: bool  #: whether the metric only grows, and its sender has no instance id
+    resource: int  #: index in the request
 
     @property
     def owner_bytes(self) -> int:
@@ -113,8 +126,9 @@ class _Points:
 class _Conversion:
     """Converts one request, accumulating its series."""
 
-    def __init__(self, message: bytes) -> None:
+    def __init__(self, message: bytes, colliding: Mapping[int, str]) -> None:
         self._message = message
+        self._colliding = colliding
         self._keys: list[bytes] = []
         self._keys_bytes = 0
         self._times_ms: list[I64] = [np.zeros(0, np.int64)]
@@ -123,7 +137,7 @@ class _Conversion:
         self._rejected: list[tuple[Rejection, int]] = []
         self._metadata: list[Metadata] = []
         self._exemplars: list[Exemplar] = []
-        self._readings: dict[CounterReading, str] = {}
+        self._readings: dict[int, dict[CounterReading, str]] = {}
 
     def samples(self) -> OtlpSamples:
         """Read the request. Raises MalformedMessageError."""
@@ -135,7 +149,7 @@ class _Conversion:
         described = inner.of(1)
         targets = dict(zip(described.message.tolist(), map(_Target, described.texts()), strict=True))
         no_target = _Target(b"")
-        owners = [targets.get(row, no_target) for row in of_resource.tolist()]
+        owners = [(row, targets.get(row, no_target)) for row in of_resource.tolist()]
         newest_ms = np.zeros(len(resources), np.int64)
         fields = metrics.inner()
         texts = [_by_message(fields.of(number), len(metrics)) for number in (1, 2, 3)]
@@ -173,7 +187,7 @@ class _Conversion:
         )
 
     def _points(
-        self, kind: int, data: Fields, texts: Sequence[Sequence[str]], owners: Sequence[_Target]
+        self, kind: int, data: Fields, texts: Sequence[Sequence[str]], owners: Sequence[tuple[int, _Target]]
     ) -> tuple[_Points, I64]:
         """Return the supported data points of one metric kind.
 
@@ -182,7 +196,7 @@ class _Conversion:
         inner = data.inner(2 * MAX_SERIES)
         is_counter = inner.of(3, VARINT).numbers(len(data)) > 0
         metrics = [
-            _metric(kind, bool(counts), owners[row], *(column[row] for column in texts))
+            _metric(kind, bool(counts), *owners[row], *(column[row] for column in texts))
             for row, counts in zip(data.message.tolist(), is_counter.tolist(), strict=True)
         ]
         points = inner.of(1)
@@ -195,6 +209,11 @@ class _Conversion:
             is_taken = (is_delta | (temporality == _CUMULATIVE))[points.message]
             self._rejected.append((_NOT_SUMMED, int((~is_taken).sum())))
             points = points.at(np.flatnonzero(is_taken))
+        if self._colliding:
+            is_colliding = np.array([metric.resource in self._colliding for metric in metrics], np.bool_)
+            is_rejected = (is_colliding & ~is_delta)[points.message]
+            self._rejected.append((_collision(next(iter(self._colliding.values()))), int(is_rejected.sum())))
+            points = points.at(np.flatnonzero(~is_rejected))
         fields, count = points.inner(), len(points)
         is_stale = (fields.of(_FLAGS[kind], VARINT).numbers(count) & 1).astype(np.bool_)
         begins_ns, ends_ns = (fields.of(number, FIXED64).bits(count) for number in (2, 3))
@@ -204,7 +223,7 @@ class _Conversion:
         of_points = [metrics[row] for row in points.message.tolist()]
         attributes = fields.of(_ATTRIBUTES[kind]).runs(count, self._message)
         sizes = [len(run) + metric.owner_bytes for run, metric in zip(attributes, of_points, strict=True)]
-        found = _Points(
+        supported = _Points(
             kind,
             of_points,
             fields,
@@ -214,7 +233,7 @@ class _Conversion:
             is_stale,
             np.where(is_delta[points.message] & ~is_stale, periods, 0),
         )
-        return found, points.message
+        return supported, points.message
 
     def _add(self, points: _Points, rows: I64, values: F64, ending: str = "", more: Sequence[bytes] = ()) -> None:
         """For each of ``rows``, add a series with a single float sample.
@@ -233,12 +252,17 @@ class _Conversion:
         starts_ms = points.fields.of(2, FIXED64).bits(len(points)) // NS_PER_MS
         keys = self._keys[len(self._keys) - len(points) :]
         cumulative = np.flatnonzero((points.deltas == 0) & ~points.is_stale & (starts_ms > 0)).tolist()
-        rows = [row for row in cumulative if points.metrics[row].may_collide]
-        for row in heapq.nsmallest(_MAX_READINGS, rows, key=keys.__getitem__):
-            series = int.from_bytes(hashlib.blake2b(keys[row], digest_size=8).digest()) >> 1
-            reading = CounterReading(series, int(starts_ms[row]), int(points.times_ms[row]), float(values[row]))
-            _, name, job, _ = keys[row].split(b"\xff", 3)
-            self._readings[reading] = f"{name.decode():.100} of the job {job.decode()[:100]!r}"
+        rows_by_resource: dict[int, list[int]] = {}
+        for row in cumulative:
+            if points.metrics[row].may_collide:
+                rows_by_resource.setdefault(points.metrics[row].resource, []).append(row)
+        for resource, rows in rows_by_resource.items():
+            readings = self._readings.setdefault(resource, {})
+            for row in heapq.nsmallest(_MAX_READINGS, rows, key=keys.__getitem__):
+                series = int.from_bytes(hashlib.blake2b(keys[row], digest_size=8).digest()) >> 1
+                reading = CounterReading(series, int(starts_ms[row]), int(points.times_ms[row]), float(values[row]))
+                _, name, job, _ = keys[row].split(b"\xff", 3)
+                readings[reading] = f"{name.decode():.100} of the job {job.decode()[:100]!r}"
 
     def _check_series(self, count: int) -> None:
         """Raise TooManyFieldsError if adding ``count`` series would exceed the limit. Called before the series are
@@ -254,11 +278,11 @@ class _Conversion:
             raise MalformedMessageError
         row_list = rows.tolist()
         field, end = b"%d\xff" % points.kind, ending.encode() + b"\xff"
-        found = [points.metrics[row] for row in row_list]
+        metrics = [points.metrics[row] for row in row_list]
         labels = more or [b""] * len(row_list)
         self._keys += [
             b"".join((field, metric.name.encode(), end, metric.owner, label, b"\xff", points.attributes[row]))
-            for metric, label, row in zip(found, labels, row_list, strict=True)
+            for metric, label, row in zip(metrics, labels, row_list, strict=True)
         ]
         self._deltas.append(points.deltas[rows])
 
@@ -327,13 +351,13 @@ class _Conversion:
         self._add(points, with_sum, sums.bits(len(points)).view(np.float64)[with_sum], "_sum")
         return counts
 
-    def _add_exemplars(self, found: Fields, series_of: Callable[[int, float], int]) -> None:
+    def _add_exemplars(self, exemplars: Fields, series_of: Callable[[int, float], int]) -> None:
         """Add a limited selection of the exemplars. Exemplars without a trace id are skipped.
 
         ``series_of`` takes a data point and an exemplar's value, and returns the index of the series that gets the
         exemplar.
         """
-        some = found.some(MAX_EXEMPLARS)
+        some = exemplars.some(MAX_EXEMPLARS)
         for row, data in zip(some.message.tolist(), some.texts(), strict=True):
             fields = walk(data, 0, len(data))
             parts = {(field, kind): data[start:end] for field, kind, start, end in fields if kind != VARINT}
@@ -360,27 +384,45 @@ class _Target:
 
     def __init__(self, attributes: bytes) -> None:
         self.attributes = attributes
-        found = dict(_attributes(attributes, _ATTRIBUTES_OF_RESOURCE))
-        namespace, service, instance = (_text(found.pop(name, "")) for name in _NAMING)
+        values = dict(_attributes(attributes, _ATTRIBUTES_OF_RESOURCE))
+        namespace, service, instance_id = (_text(values.pop(name, "")) for name in _NAMING)
         job = f"{namespace}/{service}" if namespace and service else service
-        self.owner = b"".join(text.encode("utf-8", "replace") + b"\xff" for text in (job, instance))
-        self.has_instance = bool(instance)
-        self.has_target_info = bool(found and (job or instance))
+        instance = instance_id.encode("utf-8", "replace") or _derived_instance(values)
+        self.owner = job.encode("utf-8", "replace") + b"\xff" + instance + b"\xff"
+        self.has_instance_id = bool(instance_id)
+        self.has_target_info = bool(values and (job or instance))
 
 
-def _metric(kind: int, is_counter: bool, owner: _Target, name: str, description: str, unit: str) -> _Metric:
+def _derived_instance(attributes: Mapping[str, Any]) -> bytes:
+    """Return an instance such as ``web-3/4711`` for a series key, or nothing if no attribute identifies the sender."""
+    parts = (next(filter(None, (_text(attributes.get(name)) for name in names)), "") for names in _IDENTIFYING)
+    instance = "/".join(filter(None, parts))
+    return _DERIVED + instance.encode("utf-8", "replace") if instance else b""
+
+
+def _collision(series: str) -> Rejection:
+    return Rejection(
+        Reason.BAD_REQUEST,
+        f"Another sender writes to {series}, and mixing the two would give wrong rates. Give each process its own "
+        "service.instance.id.",
+    )
+
+
+def _metric(
+    kind: int, is_counter: bool, resource: int, owner: _Target, name: str, description: str, unit: str
+) -> _Metric:
     word = _TYPES.get(kind, "counter" if is_counter else "")
     full = metric_name(name, unit, word)
-    may_collide = word in ("counter", "histogram") and not owner.has_instance
-    return _Metric(full, owner.owner, Metadata(full, word or "gauge", description, unit), may_collide)
+    may_collide = word in ("counter", "histogram") and not owner.has_instance_id
+    return _Metric(full, owner.owner, Metadata(full, word or "gauge", description, unit), may_collide, resource)
 
 
 def _by_message(fields: Fields, messages: int) -> list[str]:
     """Return one string field per message, replacing invalid UTF-8."""
-    found = [""] * messages
+    texts = [""] * messages
     for row, text in zip(fields.message.tolist(), fields.texts(), strict=True):
-        found[row] = text.decode("utf-8", "replace")
-    return found
+        texts[row] = text.decode("utf-8", "replace")
+    return texts
 
 
 def _lists(fields: Fields, messages: int) -> tuple[I64, I64]:
@@ -416,6 +458,8 @@ def _labels_of(key: bytes) -> Labels:
         if int(kind) != _RESOURCE or attribute not in _NAMING:
             called = label_name(attribute)
             labels[called] = f"{labels[called]};{_text(value)}" if called in labels else _text(value)
+    if instance.startswith(_DERIVED):
+        instance = b"" if labels.get("instance") else instance.removeprefix(_DERIVED)
     extra, _, value = more.decode().partition("=")
     given = {"job": job.decode(), "instance": instance.decode(), extra: value, "__name__": name.decode()}
     labels |= {called: value for called, value in given.items() if value}
