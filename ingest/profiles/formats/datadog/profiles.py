@@ -15,7 +15,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.formats.datadog.sample_types import CPU, Family, meaning_of
+from ingest.profiles.formats.datadog.sample_types import CPU, LOCK_FAMILIES, Family, meaning_of
 from ingest.profiles.formats.datadog.upload import DatadogUpload
 from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.jfr.rows import distinct, offsets_of, rows_of
@@ -78,6 +78,8 @@ def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Fa
     messages = []
     families = _families(decoded, name)
     for family, columns in families.items():
+        if family in LOCK_FAMILIES and upload.lock_capture_percent < 100:
+            samples.values[:, [*columns]] = _scaled(samples.values[:, [*columns]], 100 / upload.lock_capture_percent)
         rows = np.flatnonzero((samples.values[:, [*columns]] != 0).any(axis=1))
         if len(rows):
             messages.append((family, _message(decoded, bare, samples, rows, family, columns, list(texts))))
@@ -85,6 +87,13 @@ def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Fa
         family, columns = next(iter(families.items()), (CPU, {}))
         messages = [(family, _message(decoded, bare, samples, np.zeros(0, np.int64), family, columns, []))]
     return messages
+
+
+def _scaled(values: I64, factor: float) -> I64:
+    scaled = np.rint(values * factor)
+    if np.abs(scaled).max(initial=0) >= float(1 << 63):
+        raise malformed("malformed profile: the values are too large to be scaled")
+    return scaled.astype(np.int64)
 
 
 def _families(decoded: DecodedProfile, name: str) -> dict[Family, dict[int, SampleType]]:
@@ -212,10 +221,10 @@ def _sum_equal_samples(decoded: DecodedProfile, labels: I64, counts: I64) -> _Sa
         raise malformed("malformed profile: the values are too large to be summed")
     stack, _ = _number_slices(decoded.refs, decoded.samples[:, 0])
     label_set, sets = _number_slices(labels, offsets_of(counts)[decoded.samples[:, 2]])
-    found, sample = distinct(stack * max(1, len(sets)) + label_set)
-    sums = np.zeros((len(found), types), np.int64)
+    distinct_keys, sample = distinct(stack * max(1, len(sets)) + label_set)
+    sums = np.zeros((len(distinct_keys), types), np.int64)
     np.add.at(sums, sample, values)
-    member = np.zeros(len(found), np.int64)
+    member = np.zeros(len(distinct_keys), np.int64)
     member[sample] = np.arange(count)
     return _Samples(member, [sets[index] for index in label_set[member].tolist()], sums)
 
@@ -228,5 +237,5 @@ def _number_slices(rows: I64, offsets: I64) -> tuple[I64, list[bytes]]:
     data, width = np.ascontiguousarray(rows).tobytes(), _ID_BYTES * (rows.shape[1] if rows.ndim > 1 else 1)
     numbers: dict[bytes, int] = {}
     bounds = pairwise((offsets * width).tolist())
-    found = [numbers.setdefault(data[start:end], len(numbers)) for start, end in bounds]
-    return np.array(found, np.int64), list(numbers)
+    slice_ids = [numbers.setdefault(data[start:end], len(numbers)) for start, end in bounds]
+    return np.array(slice_ids, np.int64), list(numbers)

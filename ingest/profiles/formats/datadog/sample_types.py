@@ -56,6 +56,8 @@ _KNOWN: Final[dict[str, tuple[Family, SampleType]]] = {
     **dict.fromkeys(("exception-samples", "exception"), (_EXCEPTIONS, SampleType("exceptions", _COUNT))),
     "goroutine": (_GOROUTINES, SampleType("goroutine", _COUNT)),
 }
+#: The families whose events ddtrace for Python samples without scaling their values.
+LOCK_FAMILIES: Final = (_MUTEX, _LOCK_HOLD)
 
 
 def meaning_of(kind: SampleType, file_name: str) -> tuple[Family, SampleType]:

@@ -48,6 +48,10 @@ _OF_THE_PROFILER: Final = re.compile(
     r"_|(runtime|profiler?|process|library)([-_.]|$)|(language|format|snapshot|pgo|pid)$|go_execution|entrypoint|svc\."
 )
 _SESSION_DIGITS: Final = 16
+_MAX_CONFIG_CHARS: Final = 500
+#: In the tag ``profiler_config``: the percentage of lock operations that ddtrace for Python records. Its exporter
+#: ``exp_dd`` sends their values as measured.
+_LOCK_CAPTURE: Final = re.compile(r"exp_dd_(?:.*_)?CAP([0-9]{1,3}(?:\.[0-9]{1,20})?)(?:_|$)")
 _Counts = Annotated[dict[str, Annotated[int, msgspec.Meta(ge=0, le=1 << 40)]], msgspec.Meta(max_length=100_000)]
 
 
@@ -71,6 +75,7 @@ class DatadogUpload:
     files: tuple[tuple[str, bytes], ...]  #: (file name, content) of each profile, as sent
     #: Completed requests by endpoint. The tracer counts them, so they are absent if tracing is off.
     endpoint_counts: Mapping[str, int] = field(default_factory=dict)
+    lock_capture_percent: float = 100.0  #: the share of the lock operations that the profiler has recorded
 
 
 def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> DatadogUpload:
@@ -88,6 +93,7 @@ def read_upload(parts: Sequence[tuple[str, bytes]], now_ns: int) -> DatadogUploa
         else frozenset(metadata.custom_attributes or ()),
         files=tuple([file for file in files if PurePath(file[0]).suffix in _PROFILE_ENDINGS]),
         endpoint_counts={name: count for name, count in (metadata.endpoint_counts or {}).items() if name and count},
+        lock_capture_percent=_lock_capture_percent(tags),
     )
 
 
@@ -118,6 +124,11 @@ def _timestamp_ns(text: str, now_ns: int) -> int:
 def _pairs(tags: Iterable[str]) -> dict[str, str]:
     split = (tag.strip().partition(":") for tag in tags)
     return {name: value for name, _, value in split if name and value and value != _UNSET}
+
+
+def _lock_capture_percent(tags: Mapping[str, str]) -> float:
+    match = _LOCK_CAPTURE.search(tags.get("profiler_config", "")[:_MAX_CONFIG_CHARS])
+    return float(match[1]) if match and 0 < float(match[1]) <= 100 else 100.0
 
 
 def _labels_of(tags: Mapping[str, str]) -> dict[str, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import re
 from collections import Counter
 
 import pyarrow as pa
@@ -57,6 +58,8 @@ def test_each_type_has_the_total_that_was_sent(name: str) -> None:
         sent = profile_pb2.Profile.FromString(unpack(content, LIMITS))
         for column, kind in enumerate(sent.sample_type):
             total = sum(sample.value[column] for sample in sent.sample)
+            if sent.string_table[kind.type].startswith("lock-"):
+                total = round(total * 100 / float(re.findall(rb"_CAP([0-9.]+)", dict(parts)["event"])[0]))
             if total:
                 expected[TYPES[name][file][sent.string_table[kind.type]]] += total
 
@@ -211,3 +214,14 @@ def test_endpoint_counts_become_a_calls_profile_with_the_time_of_the_cpu_profile
     texts = calls.string_table
     counts = {(texts[label.key], texts[label.str]): one.value[0] for one in calls.sample for label in one.label}
     assert counts == {("endpoint", "GET /cart"): 7, ("endpoint", "GET /"): 2}
+
+
+@pytest.mark.parametrize(
+    ("config", "factor"),
+    [("lock_exp_dd_CAP1.0_MAXF64", 100), ("exp_dd_CAP2.5", 40), ("exp_dd_CAP100.0", 1), ("exp_dd_CAP0.0", 1), ("", 1)],
+)
+def test_lock_values_are_scaled_by_the_share_that_was_recorded(config: str, factor: int) -> None:
+    types = (("cpu-time", "nanoseconds"), ("lock-acquire", "count"), ("lock-release-hold", "nanoseconds"))
+    file = ("auto.pprof", Profile([Sample(STACK, (3, 5, 7))], types).encode())
+    totals = totals_of(converted(event(f"service:shop,profiler_config:{config}"), file))
+    assert sorted(totals.values()) == [3, 5 * factor, 7 * factor]
