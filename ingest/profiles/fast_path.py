@@ -170,6 +170,9 @@ class FastPathDecoder:
         if not 0 < wide.nbytes + narrow.nbytes + single.nbytes <= MAX_BODY_BYTES // 2:
             return None
         numbers = report.tolist()
+        dropped = dropped_of(numbers[kernels.AT_COUNTERS :])
+        if "truncated_stacks" in dropped:  # the kernel has cut their leaves; the slow path cuts the middle
+            return None
         declared_ns, time_ns, duration_ns, period, language, names, sent = numbers[
             kernels.AT_DECLARED : kernels.AT_SUMMARY
         ]
@@ -202,7 +205,6 @@ class FastPathDecoder:
         suspects = suspect_content(sent, numbers[kernels.AT_ROWS], 0, bool(names), sample_types, duration_ns)
         if (odd_time := suspect_time(declared_ns, duration_ns, now_ns)) is not None:
             suspects.append(odd_time)
-        counters = numbers[kernels.AT_COUNTERS :]
         return FastPathProfile(
             columns=(wide, narrow, single, rows, report),
             text_bytes=len(of_types if label_sets else texts) + self._label_bytes,
@@ -210,7 +212,7 @@ class FastPathDecoder:
             raw_bytes=len(data),
             time_ns=time_ns,
             language=LANGUAGES[language],
-            dropped=dropped_of(counters),
+            dropped=dropped,
             suspects=tuple(suspects),
             label_sets=label_sets,
         )

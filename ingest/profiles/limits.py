@@ -65,7 +65,7 @@ class Limits:
     """
 
     max_profile_stacktrace_depth: int = 1_000
-    """Maximum frames per stack. Deeper stacks are truncated at the leaf end."""
+    """Maximum frames per stack. Deeper stacks lose their middle."""
 
     max_profile_stacktrace_sample_labels: int = 100
     """Maximum labels per sample, as received."""

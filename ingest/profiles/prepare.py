@@ -28,6 +28,7 @@ from ingest.profiles.labels.relabel_text import relabeling_of
 from ingest.profiles.labels.sample_labels import label_sets_within
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
+from ingest.profiles.pprof.deep_stacks import without_middles
 from ingest.profiles.pprof.go import without_type_parameters
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.language import Language, language_of
@@ -157,8 +158,11 @@ def _normalize_profile(
     rules: Sequence[RelabelRule],
     limits: Limits,
 ) -> NormalizedProfile | Rejection:
-    """Apply language-specific fixes, remove the sample types that rules drop, and normalise."""
-    decoded, digests = with_source(decoded, checked.string_digests, series_labels)
+    """Shorten deep stacks, apply language-specific fixes, remove the sample types that rules drop, and normalise."""
+    decoded, digests, deep_stacks = without_middles(
+        decoded, checked.string_digests, limits.max_profile_stacktrace_depth
+    )
+    decoded, digests = with_source(decoded, digests, series_labels)
     if language is Language.GO:
         decoded, digests = without_type_parameters(decoded, digests)
     sample_types = sample_types_of(decoded)
@@ -168,7 +172,10 @@ def _normalize_profile(
         columns = [column for column, kind in enumerate(sample_types) if _passes_rules(rules, series_labels, kind)]
         decoded = _with_sample_types(decoded, columns)
         sample_types = tuple(sample_types[column] for column in columns)
-    return normalize(decoded, digests, sample_types, limits, is_go=language is Language.GO)
+    normalized = normalize(decoded, digests, sample_types, limits, is_go=language is Language.GO)
+    if deep_stacks and not isinstance(normalized, Rejection):
+        normalized.dropped["truncated_stacks"] = deep_stacks
+    return normalized
 
 
 def _passes_rules(rules: Sequence[RelabelRule], series_labels: Labels, kind: SampleType) -> bool:

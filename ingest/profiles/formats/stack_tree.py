@@ -1,9 +1,8 @@
 """A call tree that sums equal stacks while a file is read, so that memory grows only with distinct stacks.
 
 Nodes are integers, and the root is 0. A stack is the path from the root to a node. The usual profile limits are
-enforced while the tree is built, and deep stacks are truncated on the leaf side. One frame beyond the depth limit is
-retained, so that the distributor still sees that the stack is too deep. The distributor then truncates the stack and
-counts the truncation, as for any pprof profile.
+enforced while the tree is built. A deep stack loses its middle when it is read from the tree, but stays one frame above
+the depth limit, so that the distributor counts it as truncated, as for any pprof profile.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from copy import copy
 from ingest.profiles.formats.errors import ConversionError, malformed, too_large
 from ingest.profiles.formats.stack_table import MAX_VALUE, StackTable
 from ingest.profiles.limits import Limits
+from ingest.profiles.pprof.deep_stacks import TRUNCATED_FRAME, retained_frames
 from ingest.profiles.pprof.message import PprofMessage, encode_message
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType
@@ -38,6 +38,12 @@ class StackTree:
         self._parents = [ROOT]
         self._frame_of = [0]
         self._depths = [0]
+        self._max_depth = limits.max_profile_stacktrace_depth + 1
+        self._at_leaf, self._at_root = retained_frames(limits.max_profile_stacktrace_depth)
+        #: Each node's ancestor at the depth ``_at_root``, or the node itself. With it, a long middle is never walked.
+        self._root_ends = [ROOT]
+        #: For the two ends of a deep stack, the node that has the values of all stacks with these ends.
+        self._node_of_ends: dict[tuple[int, ...], int] = {}
         self._values: dict[int, list[int]] = {}
         self._known: dict[tuple[str, str, int, int], int] = {}
         self._frame_keys: list[tuple[str, str, int, int]] = []
@@ -70,24 +76,19 @@ class StackTree:
         self._frame_keys = [(*read(name), 0) for name, _, _, _ in self._frame_keys]
 
     def child(self, node: int, frame: int) -> int:
-        """Return the child of ``node`` for ``frame``.
-
-        If ``node`` is already at the depth limit, return ``node`` itself.
-        """
+        """Return the child of ``node`` for ``frame``."""
         key = node << 32 | frame
-        found = self._children.get(key)
-        if found is None:
-            depth = self._depths[node] + 1
-            if depth > self._limits.max_profile_stacktrace_depth + 1:
-                return node
-            found = len(self._parents)
-            if found > MAX_NODES:
+        child = self._children.get(key)
+        if child is None:
+            child, depth = len(self._parents), self._depths[node] + 1
+            if child > MAX_NODES:
                 raise too_large(f"the call tree of the file has more than {MAX_NODES} nodes")
-            self._children[key] = found
+            self._children[key] = child
             self._parents.append(node)
             self._frame_of.append(frame)
             self._depths.append(depth)
-        return found
+            self._root_ends.append(child if depth <= self._at_root else self._root_ends[node])
+        return child
 
     def named_child(self, node: int, name: str) -> int:
         """Return the child of ``node`` for a frame that has only a name."""
@@ -107,6 +108,8 @@ class StackTree:
         """Add values to the stack that ends in ``node``. Raises ConversionError for negative values and exceeded
         limits.
         """
+        if self._depths[node] > self._max_depth and any(values):
+            node = self._node_of_ends.setdefault((self._root_ends[node], *self._leaf_end(node)), node)
         sums = self._values.get(node)
         if sums is None:
             if not any(values):
@@ -144,13 +147,15 @@ class StackTree:
         self, period_type: SampleType = _NO_TYPE, period: int = 0, time_ns: int = 0, duration_ns: int = 0
     ) -> PprofMessage:
         """Return the profile as columns."""
-        references = sum(self._depths[node] for node in self._values)
+        references = sum(min(self._depths[node], self._max_depth) for node in self._values)
         if references > self._limits.max_profile_size_bytes:
             # Each frame reference takes at least one byte.
             raise too_large(
                 f"the stacks of the file have {references} frames together, more than the "
                 f"{self._limits.max_profile_size_bytes} bytes that a profile may have (max_profile_size_bytes)"
             )
+        if self._node_of_ends:
+            self.frame(TRUNCATED_FRAME)
         table = StackTable(self._types)
         frames = [
             table.frame(name, filename, *(line if 0 <= line <= _MAX_INDEX else 0 for line in lines))
@@ -160,8 +165,18 @@ class StackTree:
             table.add([frames[frame] for frame in self._leaf_first(node)], values)
         return table.message(period_type, period, time_ns, duration_ns)
 
+    def _leaf_end(self, node: int) -> list[int]:
+        """Return the frames that a deep stack keeps at its leaf, and one more."""
+        frames = []
+        for _ in range(self._at_leaf + 1):
+            frames.append(self._frame_of[node])
+            node = self._parents[node]
+        return frames
+
     def _leaf_first(self, node: int) -> list[int]:
         path = []
+        if self._depths[node] > self._max_depth:
+            path, node = [*self._leaf_end(node), self.frame(TRUNCATED_FRAME)], self._root_ends[node]
         while node != ROOT:
             path.append(self._frame_of[node])
             node = self._parents[node]

@@ -7,10 +7,10 @@ The rules are Pyroscope's:
 * Addresses in mappings with function names are cleared.
 * ``span_id`` (formerly ``profile_id``) and ``trace_id`` stay on the sample. All other string labels split the samples
   into groups.
-* Stacks that are too deep are truncated at the leaf end.
 
 These deviations from Pyroscope lose no data:
 
+* A stack that is too deep keeps its leaf, see :mod:`ingest.profiles.pprof.deep_stacks`.
 * A negative value is set to 0 without dropping the other values of its sample.
 * Samples are not dropped because a location lacks its mapping or function, or has neither lines nor an address. A
   location without lines retains its address in any mapping.

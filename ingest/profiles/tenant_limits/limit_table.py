@@ -149,7 +149,7 @@ LIMIT_TABLE: tuple[LimitInfo, ...] = (
     LimitInfo(
         "max_profile_stacktrace_depth",
         _REQUESTS,
-        "Maximum number of frames per stack trace. Deeper stack traces are truncated at the leaf.",
+        "Maximum number of frames per stack trace. The middle of a deeper one becomes the frame [truncated].",
         minimum=1,
     ),
     LimitInfo("max_profile_stacktrace_sample_labels", _REQUESTS, "Maximum number of labels per sample. 0 allows none."),

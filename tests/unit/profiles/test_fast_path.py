@@ -154,6 +154,7 @@ def test_rules_that_rename_labels_apply() -> None:
     [
         (b"\xff" * 50, ANY_TIME),
         (b"", ANY_TIME),
+        (Profile([Sample(FRAMES * 2, (1,))]).encode(), replace(ANY_TIME, max_profile_stacktrace_depth=1)),
         (Profile([Sample(FRAMES, (0,))]).encode(), ANY_TIME),
         (with_labels(("a", "1"), ("a", "2")), replace(ANY_TIME, max_label_groups_per_profile=1)),
         (with_labels(("a", "1"), ("a", "x" * 3000)), ANY_TIME),
@@ -164,6 +165,7 @@ def test_rules_that_rename_labels_apply() -> None:
     ids=[
         "no profile",
         "nothing",
+        "a deep stack",
         "only zeros",
         "too many groups",
         "a bad label",

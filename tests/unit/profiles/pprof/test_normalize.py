@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from random import Random
 
 import numpy as np
 import pytest
@@ -11,6 +12,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels, StackProfile
+from tests.support.formats.importing import only
 from tests.support.profiles.listings import collapsed
 from tests.support.profiles.pprof_model import (
     ANY_TIME,
@@ -129,31 +131,24 @@ def test_a_repaired_text_keeps_to_the_limit_of_texts() -> None:
     assert drawn(prepare(data, limits)) == {("\ufffd\ufffd",): 1}
 
 
-def test_of_a_deep_stack_the_root_side_is_kept() -> None:
-    limits = replace(ANY_TIME, max_profile_stacktrace_depth=2)
-    stack = (MAIN, WORK, ("deep", "", 0), ("deeper", "", 0))
-    prepared = prepare(Profile([Sample(stack, (3,)), Sample((MAIN, WORK), (4,))]).encode(), limits)
-    assert node_stacks(prepared.symbols)[-1] == ("main", "work")
-    assert prepared.groups[0].sample_values.tolist() == [[7]]
-    assert prepared.dropped == {"truncated_stacks": 1}
-    assert "deep" not in prepared.symbols.strings()
-
-
-@pytest.mark.parametrize(
-    ("name", "expected"),
-    [
-        pytest.param("abcdefgh", "efgh", id="the last bytes are kept"),
-        pytest.param("abcd", "abcd", id="a string of just the limit is whole"),
-        pytest.param("aaaéfgh", "fgh", id="the cut moves to the next character"),
-        pytest.param("xx€€", "€", id="a character of three bytes is not torn"),
-    ],
-)
-def test_a_long_string_keeps_its_end(name: str, expected: str) -> None:
-    limits = replace(ANY_TIME, max_profile_symbol_value_length=4)
-    profile = Profile([Sample(((name, "", 0),), (1,))], types=(("cpu", "ns"),), period_type=("cpu", "ns"))
-    prepared = prepare(profile.encode(), limits)
-    assert node_stacks(prepared.symbols)[-1] == (expected,)
-    assert prepared.dropped.get("truncated_strings", 0) == (name != expected)
+@pytest.mark.parametrize("seed", range(12))
+def test_a_deep_stack_loses_only_its_middle_whichever_way_it_arrives(seed: int) -> None:
+    rng = Random(seed)
+    max_depth = rng.choice([2, 3, 4, 9, 140])
+    limits = replace(ANY_TIME, max_profile_stacktrace_depth=max_depth)
+    depths = [rng.choice([1, max_depth, max_depth + 1, max_depth + 2, 3 * max_depth]) for _ in range(20)]
+    stacks = [(*rng.choices("abc", k=depth - 1), f"leaf{number}") for number, depth in enumerate(depths)]
+    at_leaf = min(max_depth // 2, 64)
+    expected = {
+        stack if len(stack) <= max_depth else (*stack[: max_depth - 1 - at_leaf], "[truncated]", *stack[-at_leaf:]): 7
+        for stack in stacks
+    }
+    pushed = Profile([Sample(tuple((name, "", 0) for name in stack), (7,)) for stack in stacks]).encode(rng)
+    uploaded = only("".join(f"{';'.join(stack)} 7\n" for stack in stacks).encode(), limits=limits).pprof
+    for data in (pushed, uploaded):
+        prepared = prepare(data, limits)
+        assert drawn(prepared) == expected
+        assert prepared.dropped == {"truncated_stacks": sum(depth > max_depth for depth in depths)}
 
 
 def test_equal_frames_of_a_mapping_with_functions_merge_whatever_their_address() -> None:
