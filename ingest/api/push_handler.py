@@ -10,9 +10,10 @@ from typing import NamedTuple
 import structlog
 
 from ingest.api.metrics import observe_discarded, observe_push, observe_rejected, observe_samples
-from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
+from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.inbox.types import METRICS_PUSH
 from ingest.metrics.sent_samples import SentSamples
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox_buffer
@@ -46,6 +47,7 @@ class PushOrigin(NamedTuple):
     user_agent: str = ""  #: as sent, unchecked
     body_bytes: int = 0  #: request size on the wire; 0 if unknown
     waited_ns: int = 0  #: how long the client says that it could not deliver the request
+    service_name: str = ""  #: from the URL, for a push that is rejected before its labels are read
 
 
 def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
@@ -67,19 +69,12 @@ def store_samples(
     origin: PushOrigin,
     message: bytes,
     read: Callable[[bytes], SentSamples | Rejection],
-    review: Callable[[ItemResult], ItemResult] = lambda item: item,
 ) -> PushResult:
-    """Parse ``message`` with ``read`` and store its metrics. Blocks like :func:`store`.
-
-    ``review`` may add a warning to the item of the stored samples before the result is recorded.
-    """
+    """Parse ``message`` with ``read`` and store its metrics. Blocks like :func:`store`."""
     result = processes.get_distributor().samples.push(origin.tenant, message, _new_push_id(), read)
     if result.request_rejection is not None:
         reject_unread(origin, result.request_rejection)
         return result
-    result = result._replace(
-        items=tuple(review(item) if item.outcome is Outcome.STORED else item for item in result.items)
-    )
     observe_samples(origin.tenant, result)
     if not result.ok:
         log_push(origin.tenant, result)
@@ -99,7 +94,10 @@ def reject_unread(origin: PushOrigin, rejection: Rejection) -> None:
     """Record a push that was rejected before its profiles were parsed."""
     observe_discarded(origin.tenant, rejection.reason, 1, origin.body_bytes)
     log_unread_push(origin.tenant, rejection)
-    get_inbox_buffer().note_unread(origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, rejection)
+    labels = ((LABEL_SERVICE_NAME, origin.service_name),) if origin.service_name else ()
+    get_inbox_buffer().note_unread(
+        origin.tenant, origin.endpoint, origin.user_agent, origin.body_bytes, rejection, labels
+    )
 
 
 def log_push(tenant: str, result: PushResult) -> None:

@@ -74,8 +74,7 @@ def push(
     """Upload profile FILES to the server. Use - for standard input.
 
     Supported formats include pprof, JFR, collapsed stacks, speedscope and pstats. A rejected file does not affect the
-    other files. A file that is retried or pushed again within 30 minutes is stored only once. To store the same content
-    as a new measurement, pass --time now.
+    other files. A file without a timestamp is stored each time that you push it; automatic retries count once.
     """
     options = {"service_name": service_name, "format": format_name, "type": kind, "time": moment}
     parameters = [*[(name, value) for name, value in options.items() if value], *map(label, labels)]
@@ -99,8 +98,7 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
         body = sys.stdin.buffer.read() if path == Path("-") else path.read_bytes()
     except OSError as error:
         return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
-    # The server re-evaluates a relative time for each request, unless an idempotency key marks the request as a retry.
-    headers = {"Idempotency-Key": uuid.uuid4().hex} if "time" in dict(parameters) else {}
+    headers = {"Idempotency-Key": uuid.uuid4().hex}  # makes the retries safe for a file without a timestamp
     return verdict(str(path), server.request("POST", "/api/v1/upload", parameters, body, headers, WHILE_BUSY))
 
 

@@ -14,6 +14,7 @@ import urllib3
 from ingest.cli.server import BUSY_RETRY_OPTIONS, Server, ServerUnreachableError, why_unreachable
 from ingest.demo.schedule import NEW_RELEASES, RELEASE_STEP_SECONDS, Push
 from ingest.profiles.call_types import CPU_TIME
+from ingest.profiles.labels.labels import LABEL_DELTA
 from ingest.profiles.suspects import DEMO_CLIENT
 
 #: Maximum attempts per push, including the first.
@@ -46,8 +47,9 @@ class PushClient:
 
     def push(self, push: Push) -> DemoPushResult:
         """Push one profile, with retries."""
+        labels = [*push.labels, (LABEL_DELTA, "false")]  # the Go recordings are from godeltaprof
         try:
-            response = self._server.request("POST", "/api/v1/profiles", push.labels, push.body, _HEADERS, self._retries)
+            response = self._server.request("POST", "/api/v1/profiles", labels, push.body, _HEADERS, self._retries)
         except ServerUnreachableError as error:
             return DemoPushResult(False, ("unreachable",), error.message)
         document = response.document()

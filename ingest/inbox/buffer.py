@@ -79,10 +79,12 @@ class InboxBuffer:
             of_series = labels[item.series] if item.series < len(labels) else ()
             self._add(tenant, endpoint, user_agent, body_bytes, of_series, item)
 
-    def note_unread(self, tenant: str, endpoint: str, user_agent: str, body_bytes: int, rejection: Rejection) -> None:
+    def note_unread(
+        self, tenant: str, endpoint: str, user_agent: str, body_bytes: int, rejection: Rejection, labels: Labels = ()
+    ) -> None:
         """Record a push that was rejected before its profiles were parsed."""
         if self._max_waiting:
-            self._add_rejection(tenant, endpoint, user_agent, body_bytes, (), rejection)
+            self._add_rejection(tenant, endpoint, user_agent, body_bytes, labels, rejection)
 
     def drain(self) -> tuple[dict[Cause, Tally], int]:
         """Drain the buffer. Return its tallies, and the number of results lost because the buffer was full."""

@@ -63,12 +63,11 @@ WORDS: dict[str, str] = {
     Suspect.NO_SYMBOLS: "No frame has a function name: the binary was stripped, or symbols were not resolved.",
     Suspect.TIME_1970: "The profile's time is in 1970: seconds or milliseconds were sent instead of nanoseconds.",
     Suspect.NO_DURATION: "The profile has no duration, so values cannot be shown per second.",
-    Suspect.SHARED_SERIES: "The counters of these senders are mixed, so their rates are wrong.",
     Suspect.CLOCK_SKEW: (
         "The profile's timestamp is far from its arrival time: the sender's clock is wrong, or the profile "
         "is old. To see the profile, query a range that includes its timestamp."
     ),
-    "truncated_stacks": "Stacks deeper than the limit were truncated on the leaf side.",
+    "truncated_stacks": "Stacks deeper than the limit have the frame [truncated] in place of their middle.",
     "truncated_strings": "Names longer than the limit were truncated by removing their beginning.",
     "negative_samples": "Samples with a negative value were dropped.",
     "negative_values": "Negative values were stored as zero; the other values of the affected samples are unchanged.",
@@ -162,6 +161,8 @@ def _client(user_agent: str, labels: dict[str, str]) -> tuple[str, str]:
 
 
 def _limit(cause: Cause) -> str:
+    if cause.reason is Reason.BODY_TOO_LARGE and cause.endpoint == "rest":  # such a body is one file, not many profiles
+        return LIMIT_OF[Reason.PROFILE_SIZE_LIMIT]
     if cause.reason is not None:
         return LIMIT_OF.get(cause.reason, "")
     return next((LIMIT_OF[name] for name in cause.dropped if name in LIMIT_OF), "")

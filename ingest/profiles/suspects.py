@@ -21,7 +21,6 @@ class Suspect(StrEnum):
     TIME_1970 = "time_1970"  #: the timestamp is in 1970, probably because it is not in nanoseconds
     NO_DURATION = "no_duration"  #: the profile measures time but has no duration
     CLOCK_SKEW = "clock_skew"  #: the timestamp is in the future or far in the past
-    SHARED_SERIES = "shared_series"  #: for metrics: several senders write their counters to the same series
 
 
 #: Tolerances for timestamps in the future and in the past. Synchronized clocks differ by less than the first tolerance.

@@ -31,7 +31,7 @@ REMOVED_SETTINGS = {
     "PHLARE_COMPARE_METHOD": "Pass --method to phlare compare.",
     "PHLARE_CONFIRM_EMPTY_RULES": "Pass --yes to phlareweb rules load.",
     "PHLARE_QUERY_MINIMIZE_ENABLED": "PHLARE_QUERY_HEDGE_SECONDS=0 sends every query to all zones at once.",
-    "PHLARE_UPLOAD_DEDUPLICATION_ENABLED": "Pass time=now to store a file again.",
+    "PHLARE_UPLOAD_DEDUPLICATION_ENABLED": "Uploads are deduplicated only by their timestamp or Idempotency-Key.",
 }
 
 #: Placeholders for redacted values. The patterns below match the credentials and secret parameters of a URL.

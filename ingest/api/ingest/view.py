@@ -21,9 +21,11 @@ from ingest.api.http.form import is_form, read_form
 from ingest.api.ingest import responses
 from ingest.api.metrics import observe_request
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
+from ingest.api.upload_retries import upload_clock
 from ingest.application.files import read_file, reserve_upload
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import convert_body, convert_text
+from ingest.profiles.formats.kinds import KIND_OF_SUFFIX
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, format_of, parse_parameters
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring import processes
@@ -78,15 +80,22 @@ def _ingest(request: HttpRequest) -> HttpResponse:
     parameters = parse_parameters(query, time.time_ns())
     if isinstance(parameters, Rejection):
         return _unread(origin, parameters, responses.status_before_the_body(parameters))
+    origin = origin._replace(service_name=_service_name(parameters.app.app))
+    limits = processes.get_limits(tenant)
     content_type = environ.get("CONTENT_TYPE", "")
     with reserve_upload(origin.body_bytes) as rejection:
         if rejection is not None:
             return _unread(origin, rejection, responses.status_before_the_body(rejection))
-        body = read_body(environ, processes.get_limits(tenant).ingestion_body_limit_bytes)
+        body = read_body(environ, limits.ingestion_body_limit_bytes)
         if isinstance(body, Rejection):
             return _unread(origin, body, responses.status_of_body(body))
         if parameters.app.labels.get(_LABEL_PROFILE_ID):
             return responses.success_response("")
+        # Agents send Unix times. Any other time may be relative, and then a retry needs the first attempt's clock.
+        if not query.get("from", "").isdigit():
+            parameters = parse_parameters(query, upload_clock(tenant, environ, body, query, limits).now_ns)
+            if isinstance(parameters, Rejection):
+                return _unread(origin, parameters, responses.status_before_the_body(parameters))
         body_format = format_of(query.get("format", ""), content_type)
         return _convert_and_store(origin, body_format, content_type, body, parameters)
 
@@ -111,6 +120,12 @@ def _convert_and_store(
     if notes := dict.fromkeys(note for profile in converted for note in profile.notes):
         response["Phlare-Notes"] = " ".join(notes)
     return response
+
+
+def _service_name(app: str) -> str:
+    """Return an application name without its profile type, if it ends in one."""
+    service, _, suffix = app.rpartition(".")
+    return service if service and suffix in KIND_OF_SUFFIX else app
 
 
 def _unread(origin: PushOrigin, rejection: Rejection, status: int) -> HttpResponse:

@@ -11,7 +11,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.token_text import TOKEN
 
-_APP_NAME, _FROM, _SAMPLE_RATE = "name", "from", "sample_rate"
+_APP_NAME, _FROM, _SAMPLE_RATE, _UNITS = "name", "from", "sample_rate", "units"
 _SPELLINGS = {
     "sampleRate": _SAMPLE_RATE,
     "samplerate": _SAMPLE_RATE,
@@ -22,9 +22,9 @@ _SPELLINGS = {
     "spyName": "pyroscope_spy",
     _FROM: "time",
 }
-_PARAMETERS = frozenset({_SAMPLE_RATE, "time", "type", "format"})
+_PARAMETERS = frozenset({_SAMPLE_RATE, "time", "type", "format", _UNITS})
 #: Parameters that agents send to ``/ingest``. They are ignored here.
-_IGNORED = frozenset({"until", "units", "aggregationType"})
+_IGNORED = frozenset({"until", "aggregationType"})
 #: Query parameters that other services use for credentials, in lower case and without punctuation.
 _CREDENTIALS = frozenset(
     {"accesstoken", "apikey", "apitoken", "authorization", "authtoken", "ddapikey", "password", "token"}
@@ -37,7 +37,7 @@ def normalize_parameters(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | R
     ``name=shop{region=eu}`` sets the service and labels, but separate parameters take precedence. Returns a rejection
     for conflicting values, and for anything that looks like a credential.
     """
-    found: dict[str, str] = {}
+    parameters: dict[str, str] = {}
     app_text = ""
     for written, value in pairs:
         name = written.strip()
@@ -51,16 +51,16 @@ def normalize_parameters(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | R
             app_text = value
         if name in _IGNORED or name == _APP_NAME:
             continue
-        known = _SPELLINGS.get(name, name)
-        if found.setdefault(known, value.strip()) != value.strip():
-            reason = Reason.BAD_REQUEST if known in _PARAMETERS else Reason.DUPLICATE_LABEL_NAMES
-            return Rejection(reason, f"{known} is given twice, as {found[known]!r} and {value.strip()!r}.")
+        canonical = _SPELLINGS.get(name, name)
+        if parameters.setdefault(canonical, value.strip()) != value.strip():
+            reason = Reason.BAD_REQUEST if canonical in _PARAMETERS else Reason.DUPLICATE_LABEL_NAMES
+            return Rejection(reason, f"{canonical} is given twice, as {parameters[canonical]!r} and {value.strip()!r}.")
     if not app_text.strip():
-        return found
+        return parameters
     app = parse_app_name(app_text)
     if isinstance(app, Rejection):
         return app
-    return {LABEL_SERVICE_NAME: app.app, **app.labels, **found}
+    return {LABEL_SERVICE_NAME: app.app, **app.labels, **parameters}
 
 
 def _is_credential(name: str, value: str) -> bool:
@@ -70,9 +70,16 @@ def _is_credential(name: str, value: str) -> bool:
 def labels_beside_pprof(pairs: Iterable[tuple[str, str]]) -> dict[str, str] | Rejection:
     """Return the labels that were sent with a pprof profile.
 
-    The time and sample rate parameters are dropped, because a pprof profile contains both values.
+    The time, sample rate and units are dropped, because a pprof profile contains them.
     """
-    found = normalize_parameters((name, value) for name, value in pairs if name.strip() != _FROM)
-    if not isinstance(found, Rejection):
-        found.pop(_SAMPLE_RATE, None)
-    return found
+    labels = normalize_parameters((name, value) for name, value in pairs if name.strip() != _FROM)
+    if not isinstance(labels, Rejection):
+        labels.pop(_SAMPLE_RATE, None)
+        labels.pop(_UNITS, None)
+    return labels
+
+
+def service_name_in(pairs: Iterable[tuple[str, str]]) -> str:
+    """Return the service that the parameters name, or "" if they name none or are invalid."""
+    parameters = normalize_parameters(pairs)
+    return "" if isinstance(parameters, Rejection) else parameters.get(LABEL_SERVICE_NAME, "")

@@ -18,10 +18,12 @@ from ingest.api.http.json_responses import json_response
 from ingest.api.http.rejections import RETRY_AFTER_SECONDS, RequestRejectedError, raise_if_rejected, rejection_response
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
-from ingest.api.rest.parameter_aliases import labels_beside_pprof
+from ingest.api.rest.parameter_aliases import labels_beside_pprof, service_name_in
 from ingest.api.rest.view import ApiView
+from ingest.api.upload_retries import upload_clock
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
-from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.cumulative import declares_deltas, summable_part
+from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.pprof_file import describe_pprof
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
@@ -77,35 +79,44 @@ class PushView(ApiView):
         series.
 
         A 4xx status means that nothing was stored. Retry only after a 429 or a 503. A profile with a timestamp is never
-        stored twice. Send profiles that have no timestamp to `/api/v1/upload`.
+        stored twice. Nor is one without, if every attempt has the same `Idempotency-Key` header.
         """
         tenant = self.tenant()
+        user_agent, service_name = (
+            request.META.get("HTTP_USER_AGENT", ""),
+            service_name_in(request.query_params.pairs()),
+        )
         origin = PushOrigin(
-            tenant, Endpoint.REST, request.META.get("HTTP_USER_AGENT", ""), content_length(request.environ)
+            tenant, Endpoint.REST, user_agent, content_length(request.environ), service_name=service_name
         )
         try:
-            series, notes = _read_series(request, processes.get_limits(tenant))
+            series, notes = _read_series(request, tenant, processes.get_limits(tenant))
         except RequestRejectedError as error:
             reject_unread(origin, error.rejection)
             raise
         return push_response(store(origin, [series]), {}, notes)
 
 
-def _read_series(request: Request, limits: Limits) -> tuple[RawSeries, Sequence[str]]:
+def _read_series(request: Request, tenant: str, limits: Limits) -> tuple[RawSeries, Sequence[str]]:
     """Return the pushed profile with its labels, and the notes on its conversion. Raises RequestRejectedError."""
-    raw = raise_if_rejected(
-        read_decoded_body(request.environ, limits.max_profile_size_bytes, limits.max_decompression_ratio)
-    )
+    body = read_decoded_body(request.environ, limits.max_profile_size_bytes, limits.max_decompression_ratio)
+    if isinstance(body, Rejection) and body.reason is Reason.BODY_TOO_LARGE:
+        body = Rejection(body.reason, f"{body.message.removesuffix('.')} (max_profile_size_bytes).")
+    raw = raise_if_rejected(body)
     if not raw:
         raise RequestRejectedError(Rejection(Reason.NO_PROFILES, "The body is empty; send a pprof profile."))
     labels = raise_if_rejected(labels_beside_pprof(request.query_params.pairs()))
-    described = describe_pprof(raw, limits)
+    described = describe_pprof(raw, limits, lambda: upload_clock(tenant, request.META, raw, labels, limits).now_ns)
     # A malformed profile with a name is still pushed, so that its rejection is recorded with its series' labels.
     if isinstance(described, Rejection) and _NAME in labels:
-        described = ConvertedProfile((), raw)
+        return RawSeries(tuple(labels.items()), (raw,)), ()
     profile = raise_if_rejected(described)
+    try:
+        profile = profile if declares_deltas(labels) else summable_part(profile, limits)
+    except ConversionError as error:
+        raise RequestRejectedError(error.rejection) from None
     labels.setdefault(_NAME, dict(profile.labels).get(_NAME, ""))
-    return RawSeries(tuple(labels.items()), (raw, *profile.alternates)), profile.notes
+    return RawSeries(tuple(labels.items()), profile.stored), profile.notes
 
 
 def push_response(result: PushResult, dropped: Mapping[str, int], notes: Sequence[str], **more: str) -> HttpResponse:

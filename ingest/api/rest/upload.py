@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NoReturn
 
 from django.http import HttpResponse
@@ -25,13 +25,14 @@ from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import ChoiceField, CountField
 from ingest.api.rest.function import MAX_LINES, ListingResponse, listing_document
-from ingest.api.rest.parameter_aliases import normalize_parameters
+from ingest.api.rest.parameter_aliases import normalize_parameters, service_name_in
 from ingest.api.rest.push import push_response
-from ingest.api.rest.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
 from ingest.api.rest.view import ApiView
+from ingest.api.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
 from ingest.application.files import UNANNOUNCED_BYTES, read_file, reserve_upload
 from ingest.distributor.types import RawSeries
-from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE
+from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE, file_too_large
+from ingest.profiles.formats.cumulative import declares_deltas
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.flame_chart import MAX_BARS, FlameChart, ThreadChart, flame_chart_of_file
 from ingest.profiles.formats.hints import ImportHints
@@ -72,6 +73,12 @@ class FileQuery(FormatQuery):
         min_value=0,
         max_value=1_000_000_000,
         help_text="Sampling rate in Hz, used to convert counted samples to nanoseconds. 0 disables the conversion.",
+    )
+    units = serializers.CharField(
+        required=False,
+        default="",
+        allow_blank=True,
+        help_text="Unit of the values if the file has none, such as `bytes` or `milliseconds`. It must fit `type`.",
     )
     time = serializers.CharField(
         required=False,
@@ -219,6 +226,8 @@ class _FileView(ApiView):
         limits = processes.get_limits(tenant)
         most_bytes = TEXT_BYTES_PER_BYTE * limits.max_profile_size_bytes
         data = read_decoded_body(request.environ, most_bytes, limits.max_decompression_ratio)
+        if isinstance(data, Rejection) and data.reason is Reason.BODY_TOO_LARGE:
+            data = Rejection(data.reason, file_too_large(limits).message)
         content_type = request.META.get("CONTENT_TYPE", "")
         fields: dict[str, str] = {}
         if not isinstance(data, Rejection) and is_form(content_type):
@@ -238,7 +247,7 @@ class _FileView(ApiView):
         timestamp_ns = parse_time_ns(query["time"], now_ns) if query["time"] else 0
         if timestamp_ns is None:
             self.reject(tenant, Rejection(Reason.BAD_REQUEST, f"time: {no_time(query['time'])}"))
-        hints = ImportHints(query["type"], query["sample_rate"], timestamp_ns, now_ns)
+        hints = ImportHints(query["type"], query["sample_rate"], timestamp_ns, now_ns, query["units"])
         labels = {name: value for name, value in parameters.items() if name not in checked.fields}
         return _UploadedFile(tenant, limits, data, hints, query, labels, notes)
 
@@ -293,15 +302,15 @@ class UploadView(_FileView):
         pyinstrument sessions, V8's CPU and heap profiles, Chrome's Performance recordings, the Firefox Profiler, JFR
         and OTLP. Profiles that are too old are rejected, as in a push; use `time` to store them with another timestamp.
 
-        Repeating an upload within 30 minutes stores it once, even if the file has no timestamp. To store equal content
-        as a new measurement, pass `time=now` or a new `Idempotency-Key`. A relative `time` needs that header to be safe
-        to retry.
+        A file without a timestamp is stored each time that it is uploaded. To retry safely, send the same
+        `Idempotency-Key` in every attempt, within 30 minutes.
         """
         with self.brought(request, FileQuery) as upload:
             return self._store(upload)
 
     def _store(self, upload: _UploadedFile) -> HttpResponse:
-        imported = read_file(import_file, upload.data, upload.hints, upload.limits, upload.query["format"])
+        hints = replace(upload.hints, is_stored=True, has_deltas=declares_deltas(upload.labels))
+        imported = read_file(import_file, upload.data, hints, upload.limits, upload.query["format"])
         if isinstance(imported, Rejection):
             self.reject(upload.tenant, imported)
         if not imported.profiles:
@@ -314,9 +323,8 @@ class UploadView(_FileView):
         return push_response(result, imported.dropped, [*upload.notes, *imported.notes], format=imported.format.value)
 
     def clock(self, tenant: str, data: bytes, parameters: dict[str, str], limits: Limits) -> UploadClock:
-        """Return the time of the first attempt if this request repeats an upload."""
-        key = self.request.headers.get(IDEMPOTENCY_KEY, "")
-        return upload_clock(tenant, data, parameters, key, limits, time.time_ns())
+        """Return the time of the first attempt if this request is a retry."""
+        return upload_clock(tenant, self.request.META, data, parameters, limits)
 
     def reject(self, tenant: str, rejection: Rejection) -> NoReturn:
         """Record the rejection as for a push, and abort the request."""
@@ -324,8 +332,10 @@ class UploadView(_FileView):
         raise RequestRejectedError(rejection)
 
     def _origin(self, tenant: str) -> PushOrigin:
-        environ = self.request.META
-        return PushOrigin(tenant, Endpoint.REST, environ.get("HTTP_USER_AGENT", ""), content_length(environ))
+        environ, service_name = self.request.META, service_name_in(self.request.query_params.pairs())
+        return PushOrigin(
+            tenant, Endpoint.REST, environ.get("HTTP_USER_AGENT", ""), content_length(environ), service_name
+        )
 
 
 class InspectView(_FileView):
@@ -357,9 +367,9 @@ class InspectFunctionView(_FileView):
         with self.brought(request, InspectFunctionQuery) as upload:
             query = upload.query
             wanted = query["profile"], query["function"], MAX_LINES, query["format"]
-            found = raise_if_rejected(read_file(inspect_function, upload.data, upload.hints, upload.limits, *wanted))
-            listings = [listing_document(listing, None) for listing in found.listings]
-            return json_response({"whole": found.whole, "listings": listings})
+            function = raise_if_rejected(read_file(inspect_function, upload.data, upload.hints, upload.limits, *wanted))
+            listings = [listing_document(listing, None) for listing in function.listings]
+            return json_response({"whole": function.whole, "listings": listings})
 
 
 class TimeOrderView(_FileView):
@@ -374,10 +384,10 @@ class TimeOrderView(_FileView):
     def post(self, request: Request) -> HttpResponse:
         """Return the calls of each thread of a file in chronological order. Nothing is stored."""
         with self.brought(request, FileQuery) as upload:
-            found = raise_if_rejected(
+            chart = raise_if_rejected(
                 read_file(flame_chart_of_file, upload.data, upload.limits, upload.query["format"], MAX_BARS)
             )
-            document = {**_fields(found), "threads": [_fields(thread) for thread in found.threads]}
+            document = {**_fields(chart), "threads": [_fields(thread) for thread in chart.threads]}
             return compress(json_response(document), request.META.get("HTTP_ACCEPT_ENCODING", ""))
 
 

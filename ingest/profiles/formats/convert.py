@@ -7,10 +7,11 @@ from dataclasses import replace
 
 from ingest.profiles.formats.binary_tree import read_tree, read_trie
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.cumulative import declares_deltas, summable_part
 from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.folded import read_groups, read_lines
 from ingest.profiles.formats.jfr.convert import convert_jfr
-from ingest.profiles.formats.kinds import meaning_of
+from ingest.profiles.formats.kinds import meaning_in_units
 from ingest.profiles.formats.parameters import BodyFormat, IngestParameters
 from ingest.profiles.formats.pprof_upload import convert_pprof
 from ingest.profiles.formats.speedscope import convert_speedscope
@@ -19,7 +20,7 @@ from ingest.profiles.formats.text import utf8_text
 from ingest.profiles.labels.labels import LABEL_DELTA, LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
-from ingest.profiles.reasons import Rejection
+from ingest.profiles.reasons import Reason, Rejection
 
 #: Text bodies may exceed the profile size limit by this factor, because stacks are longer as text than as pprof.
 TEXT_BYTES_PER_BYTE = 8
@@ -58,12 +59,20 @@ def _convert(
         case BodyFormat.FORM:
             return _convert_form(parts, parameters, limits)
         case BodyFormat.PPROF:
-            return convert_pprof(body, b"", parameters.spy_name, parameters.from_ns, limits, is_file=True)
+            [profile] = convert_pprof(body, b"", parameters.spy_name, parameters.from_ns, limits, is_file=True)
+            return [profile if declares_deltas(parameters.app.labels) else summable_part(profile, limits)]
         case BodyFormat.JFR:
             return _convert_recording(parts, parameters, limits)
         case BodyFormat.SPEEDSCOPE:
             text = utf8_text(read_text(body, limits)).data
-            return convert_speedscope(text, parameters.app.app, parameters.sample_rate, parameters.from_ns, limits)
+            return convert_speedscope(
+                text,
+                parameters.app.app,
+                parameters.sample_rate,
+                parameters.from_ns,
+                limits,
+                may_guess=parameters.has_sample_rate,
+            )
         case _:
             return [_convert_stacks(body_format, body, parameters, limits)]
 
@@ -90,7 +99,7 @@ def _convert_recording(parts: Parts, parameters: IngestParameters, limits: Limit
 def _convert_stacks(
     body_format: BodyFormat, body: bytes, parameters: IngestParameters, limits: Limits
 ) -> ConvertedProfile:
-    meaning = meaning_of(parameters.app.app, parameters.sample_rate)
+    meaning = meaning_in_units(parameters.app.app, parameters.sample_rate, parameters.units)
     tree = StackTree((meaning.sample_type,), limits)
     text = read_text(body, limits)
     match body_format:
@@ -110,8 +119,21 @@ def read_text(body: bytes, limits: Limits) -> bytes:
     """Return a non-pprof body, decompressed if it starts with the gzip magic number."""
     plain = gunzip_bounded(body, TEXT_BYTES_PER_BYTE * limits.max_profile_size_bytes, limits.max_decompression_ratio)
     if isinstance(plain, Rejection):
-        raise ConversionError(plain)
+        is_over_size = plain.reason is Reason.DECOMPRESSED_TOO_LARGE and not (
+            0 < len(body) * limits.max_decompression_ratio < TEXT_BYTES_PER_BYTE * limits.max_profile_size_bytes
+        )
+        raise ConversionError(file_too_large(limits) if is_over_size else plain)
     return plain
+
+
+def file_too_large(limits: Limits) -> Rejection:
+    """Return the rejection of a file that is too large to be converted."""
+    size_bytes = limits.max_profile_size_bytes
+    return Rejection(
+        Reason.PROFILE_SIZE_LIMIT,
+        f"The file is larger than {TEXT_BYTES_PER_BYTE * size_bytes} bytes. A profile may have {size_bytes} bytes "
+        f"(max_profile_size_bytes), and a file {TEXT_BYTES_PER_BYTE} times as many before it is converted.",
+    )
 
 
 def _series_labels(converted: ConvertedProfile, parameters: IngestParameters) -> tuple[tuple[str, str], ...]:

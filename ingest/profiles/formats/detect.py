@@ -51,6 +51,9 @@ _COUNT = re.compile(rb"[0-9]{1,19}(?:\.[0-9]*)?")
 #: Matches a collapsed stack that starts with a bracketed frame, such as perf's ``[unknown]``. In JSON, other characters
 #: follow the bracket.
 _BRACKETED_LINE = re.compile(rb"\s*[\[{]+[^\s\[{\"0-9\]}-](?:[^\n]*\S)?\s+[0-9]{1,19}(?:\.[0-9]*)?[ \t]*\r?(?:\n|$)")
+#: Matches frames that a semicolon joins, or a lone frame: a function, and perhaps its file. In prose, and in a
+#: browser's user agent, a space follows the semicolon.
+_STACK = re.compile(rb";\S|\A\S+(?: \S+| \(.*\))?\Z")
 _AUSTIN_LINE = re.compile(rb"^(?:# austin: |P[0-9]+;T[0-9a-fx:]+[; ])", re.MULTILINE)
 #: Matches a marshalled dict, with or without the reference flag, that is empty or whose first key is a tuple.
 _PSTATS = re.compile(rb"[{\xfb][()\xa8\xa90]")
@@ -131,9 +134,14 @@ def _detect_text(data: bytes) -> FileFormat:
         return FileFormat.MEMRAY_CSV
     if any(SAMPLE_LINE.match(line) for line in lines[:_LINES_LOOKED_AT]):
         return FileFormat.PERF_SCRIPT
-    if any(_COUNT.fullmatch(line.rsplit(None, 1)[-1]) for line in lines if len(line.split(None, 1)) > 1):
-        return FileFormat.COLLAPSED
-    raise _unknown()
+    split_lines = (line.rsplit(None, 1) for line in lines)
+    stacks = [parts[0].strip() for parts in split_lines if len(parts) == 2 and _COUNT.fullmatch(parts[1])]
+    if not stacks:
+        raise _unknown()
+    # Any log or table has lines that end in a number.
+    if not any(map(_STACK.search, stacks)):
+        raise _unknown("the lines end in numbers, but none has a stack (if they do, give the format collapsed), so ")
+    return FileFormat.COLLAPSED
 
 
 def _detect_json(data: bytes) -> FileFormat:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingest.profiles.formats.kinds import Meaning, meaning_of, time_meaning_of
+from ingest.profiles.formats.kinds import Meaning, meaning_in_units, time_meaning_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,13 +15,16 @@ class ImportHints:
     sample_rate: int = 0  #: samples per second, for files that count samples
     time_ns: int = 0  #: overrides the timestamp in the file
     now_ns: int = 0  #: fallback for profiles without a timestamp
+    units: str = ""  #: of the values, for files that count samples
+    is_stored: bool = False  #: queries will add the values up; a file that is only viewed needs no certain type
+    has_deltas: bool = False  #: the sender says that no value repeats what an earlier upload has counted
 
     def meaning_of_counts(self, kind: str = "cpu") -> Meaning:
         """Return the profile kind under which to store sample counts.
 
         ``kind`` is the default if the hints specify none.
         """
-        return meaning_of(f".{self.kind or kind}", self.sample_rate)
+        return meaning_in_units(f".{self.kind or kind}", self.sample_rate, self.units)
 
     def meaning_of_times(self, kind: str, period_ns: int = 0) -> Meaning:
         """Return the profile kind under which to store nanosecond values.

@@ -10,6 +10,7 @@ from ingest.profiles.formats.austin import convert_austin
 from ingest.profiles.formats.collapsed import convert_collapsed
 from ingest.profiles.formats.convert import read_text
 from ingest.profiles.formats.converted import ConvertedProfile
+from ingest.profiles.formats.cumulative import summable_part
 from ingest.profiles.formats.detect import FileFormat, detect
 from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.gecko import convert_gecko
@@ -90,7 +91,8 @@ def named_format(name: str) -> FileFormat:
 
 
 def _pprof(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
-    return [convert_pprof_file(data, limits, hints.now_ns, hints.time_ns)]
+    profile = convert_pprof_file(data, limits, hints.now_ns, hints.time_ns)
+    return [summable_part(profile, limits) if hints.is_stored and not hints.has_deltas else profile]
 
 
 def _otlp(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:

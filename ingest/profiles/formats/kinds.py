@@ -6,7 +6,7 @@ The table is Pyroscope's (pkg/og/convert, pkg/ingester/pyroscope): ``checkout.wa
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.reasons import Reason, Rejection
@@ -48,6 +48,8 @@ def _same(metric_name: str, suffix: str, unit: str) -> ValueKind:
 
 CPU = _samples("process_cpu", "cpu")
 WALL = _samples("wall", "wall")
+#: Nanoseconds per unit of time.
+UNIT_NS = {"seconds": NS_PER_SECOND, "milliseconds": 1_000_000, "microseconds": 1_000, "nanoseconds": 1}
 _CONTENTIONS, _DELAY = SampleType("contentions", "count"), SampleType("delay", "nanoseconds")
 
 KIND_OF_SUFFIX: dict[str, ValueKind] = {
@@ -65,7 +67,7 @@ KIND_OF_SUFFIX: dict[str, ValueKind] = {
     **{name: _same("memory", name, "bytes") for name in ("alloc_in_new_tlab_bytes", "alloc_outside_tlab_bytes")},
     "live": _same("memory", "live", "count"),
     "exceptions": _samples("exceptions", ""),
-    **dict.fromkeys(("seconds", "milliseconds", "microseconds", "nanoseconds"), WALL),
+    **dict.fromkeys(UNIT_NS, WALL),
     "bytes": ValueKind("memory", SampleType("samples", "bytes")),
 }
 
@@ -103,3 +105,31 @@ def time_meaning_of(app: str, period_ns: int) -> Meaning:
     if not kind.time:
         return Meaning(service, kind.metric_name, kind.sample_type, _NO_TYPE, 0, 1)
     return Meaning(service, kind.metric_name, SampleType(kind.time, "nanoseconds"), _CPU_NS, period_ns, 1)
+
+
+def meaning_in_units(app: str, sample_rate: int, units: str) -> Meaning:
+    """Like :func:`meaning_of`, for values whose unit the sender has stated. Raises ConversionError for a conflict.
+
+    ``samples`` is the protocol's default, so it says nothing. Any word for neither time nor bytes names a count.
+    """
+    if units in ("", "samples"):
+        return meaning_of(app, sample_rate)
+    _, kind = kind_of(app)
+    unit_ns = UNIT_NS.get(units.removeprefix("lock_"))
+    if unit_ns is not None:
+        sent_unit = "nanoseconds"
+    else:
+        sent_unit = "bytes" if units == "bytes" else "count"
+    meaning = time_meaning_of(app, 0)
+    # A lock's waiting time is not the CPU time that a name without a suffix denotes.
+    if sent_unit != meaning.sample_type.unit or (kind.time and units not in UNIT_NS):
+        suffixes = [
+            name for name, other in KIND_OF_SUFFIX.items() if not other.time and other.sample_type.unit == sent_unit
+        ]
+        message = (
+            f"The values are in {units[:100]}, which does not fit the profile type {kind.metric_name}:"
+            f"{meaning.sample_type.name}. Choose the type by a suffix of the name, or by the parameter type of an "
+            f"upload: {', '.join(suffixes)}."
+        )
+        raise ConversionError(Rejection(Reason.BAD_REQUEST, message))
+    return replace(meaning, factor=unit_ns or 1)

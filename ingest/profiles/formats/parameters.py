@@ -38,7 +38,7 @@ class IngestParameters:
     until_ns: int
     sample_rate: int  #: samples per second; with 0, counts are not converted to time
     spy_name: str
-    units: str = ""  #: as sent; has no effect
+    units: str = ""  #: of the values in formats that do not state it
     aggregation_type: str = ""  #: as sent; has no effect
     has_sample_rate: bool = False  #: the client specified the rate
 

@@ -7,6 +7,7 @@ they take the distributor's fast path, and queries depend on their existing prof
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import replace
 
 import numpy as np
@@ -15,7 +16,6 @@ from numpy.typing import NDArray
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError
-from ingest.profiles.formats.metric_name import sample_types_of
 from ingest.profiles.formats.pprof_units import (
     alternates,
     has_other_time_unit,
@@ -43,23 +43,22 @@ _DROP_FRAMES, _KEEP_FRAMES = 7, 8
 #: its argument list.
 _BARE_NAME = re.compile(r"\.?((?:\(anonymous namespace\)|operator\(\)|[^(])*)")
 
-#: Sample types that Go accumulates from the start of the process, each with the endpoint that returns a delta instead.
-_SINCE_START = {
-    ("alloc_objects", "alloc_space", "inuse_objects", "inuse_space"): ("alloc_space and alloc_objects", "allocs"),
-    ("contentions", "delay"): ("contentions and delay", "mutex"),
-}
 
+def describe_pprof(data: bytes, limits: Limits, now_ns: Callable[[], int]) -> ConvertedProfile | Rejection:
+    """Return a profile with its name and alternates, or a rejection if it cannot be read.
 
-def describe_pprof(data: bytes, limits: Limits) -> ConvertedProfile | Rejection:
-    """Return a profile unchanged, with its name, notes and alternates, or a rejection if it cannot be read."""
+    A profile without a timestamp gets ``now_ns()``.
+    """
     try:
         plain = read_pprof(data, limits)
         decoded = decoded_pprof(plain)
+        if not decoded.header[wire.TIME_NANOS]:
+            plain = with_time(plain, now_ns())
+            decoded = decoded_pprof(plain)
         name = profile_name(decoded, {})
     except ConversionError as error:
         return error.rejection
-    notes = _since_start_notes(decoded, name)
-    return ConvertedProfile(((LABEL_NAME, name),), plain, {}, notes, nanosecond_alternates(decoded, limits))
+    return ConvertedProfile(((LABEL_NAME, name),), plain, alternates=nanosecond_alternates(decoded, limits))
 
 
 def convert_pprof_file(data: bytes, limits: Limits, now_ns: int, time_ns: int = 0) -> ConvertedProfile:
@@ -82,26 +81,7 @@ def convert_pprof_file(data: bytes, limits: Limits, now_ns: int, time_ns: int = 
     if time_ns or lacks_time(decoded):
         encoded = [with_time(profile, time_ns or now_ns) for profile in encoded]
     dropped = {"stack_ends_in_drop_frames": pruned} if pruned else {}
-    notes = _since_start_notes(decoded, name)
-    return ConvertedProfile(((LABEL_NAME, name),), encoded[0], dropped, notes, tuple(encoded[1:]))
-
-
-def _since_start_notes(decoded: DecodedProfile, name: str) -> tuple[str, ...]:
-    """Return a warning if the profile's values seem to be cumulative since the process started.
-
-    Such a profile is not rejected, because the delta profiles of godeltaprof cannot be distinguished from cumulative
-    profiles.
-    """
-    found = _SINCE_START.get(tuple(sample_types_of(decoded)))
-    if found is None or decoded.header[wire.DURATION_NANOS] > 0:
-        return ()
-    values, endpoint = found[0], name if name == "block" else found[1]
-    return (
-        f"This profile has no duration. Go's /debug/pprof counts {values} since the process started, so "
-        "repeated uploads count the same values again. To upload repeatedly, fetch "
-        f"/debug/pprof/{endpoint}?seconds=30, or use godeltaprof or a Pyroscope agent, which send "
-        "differences.",
-    )
+    return ConvertedProfile(((LABEL_NAME, name),), encoded[0], dropped, alternates=tuple(encoded[1:]))
 
 
 def _frame_filters(plain: bytes, decoded: DecodedProfile) -> tuple[str, str]:
@@ -125,7 +105,7 @@ def _dropped_functions(names: list[str], drop: str, keep: str) -> NDArray[np.boo
         is_dropped, is_retained = (compile_regex(pattern).fullmatch for pattern in (drop, keep))
     except ValueError as error:
         raise malformed(f"drop_frames or keep_frames: {error}") from None
-    bare_names = (found[1] for found in map(_BARE_NAME.match, names) if found)
+    bare_names = (match[1] for match in map(_BARE_NAME.match, names) if match)
     return np.array([*(bool(name and is_dropped(name) and not is_retained(name)) for name in bare_names), False])
 
 
@@ -169,8 +149,8 @@ def _last_where(mask: NDArray[np.bool_], offsets: I64) -> I64:
     If a row has no true entry, the result is the position just before the row's start.
     """
     last = np.maximum.accumulate(np.append(-1, np.where(mask, np.arange(len(mask)), -1)))
-    found: I64 = np.maximum(last[offsets[1:]], offsets[:-1] - 1)
-    return found
+    positions: I64 = np.maximum(last[offsets[1:]], offsets[:-1] - 1)
+    return positions
 
 
 def _suffixes(offsets: I64, starts: I64) -> tuple[I64, NDArray[np.bool_]]:

@@ -16,12 +16,13 @@ from typing import Any
 from ingest.profiles.formats.call_graph import CallEdge, FunctionStats
 from ingest.profiles.formats.call_tree import NO_CALLER, NOT_PROFILED, CallNode, estimate_tree, invented_ns
 from ingest.profiles.formats.converted import ConvertedProfile
-from ingest.profiles.formats.errors import malformed, too_large
+from ingest.profiles.formats.errors import ConversionError, malformed, too_large
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
+from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType
 from ingest.time_units import NS_PER_SECOND
 
@@ -54,6 +55,13 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
         raise malformed(f"pstats files measure time, so the type must be wall or cpu, not {hints.kind}")
     tree = StackTree((meaning.sample_type,) if is_sampled else (_CALLS, meaning.sample_type), limits)
     keys, functions = _call_graph(rows, is_sampled)
+    # cProfile always records a built-in function, its own `disable`. yappi gives built-in functions a module.
+    if hints.is_stored and not hints.kind and not is_sampled and all(key[0] != _NO_FILE for key in keys):
+        message = (
+            "The file is not from cProfile, and pstats does not record its clock. Give the type: cpu for yappi's "
+            "default clock, or else wall."
+        )
+        raise ConversionError(Rejection(Reason.BAD_REQUEST, message))
     frames = {function: _frame(tree, key) for function, key in enumerate(keys)}
     required_stacks = sum(1 + len(function.callers) for function in functions)
     nodes = estimate_tree(functions, min((limits.max_profile_stacktrace_samples - required_stacks) // 2, _MAX_SPLITS))

@@ -15,22 +15,22 @@ from itertools import pairwise
 import msgspec
 
 from ingest.profiles.formats.converted import ConvertedProfile
-from ingest.profiles.formats.errors import malformed
+from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.kinds import CPU, WALL, Meaning, ValueKind, meaning_of, time_meaning_of
+from ingest.profiles.formats.kinds import CPU, UNIT_NS, WALL, Meaning, ValueKind, meaning_of, time_meaning_of
 from ingest.profiles.formats.parameters import DEFAULT_SAMPLE_RATE
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.formats.tracks import Track, Tracks
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.limits import Limits
+from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType
 from ingest.time_units import NS_PER_SECOND
 
 SCHEMA = "https://www.speedscope.app/file-format-schema.json"
 LABEL_PROFILE_NAME = "profile_name"
 
-_UNIT_NS = {"seconds": NS_PER_SECOND, "milliseconds": 1_000_000, "microseconds": 1_000, "nanoseconds": 1}
 _OTHER_UNITS = ("none", "bytes")
 #: Larger numbers overflow int64 in every unit.
 _MAX_NUMBER = 1e19
@@ -55,9 +55,9 @@ _COUNTS = (
 #: A path or URL in a name, and any command line arguments after it. These say nothing about what is counted.
 _FROM_PATH = re.compile(r"\S*[./].*")
 _OF_TIME = re.compile(r"\b(?:cpu|wall|time)\b|^samples?$", re.IGNORECASE)
+_GIVE_TYPE = "give the type, such as type=cpu or type=alloc_objects for an upload, or name=shop.cpu for /ingest."
 _AMBIGUOUS_NOTE = (
-    "A profile of this file has no unit, and its values were stored as time samples. If they count something else, "
-    "give the type: type=alloc_objects for an upload, or name=shop.alloc_objects for /ingest."
+    f"A profile of this file has no unit, and its values were taken as time samples. If they are not, {_GIVE_TYPE}"
 )
 _THREAD = re.compile(r"(?:process|thread)\b", re.IGNORECASE)
 
@@ -105,7 +105,9 @@ class _Part:
     frames: list[int]  #: the tree's frame index for each frame of the file
 
 
-def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, limits: Limits) -> list[ConvertedProfile]:
+def convert_speedscope(
+    data: bytes, app: str, sample_rate: int, from_ns: int, limits: Limits, *, may_guess: bool = True
+) -> list[ConvertedProfile]:
     """Convert an ``/ingest`` body to one profile per name and unit. A name becomes the ``profile_name`` label.
 
     Time values are converted to nanoseconds exactly; other values are treated as in folded stacks. If there are several
@@ -117,7 +119,9 @@ def convert_speedscope(data: bytes, app: str, sample_rate: int, from_ns: int, li
     def meaning(unit: str) -> Meaning:
         return _meaning(unit, app, sample_rate, several=several)
 
-    return _convert(file, meaning, from_ns, limits, is_type_given=True, is_type_default="." not in app)
+    return _convert(
+        file, meaning, from_ns, limits, is_type_given=True, is_type_default="." not in app, may_guess=may_guess
+    )
 
 
 def convert_speedscope_file(
@@ -131,11 +135,21 @@ def convert_speedscope_file(
     def meaning(unit: str) -> Meaning:
         if unit == "bytes":
             return ImportHints(hints.kind).meaning_of_counts("bytes")
-        return hints.meaning_of_times("wall") if _check_unit(unit) in _UNIT_NS else hints.meaning_of_counts()
+        return hints.meaning_of_times("wall") if _check_unit(unit) in UNIT_NS else hints.meaning_of_counts()
 
     file = _read(data)
     from_ns, has_kind = hints.timestamp_ns(), bool(hints.kind)
-    return _convert(file, meaning, from_ns, limits, tracks, is_type_given=has_kind, is_type_default=not has_kind)
+    may_guess = not hints.is_stored or bool(hints.sample_rate)
+    return _convert(
+        file,
+        meaning,
+        from_ns,
+        limits,
+        tracks,
+        is_type_given=has_kind,
+        is_type_default=not has_kind,
+        may_guess=may_guess,
+    )
 
 
 def _read(data: bytes) -> _File:
@@ -154,16 +168,19 @@ def _convert(
     *,
     is_type_given: bool,
     is_type_default: bool,
+    may_guess: bool,
 ) -> list[ConvertedProfile]:
     """Return the profiles of a file.
 
     If the profile names indicate different measurements, such as CPU time and wall time, each profile's type is taken
     from its name. Any type that the client specified is then ignored. ``/ingest`` always gives a type, but
-    a default type never turns a count into time.
+    a default type never turns a count into time. Unless ``may_guess``, a profile is left out if neither its unit,
+    its name nor the client says what it measures.
     """
     follows_names = not is_type_given or len({_measure(profile) for profile in file.profiles}) > 1
     follows_counts = is_type_default or len({_count(profile) for profile in file.profiles}) > 1
     is_ambiguous = False
+    left_out: list[str] = []
     parts: dict[tuple[str, str], _Part] = {}
     for profile in file.profiles:
         key = (profile.name, profile.unit)
@@ -176,11 +193,14 @@ def _convert(
                 count = _count(profile)
                 if count and follows_counts:
                     meaning = Meaning(meaning.service, count.metric_name, count.sample_type, SampleType("", ""), 0, 1)
+                elif is_type_default and not may_guess and not _is_time(profile):
+                    left_out.append(profile.name)
+                    continue
                 elif count or (is_type_default and not _is_time(profile)):
                     is_ambiguous = True
             part = parts[key] = _part(meaning, file.shared.frames, limits)
         track = None
-        if tracks is not None and profile.unit in _UNIT_NS:
+        if tracks is not None and profile.unit in UNIT_NS:
             track = tracks.track(profile.name, part.tree, ROOT)
             tracks.has_pauses &= profile.type == "evented"
         if profile.type == "evented":
@@ -192,6 +212,11 @@ def _convert(
                 f"the profile {profile.name[:100]!r} has an unknown type: it is neither evented nor sampled"
             )
     notes = _notes(parts) + ((_AMBIGUOUS_NOTE,) if is_ambiguous else ())
+    if left_out:
+        reason = f"The profile {left_out[0][:100]!a} has no unit, so it was not stored. To store it, {_GIVE_TYPE}"
+        if not parts:
+            raise ConversionError(Rejection(Reason.BAD_REQUEST, reason))
+        notes += (reason,)
     return [replace(_build_profile(key[0], part, from_ns), notes=notes) for key, part in parts.items()]
 
 
@@ -201,7 +226,7 @@ def _measure(profile: _Profile) -> str:
     """
     if profile.unit == "bytes":
         return next((measure for pattern, measure in _BYTE_MEASURES if pattern.search(profile.name)), "")
-    found = _TIME_MEASURE.fullmatch(profile.name) if profile.unit in _UNIT_NS else None
+    found = _TIME_MEASURE.fullmatch(profile.name) if profile.unit in UNIT_NS else None
     return found[1].lower() if found else ""
 
 
@@ -247,7 +272,7 @@ def _notes(parts: dict[tuple[str, str], _Part]) -> tuple[str, ...]:
 
 
 def _check_unit(unit: str) -> str:
-    if unit not in _UNIT_NS and unit not in _OTHER_UNITS:
+    if unit not in UNIT_NS and unit not in _OTHER_UNITS:
         raise malformed(f"the unit {unit[:100]!r} is not a speedscope unit")
     return unit
 
@@ -255,8 +280,8 @@ def _check_unit(unit: str) -> str:
 def _meaning(unit: str, app: str, sample_rate: int, *, several: bool) -> Meaning:
     if several and _check_unit(unit) != "none":
         app = f"{app}.{unit}"
-    if _check_unit(unit) in _UNIT_NS:
-        period_ns = _UNIT_NS[unit] if sample_rate in (0, DEFAULT_SAMPLE_RATE) else NS_PER_SECOND // sample_rate
+    if _check_unit(unit) in UNIT_NS:
+        period_ns = UNIT_NS[unit] if sample_rate in (0, DEFAULT_SAMPLE_RATE) else NS_PER_SECOND // sample_rate
         return time_meaning_of(app, period_ns)
     return meaning_of(app, sample_rate)
 
@@ -330,7 +355,7 @@ def _read_events(profile: _Profile, part: _Part, track: Track | None) -> None:
 
 def _scale(unit: str, meaning: Meaning) -> int:
     """Return the factor that is applied to the file's numbers before rounding."""
-    return _UNIT_NS.get(unit, 1) if meaning.sample_type.unit == "nanoseconds" else 1
+    return UNIT_NS.get(unit, 1) if meaning.sample_type.unit == "nanoseconds" else 1
 
 
 def _frame(part: _Part, index: int) -> int:

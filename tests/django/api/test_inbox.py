@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from ingest.adapters.tenants.tenant_settings import TenantSettings
 from ingest.api.proto import push_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.types import Cause, PushStatus
+from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override
 from tests.support.site.api_site import Site
-from tests.support.site.fakes import FixedInbox
+from tests.support.site.fakes import FixedInbox, NoTenants
 
 LABELS = (("__name__", "process_cpu"), ("service_name", "checkout"))
 
@@ -42,6 +45,19 @@ def shown(site: Site, **parameters: object) -> list[int]:
 
 def noted(site: Site) -> list[tuple[Cause, int]]:
     return [(cause, tally.count) for cause, tally in site.inbox.drain()[0].items()]
+
+
+@pytest.mark.parametrize(
+    "address", ["api/v1/upload?service_name=web", "api/v1/profiles?name=web", "ingest?name=web.cpu"]
+)
+def test_an_oversized_file_is_recorded_with_its_service_and_its_limit(site: Site, address: str) -> None:
+    settings = TenantSettings(replace(DEFAULT_LIMITS, max_profile_size_bytes=1024), NoTenants(), notes_default=False)
+    settings.refresh()
+    with override(tenant_settings=settings):
+        response = site.post(address, b"main;work 1\n" * 1280, "")
+    assert "(max_profile_size_bytes)" in response.content.decode()
+    [(cause, _)] = noted(site)
+    assert cause.labels == (("service_name", "web"),)
 
 
 def test_a_row_has_all_recorded_fields(site: Site, inbox: FixedInbox) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import gzip
 import json
+import marshal
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from redis.retry import Retry
 from ingest.adapters.write_path.upload_times import RedisUploadTimes
 from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
+from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
 from tests.support.formats.importing import recording
@@ -61,13 +63,14 @@ def test_inspect_and_upload_report_dropped_jfr_events(site: Site) -> None:
 @pytest.mark.parametrize(
     ("first", "second", "is_repeat"),
     [
-        (("", ""), ("", ""), True),
-        (("a=1&b=2", ""), ("b=2&a=1", ""), True),
+        (("", ""), ("", ""), False),
+        (("", "k1"), ("", "k1"), True),
+        (("a=1&b=2", "k1"), ("b=2&a=1", "k1"), True),
         (("time=now", "k1"), ("time=now", "k1"), True),
         (("time=5m ago", "k1"), ("time=5m ago", "k1"), True),
         (("time=now", ""), ("time=now", ""), False),
         (("", "k1"), ("", "k2"), False),
-        (("service_name=a", ""), ("service_name=b", ""), False),
+        (("service_name=a", "k1"), ("service_name=b", "k1"), False),
     ],
 )
 def test_an_upload_is_idempotent_for_the_same_parameters_and_idempotency_key(
@@ -79,22 +82,81 @@ def test_an_upload_is_idempotent_for_the_same_parameters_and_idempotency_key(
     assert (one == other) == is_repeat
 
 
+@pytest.mark.parametrize("address", ["api/v1/upload?", "api/v1/profiles?", "ingest?format=pprof&"])
+def test_without_a_timestamp_only_a_retry_has_the_time_of_an_earlier_request(site: Site, address: str) -> None:
+    body = Profile([Sample((("main", "a.go", 1),), (2,))], time_ns=0).encode()
+    for key in ("k1", "k1", "k2", "", ""):
+        assert site.post(f"{address}name=web", body, "", **{"Idempotency-Key": key}).status_code == 200
+    times = [profile_pb2.Profile.FromString(row.raw).time_nanos for row in site.distributor.rows]
+    assert [times.index(time_ns) for time_ns in times] == [0, 0, 2, 3, 4]
+
+
+@pytest.mark.parametrize("address", ["api/v1/upload?service_name=web&type={}", "ingest?name=web.{}"])
+@pytest.mark.parametrize(
+    ("kind", "units", "value"),
+    [
+        ("cpu", "bytes", None),
+        ("cpu", "objects", None),
+        ("cpu", "lock_nanoseconds", None),
+        ("alloc_objects", "bytes", None),
+        ("alloc_space", "seconds", None),
+        ("alloc_space", "bytes", 4096),
+        ("alloc_objects", "objects", 4096),
+        ("lock_duration", "lock_nanoseconds", 4096),
+        ("wall", "microseconds", 4_096_000),
+    ],
+)
+def test_a_stated_unit_is_used_or_rejected(site: Site, address: str, kind: str, units: str, value: int | None) -> None:
+    response = site.post(f"{address.format(kind)}&units={units}", b"a;b 4096\n", "")
+    assert [row.stacks for row in site.distributor.rows] == ([{("a", "b"): value}] if value else [])
+    assert value or f"The values are in {units}" in response.content.decode()
+
+
+YAPPI = marshal.dumps({("shop.py", 1, "main"): (1, 1, 0.5, 0.5, {})})
+UNITLESS = json.dumps(
+    {
+        "$schema": SCHEMA,
+        "shared": {"frames": [{"name": "main"}]},
+        "profiles": [{"type": "sampled", "unit": "none", "name": "shop", "samples": [[0]], "weights": [5]}],
+    }
+).encode()
+
+
+@pytest.mark.parametrize("body", [YAPPI, UNITLESS], ids=["yappi", "speedscope"])
+def test_a_file_that_does_not_say_what_it_measures_is_viewed_but_stored_only_with_a_type(
+    site: Site, body: bytes
+) -> None:
+    assert site.post("api/v1/inspect", body, "").status_code == 200
+    assert "ive the type" in site.post("api/v1/upload", body, "").json()["message"]
+    assert site.distributor.rows == []
+    assert site.post("api/v1/upload?type=cpu", body, "").status_code == 200
+
+
+@pytest.mark.parametrize("ending", ["200 512", '200 512 "-" "Mozilla/5.0 (X11; Linux x86_64)" 1830'])
+def test_an_access_log_is_not_taken_for_stacks(site: Site, ending: str) -> None:
+    log = f'10.0.0.1 - - [05/Jan/2027:10:00:00 +0000] "GET /cart HTTP/1.1" {ending}\n'.encode() * 2
+    assert "none has a stack" in site.post("api/v1/upload", log, "").json()["message"]
+    assert site.post("api/v1/upload?format=collapsed", log, "").status_code == 200
+
+
 def test_an_upload_warns_when_a_repeat_cannot_be_recognised(site: Site, tmp_path: Path) -> None:
     unavailable = RedisUploadTimes(redis.Redis(unix_socket_path=str(tmp_path / "none"), retry=Retry(NoBackoff(), 0)))
     with override(upload_times=unavailable):
-        response = site.post("api/v1/upload", b"a;b 3\n", "")
+        response = site.post("api/v1/upload", b"a;b 3\n", "", **{"Idempotency-Key": "k1"})
     assert len(site.distributor.rows) == 1
     assert "may store the file again" in response.json()["notes"][0]
 
 
 @pytest.mark.parametrize(("address", "delays"), [("upload", [70_000, 70]), ("profiles", [70, 70_000])])
-def test_both_endpoints_warn_of_cumulative_counters_and_convert_units(
+def test_both_endpoints_reject_cumulative_counters_and_convert_units(
     site: Site, address: str, delays: list[int]
 ) -> None:
     types = (("contentions", "count"), ("delay", "microseconds"))
     body = Profile([Sample((("lock", "a.go", 1),), (2, 70))], types, duration_ns=0).encode()
-    response = site.post(f"api/v1/{address}?service_name=web", body, "")
-    assert "since the process started" in response.json()["notes"][0]
+    rejection = site.post(f"api/v1/{address}?service_name=web", body, "")
+    assert (rejection.status_code, site.distributor.rows) == (400, [])
+    assert "since the process started" in rejection.json()["message"]
+    site.post(f"api/v1/{address}?service_name=web&__delta__=false", body, "")
     assert [row.stacks for row in site.distributor.rows] == [{("lock",): one} for one in (2, *delays)]
 
 

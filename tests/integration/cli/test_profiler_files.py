@@ -60,8 +60,8 @@ def inspected(cluster: Cluster, data: bytes) -> tuple[dict[str, dict[str, int]],
     return types, body["dropped"]
 
 
-def pushed(phlare: Run, service: str, *files: Path) -> None:
-    done = phlare("push", *map(str, files), "--service", service, "--time", "now")
+def pushed(phlare: Run, service: str, *arguments: Path | str) -> None:
+    done = phlare("push", *map(str, arguments), "--service", service, "--time", "now")
     assert done.returncode == 0, done.stderr
 
 
@@ -223,7 +223,7 @@ def test_go_block_and_mutex_profiles_stay_separate(
         made = leaves and gzip.compress(pprof({("main.work", leaves[at]): int(value)}, 0, types, types[0]))
         files[at].write_bytes(made or (cases_dir / f"{recorded}.pb.gz").read_bytes())
 
-    pushed(phlare, service, *files)
+    pushed(phlare, service, *files, "--label", "__delta__=false")
 
     delays = {name.partition(":")[0]: total for name, total in totals(cluster, service).items() if ":delay:" in name}
     assert delays == pytest.approx(expected, rel=0.005)

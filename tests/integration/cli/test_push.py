@@ -52,17 +52,11 @@ def test_top_does_not_advise_a_time_that_a_file_lacks(phlare: Run, stacks: Path)
     assert (top.stdout.split()[0], top.stderr) == ("15", "")
 
 
-def test_a_file_pushed_again_is_deduplicated_unless_it_is_given_a_time(phlare: Run, stacks: Path) -> None:
+def test_a_file_without_a_timestamp_counts_each_time_that_it_is_pushed(phlare: Run, stacks: Path) -> None:
     first, again = push(phlare, stacks, "cli-again"), push(phlare, stacks, "cli-again")
 
-    assert first["notes"] == []
-    assert "is counted only once" in again["notes"][0]
-    wait_for(lambda: total(phlare, "cli-again") == 15, 90, "the file counts once")
-
-    push(phlare, stacks, "cli-again", "--time", "now")
-    push(phlare, stacks, "cli-again", "--time", "now")
-
-    wait_for(lambda: total(phlare, "cli-again") == 45, 90, "both new measurements count")
+    assert first["notes"] == again["notes"] == []
+    wait_for(lambda: total(phlare, "cli-again") == 30, 90, "both measurements count")
 
 
 @pytest.mark.parametrize("options", [(), ("--time", "now")])

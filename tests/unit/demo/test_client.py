@@ -49,7 +49,7 @@ def test_labels_are_in_the_query_string_and_the_timestamp_is_in_the_profile() ->
     ((path, headers, body),) = script.requests
     assert verdict == DemoPushResult(stored=True)
     assert urlsplit(path).path == "/api/v1/profiles"
-    assert parse_qs(urlsplit(path).query) == {name: [value] for name, value in LABELS}
+    assert parse_qs(urlsplit(path).query) == {name: [value] for name, value in (*LABELS, ("__delta__", "false"))}
     assert headers["X-Scope-OrgID"] == "team-a"
     assert profile_pb2.Profile.FromString(body).time_nanos == TIME_NS
 

@@ -100,6 +100,11 @@ def test_sender_is_identified(labels: tuple[tuple[str, str], ...], user_agent: s
             id="one that refused a profile",
         ),
         pytest.param(
+            GOOD._replace(endpoint="rest", verdict=PushStatus.REJECTED, reason=Reason.BODY_TOO_LARGE),
+            "max_profile_size_bytes",
+            id="the one that bounds an uploaded file",
+        ),
+        pytest.param(
             GOOD._replace(verdict=PushStatus.CLIPPED, dropped=("truncated_stacks",)),
             "max_profile_stacktrace_depth",
             id="one that clipped it",

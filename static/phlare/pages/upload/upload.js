@@ -308,7 +308,9 @@ async function save(upload, service, now) {
     const headers = { 'Content-Type': 'application/octet-stream', 'Idempotency-Key': upload.uploadKey };
     const response = await sendJson('POST', '/api/v1/upload', { parameters, body: upload.file, headers });
     const count = response.stored.reduce((sum, { profile_ids: ids }) => sum + ids.length, 0);
-    const rejections = [...new Set(response.rejected.map(rejectionText))];
+    // The page already shows the notes about the file. The others say what was not stored.
+    const omissions = response.notes.filter((note) => !upload.response.notes.includes(note));
+    const rejections = [...new Set(response.rejected.map(rejectionText)), ...omissions];
     upload.saved = { service, stored: response.stored };
     upload.link = count ? element('a', { class: 'button' }, 'Open in Explore') : null;
     const text = [`Saved ${formatCount(count, 'profile')} to ${service}.`, ...rejections].join(' ');

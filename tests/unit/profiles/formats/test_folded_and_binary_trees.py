@@ -159,7 +159,7 @@ SMALL = Limits(max_profile_size_bytes=1000, max_profile_stacktrace_samples=10, m
     [
         (BodyFormat.GROUPS, b"".join(b"f%d 1\n" % n for n in range(11)), Reason.SAMPLES_LIMIT),
         (BodyFormat.GROUPS, b"a" * 1001 + b" 1\n", Reason.PROFILE_SIZE_LIMIT),
-        (BodyFormat.GROUPS, b"a 1\n" * 250 * TEXT_BYTES_PER_BYTE + b"x", Reason.DECOMPRESSED_TOO_LARGE),
+        (BodyFormat.GROUPS, b"a 1\n" * 250 * TEXT_BYTES_PER_BYTE + b"x", Reason.PROFILE_SIZE_LIMIT),
         (BodyFormat.TRIE, node(b"", 0, node(b"a" * 900, 0, *[node(b"b", 0)] * 10)), None),
         (
             BodyFormat.TRIE,
@@ -175,7 +175,7 @@ def test_bounds(body_format: BodyFormat, body: bytes, reason: Reason | None):
 
 def test_deep_stacks_retain_one_frame_for_the_distributor_to_cut():
     body = ";".join("abcdefgh").encode() + b" 1\n"
-    assert folded(converted(BodyFormat.GROUPS, body, limits=SMALL)) == Counter({"a;b;c;d;e;f": 1})
+    assert folded(converted(BodyFormat.GROUPS, body, limits=SMALL)) == Counter({"a;b;[truncated];f;g;h": 1})
 
 
 def test_equal_stacks_are_one_sample_however_often_they_are_written():
@@ -191,13 +191,13 @@ def test_stacks_that_together_are_larger_than_a_profile_are_not_built():
 
 def test_a_deep_tree_is_read_without_recursion():
     deep = b"\x00\x00\x01" + b"\x01a\x00\x01" * 100_000 + b"\x01a\x01\x00"
-    assert folded(converted(BodyFormat.TREE, deep)) == Counter({";".join("a" * 1001): 1})
+    assert folded(converted(BodyFormat.TREE, deep)) == Counter({";".join([*"a" * 935, "[truncated]", *"a" * 65]): 1})
 
 
 def test_a_trie_of_many_parts_is_read_without_recursion():
     part = b"\x01;\x00\x01\x01a\x00\x01"
     deep = b"\x00\x00\x01\x01a\x00\x01" + part * 100_000 + b"\x00\x01\x00"
-    assert folded(converted(BodyFormat.TRIE, deep)) == Counter({";".join("a" * 1001): 1})
+    assert folded(converted(BodyFormat.TRIE, deep)) == Counter({";".join([*"a" * 935, "[truncated]", *"a" * 65]): 1})
 
 
 def test_a_body_that_opens_nodes_without_end_is_rejected():

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 
 import pytest
 
 from ingest.api.proto import profile_pb2
-from tests.support.formats.importing import only, rejection_of
+from tests.support.formats.importing import HINTS, only, rejection_of
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 from tests.support.profiles.pprof_model import Profile, Sample
 
@@ -73,18 +74,28 @@ def test_an_invalid_expression_is_rejected() -> None:
     assert "is not valid" in rejection_of(with_filters(["main"], "(").SerializeToString()).message
 
 
+STORING = replace(HINTS, is_stored=True)
+
+
+def go_file(types: tuple[tuple[str, str], ...], leaf: str, seconds: int) -> bytes:
+    values = tuple(range(1, len(types) + 1))
+    return Profile([Sample(((leaf, "/src/main.go", 3),), values)], types, duration_ns=seconds * 10**9).encode()
+
+
 @pytest.mark.parametrize(
-    ("types", "leaf", "endpoint"),
-    [
-        (GO_HEAP, "main.fill", "allocs"),
-        (GO_MUTEX, "sync.(*Mutex).Unlock", "mutex"),
-        (GO_MUTEX, "runtime.selectgo", "block"),
-    ],
+    ("seconds", "columns", "remedy"), [(0, [2, 3], "allocs?seconds="), (30, [0, 1], "heap without")]
 )
-def test_counters_since_process_start_get_a_warning(
-    types: tuple[tuple[str, str], ...], leaf: str, endpoint: str
-) -> None:
-    samples = [sample(leaf, *[7] * len(types))]
-    (note,) = only(Profile(samples, types, duration_ns=0).encode()).notes
-    assert f"/debug/pprof/{endpoint}?seconds=" in note
-    assert only(Profile(samples, types, duration_ns=30 * 10**9).encode()).notes == ()
+def test_of_a_go_heap_profile_only_the_true_half_is_stored(seconds: int, columns: list[int], remedy: str) -> None:
+    data = go_file(GO_HEAP, "main.fill", seconds)
+    stored = only(data, STORING)
+    assert types_of(stored) == [GO_HEAP[column] for column in columns]
+    assert [folded(stored, row) for row in (0, 1)] == [{"main.fill": column + 1} for column in columns]
+    assert f"/debug/pprof/{remedy}" in stored.notes[0]
+    for hints in (HINTS, replace(STORING, has_deltas=True)):
+        assert (types_of(only(data, hints)), only(data, hints).notes) == (list(GO_HEAP), ())
+
+
+@pytest.mark.parametrize(("leaf", "endpoint"), [("sync.(*Mutex).Unlock", "mutex"), ("runtime.selectgo", "block")])
+def test_contentions_since_process_start_are_rejected_with_the_remedy(leaf: str, endpoint: str) -> None:
+    assert f"/debug/pprof/{endpoint}?seconds=" in rejection_of(go_file(GO_MUTEX, leaf, 0), STORING).message
+    assert types_of(only(go_file(GO_MUTEX, leaf, 30), STORING)) == list(GO_MUTEX)

@@ -91,7 +91,7 @@ def test_block_profiles_of_go_end_where_goroutines_wait(leaves: list[str], says:
     one = converted(profile, sample_type_config=json.dumps(config).encode())
 
     assert dict(one.labels)["__name__"] == name
-    described = describe_pprof(profile.encode(), DEFAULT_LIMITS)
+    described = describe_pprof(profile.encode(), DEFAULT_LIMITS, lambda: 0)
     assert says or (dict(described.labels)["__name__"], described.notes) == (name, ())
 
 

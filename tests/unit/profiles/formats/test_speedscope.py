@@ -172,7 +172,7 @@ def test_deep_events_cost_no_more_than_their_number():
     events += [{"type": "C", "frame": 0, "at": depth + n} for n in range(depth)]
     (one,) = converted(file(evented("", events=events, endValue=2 * depth)), rate="0")
     stacks = folded(one)
-    assert len(stacks) == 1001
+    assert len(stacks) == 1002
     assert sum(stacks.values()) == 2 * depth - 1
 
 
