@@ -334,7 +334,11 @@ class UploadView(_FileView):
     def _origin(self, tenant: str) -> PushOrigin:
         environ, service_name = self.request.META, service_name_in(self.request.query_params.pairs())
         return PushOrigin(
-            tenant, Endpoint.REST, environ.get("HTTP_USER_AGENT", ""), content_length(environ), service_name
+            tenant,
+            Endpoint.REST,
+            environ.get("HTTP_USER_AGENT", ""),
+            content_length(environ),
+            service_name=service_name,
         )
 
 
