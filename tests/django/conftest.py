@@ -12,6 +12,7 @@ from django.test import Client
 
 from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
+from tests.support.site.ignored_tenant_ids import MemoryIgnoredTenantIds
 from tests.support.site.openapi_check import problems_of
 from tests.support.site.strict_templates import recording_missing_variables
 from tests.support.site.upload_times import MemoryUploadTimes
@@ -21,7 +22,10 @@ from tests.support.site.upload_times import MemoryUploadTimes
 def _all_is_well() -> Iterator[None]:
     """Pretend that the process has served for an hour, and skip service checks because no services run."""
     with override(
-        health_watch=FixedHealth(), started_seconds=time.monotonic() - 3600, upload_times=MemoryUploadTimes()
+        health_watch=FixedHealth(),
+        started_seconds=time.monotonic() - 3600,
+        upload_times=MemoryUploadTimes(),
+        ignored_tenant_ids=MemoryIgnoredTenantIds(),
     ):
         yield
 

@@ -212,6 +212,11 @@ def upload_key(tenant: str, digest: str) -> str:
     return f"{_PREFIX}phlare:upload:{tenant}:{digest}"
 
 
+def ignored_tenant_ids_key() -> str:
+    """Key of the tenant ids that pushes have named while multi-tenancy was off."""
+    return f"{_PREFIX}phlare:ignored-tenant-ids"
+
+
 def counter_readings_key(tenant: str) -> str:
     """Key of the last readings of a tenant's OTLP counters."""
     return f"{_PREFIX}phlare:counters:{tenant}"

@@ -8,6 +8,7 @@ from ingest.access.policy import rejection_for, resolve_tenants
 from ingest.access.types import Principal, Scope
 from ingest.api.access.credentials import Request, audit_denial, principal_of
 from ingest.api.access.gate import credentials_needed, cross_origin_rejection
+from ingest.application import single_tenancy
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT, validate_tenant, validate_tenants
 
@@ -21,8 +22,10 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
     several tenants; their ids are returned sorted.
 
     With multi-tenancy off, ``X-Scope-OrgID`` is ignored and the default tenant is used, so that a client configured for
-    a hosted service works unchanged. If the request needs credentials, they determine the permissions. If the header
-    is missing, they also determine the tenant.
+    a hosted service works unchanged. Only a query whose result would include other tenants' pushes is rejected.
+
+    If the request needs credentials, they determine the permissions. If the header is missing, they also determine the
+    tenant.
     """
     if (cross_origin := cross_origin_rejection(request.META)) is not None:
         audit_denial(request, cross_origin)
@@ -73,9 +76,13 @@ def _resolve_tenants(request: Request, principal: Principal, scope: Scope) -> tu
 
 def _requested_tenants(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
     """Return the tenants named by the request, without regard to its credentials."""
-    if not settings.INGEST.multitenancy_enabled:
-        return (DEFAULT_TENANT,)
     named = request.META.get("HTTP_X_SCOPE_ORGID", "")
+    if not settings.INGEST.multitenancy_enabled:
+        if scope is Scope.PUSH:
+            single_tenancy.note_push(named)
+        elif (rejection := single_tenancy.check_query(named)) is not None:
+            return rejection
+        return (DEFAULT_TENANT,)
     if scope is Scope.QUERY:
         return validate_tenants(named)
     tenant = validate_tenant(named)

@@ -8,7 +8,9 @@ import pytest
 from django.conf import settings as current
 
 from tests.support.profiles.pprof import pprof
+from tests.support.singletons import override
 from tests.support.site.api_site import Site
+from tests.support.site.ignored_tenant_ids import MemoryIgnoredTenantIds
 from tests.support.site.push_requests import LABELS, PUSH, push_request
 
 
@@ -21,6 +23,19 @@ def many_tenants(site: Site, settings: object) -> Site:
 def test_in_single_tenant_mode_the_header_is_ignored(site: Site) -> None:
     assert site.call(PUSH, push_request(pprof()), **{"X-Scope-OrgID": "../../etc"}).status_code == 200
     assert site.distributor.pushes[0][0] == "anonymous"
+
+
+def test_in_single_tenant_mode_a_query_for_one_tenant_never_gets_another_tenants_push(site: Site) -> None:
+    def statuses() -> list[int]:
+        headers = ("team-a", "team-b", "team-a|team-b", "anonymous", "")
+        return [site.query("LabelNames", {}, **{"X-Scope-OrgID": header}).status_code for header in headers]
+
+    with override(ignored_tenant_ids=MemoryIgnoredTenantIds()):
+        assert statuses() == [200, 200, 200, 200, 200]
+        assert site.call(PUSH, push_request(pprof()), **{"X-Scope-OrgID": "team-a"}).status_code == 200
+        assert statuses() == [200, 400, 200, 200, 200]
+        assert site.call(PUSH, push_request(pprof()), **{"X-Scope-OrgID": "team-b"}).status_code == 200
+        assert statuses() == [400, 400, 200, 200, 200]
 
 
 def test_in_multi_tenant_mode_the_header_selects_the_tenant(many_tenants: Site) -> None:

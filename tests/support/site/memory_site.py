@@ -16,6 +16,7 @@ from django.core.wsgi import get_wsgi_application  # noqa: E402
 
 from tests.support.singletons import override  # noqa: E402
 from tests.support.site.fakes import MemoryDistributor, MemoryQuerier, default_settings  # noqa: E402
+from tests.support.site.ignored_tenant_ids import MemoryIgnoredTenantIds  # noqa: E402
 from tests.support.site.upload_times import MemoryUploadTimes  # noqa: E402
 
 _now_ms = time.time_ns() // 1_000_000
@@ -27,6 +28,7 @@ _parts.enter_context(
         querier=MemoryQuerier(_distributor.rows, _now_ms),
         tenant_settings=default_settings(),
         upload_times=MemoryUploadTimes(),
+        ignored_tenant_ids=MemoryIgnoredTenantIds(),
     )
 )
 application = get_wsgi_application()
