@@ -284,7 +284,7 @@ def test_a_saved_file_opens_in_explore_as_it_was_shown(
     bring(page, files["threads.json"])
     save_as(page, "threads-saved")
     link = page.get_by_role("link", name="Open in Explore")
-    expect(link).to_have_attribute("href", re.compile(r"from=\d{13}&until=\d{13}&profile="))
+    expect(link).to_have_attribute("href", re.compile(r"from=\d{13}&until=\d{13}&.*profile="))
     page.get_by_role("tab", name=tab).click()
     expect(page.locator("#single-total")).to_contain_text(total)
     link.click()

@@ -42,7 +42,7 @@ function hiddenNotice({ state, change }, response) {
 }
 
 const profilesText = (ids) =>
-  ids.length > 1 ? `Showing ${ids.length} selected profiles.` : `Showing a single profile: ${ids[0]}`;
+  ids.length > 1 ? 'Showing only the selected profiles.' : `Showing a single profile: ${ids[0]}`;
 
 function pickedNotice({ state, change }) {
   const { profile, span } = state.values;

@@ -2,6 +2,7 @@
 import { formatSelector } from '../../lib/selector.js';
 import { typeTitle } from '../../query/profile_types.js';
 
+const MARGIN_MS = 60_000; // around a saved file, so that the timeline has steps to draw
 const MAX_LINKED_IDS = 100; // proxies limit the length of URLs
 
 /** The sample type and unit of a profile type, without its name. */
@@ -103,12 +104,14 @@ export function exploreState(profile, profiles, { service, stored }) {
   const alike = profiles.filter((other) => other.profile_type === profile.profile_type);
   const labels = { ...Object.fromEntries(distinguishingLabels(profile, alike)), service_name: service };
   const timesMs = stored.map((entry) => entry.time_ms);
+  const [firstMs, endMs] = [Math.min(...timesMs), Math.max(...timesMs) + 1];
   const ids = stored.flatMap((entry) => entry.profile_ids);
   return {
     query: formatSelector(Object.entries(labels).map(([name, value]) => ({ name, op: '=', value }))),
     type: profile.profile_type,
-    from: Math.min(...timesMs),
-    until: Math.max(...timesMs) + 1,
+    from: firstMs - MARGIN_MS,
+    until: endMs + MARGIN_MS,
+    sel: `${firstMs}-${endMs}`,
     profile: ids.length > MAX_LINKED_IDS ? '' : ids.join(','),
   };
 }
