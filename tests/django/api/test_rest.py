@@ -115,7 +115,7 @@ def test_a_partly_rejected_profile_returns_200_and_names_the_rejected_part(site:
     ]
     response = send(site, pprof())
     assert response.status_code == 200
-    assert response.json()["stored"] == [{"profile_ids": ["id-1"], "samples": 2, "series": 1}]
+    assert response.json()["stored"] == [{"profile_ids": ["id-1"], "samples": 2, "series": 1, "time_ms": 0}]
     assert response.json()["rejected"] == [{"reason": "label_value_too_long", "message": "too long"}]
 
 
