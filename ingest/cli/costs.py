@@ -8,7 +8,7 @@ import click
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable, table
-from ingest.profiles.notices import APPROXIMATE_NOTICE
+from ingest.profiles.notices import APPROXIMATE_NOTICE, LOWER_BOUND_NOTICE
 from ingest.text.units import counted, shown_ns
 
 #: The name columns of each table.
@@ -63,6 +63,8 @@ def costs(
     times = " to ".join(shown_ns(result[name] * 1_000_000) for name in ("from_ms", "until_ms"))
     services = counted(result["service_count"], "service")
     click.echo(f"Averages from {times} UTC; {result['cores']:.3f} cores in {services}.", err=True)
+    if result["is_lower_bound"]:
+        click.echo(LOWER_BOUND_NOTICE, err=True)
     if result["sources"].get("approximate"):
         click.echo(APPROXIMATE_NOTICE, err=True)
     for source in result["sources"]["missing"]:

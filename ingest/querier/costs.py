@@ -24,7 +24,7 @@ from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
 from ingest.query_executor.messages import CostsReply
-from ingest.storage.parts.costs import Costs, added, decode_costs, summed
+from ingest.storage.parts.costs import MAX_FUNCTIONS, Costs, added, decode_costs, summed
 from ingest.time_units import NS_PER_MS
 
 Order = Literal["self", "total"]
@@ -81,6 +81,7 @@ class CostReport:
     service_count: int
     chosen: Cost | None = None  #: the requested library or function, if it ran
     lists: dict[str, CostList] = field(default_factory=dict)  #: libraries, services, functions or callers
+    is_lower_bound: bool = False  #: a block may have had more functions than the list of all functions reads
 
 
 def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
@@ -117,20 +118,21 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
         )
     results = reads.values()
     first_ms = min((reply.first_ns // NS_PER_MS for found in results for reply in found.value), default=sel.start_ms)
-    from_ms = averaging_start(sel.start_ms, sel.end_ms, first_ms, query.least_ms)
-    lister = _Lister(query, max(1, sel.end_ms - from_ms) * NS_PER_MS, chosen)
-    report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table))
+    from_ms = averaging_start(sel.start_ms, sel.until_ms, first_ms, query.least_ms)
+    lister = _Lister(query, (sel.until_ms - from_ms) * NS_PER_MS, chosen)
+    is_cut = any(view.view is CostView.FUNCTIONS and len(stored(of, view)) >= MAX_FUNCTIONS for of, view in reads)
+    report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table), is_cut)
     sources = together([types.sources, *(result.sources for result in results)])
     return QueryResult(report, sources, sum(reads[selection, libraries].profiles for selection in by_type.values()))
 
 
-def averaging_start(start_ms: int, end_ms: int, first_ms: int, least_ms: int = _MIN_MS) -> int:
+def averaging_start(start_ms: int, until_ms: int, first_ms: int, least_ms: int = _MIN_MS) -> int:
     """Return the start of the period over which CPU usage is averaged.
 
     ``first_ms`` is the time of the range's first profile. Time before the first profile is excluded, so that a new
     installation does not seem almost idle over a long range.
     """
-    return max(start_ms, min(first_ms, end_ms - least_ms))
+    return max(start_ms, min(first_ms, until_ms - least_ms))
 
 
 def monthly(cores: float, core_hour_price: float) -> float:
@@ -180,7 +182,8 @@ class _Lister:
         if choice.view is CostView.LIBRARIES:
             return None, {"libraries": self._list(table, ("library",), self.query.order)}
         if choice.view is CostView.FUNCTIONS:
-            return None, {"functions": self._list(table, ("library", "function"), self.query.order)}
+            working = table.filter(_compute.greater(table["self"], 0))
+            return None, {"functions": self._list(working, ("library", "function"), self.query.order)}
         lists = {}
         if choice.function is None:
             lists["functions"] = self._list(table, ("library", "function"), self.query.order)

@@ -26,6 +26,8 @@ from ingest.time_units import NS_PER_MS
 
 #: Decimal places of gauge values. Rounding ensures that a constant gauge stays constant under any weights.
 _DIGITS = 3
+#: The least ratio of a gauge's total to the sum of its groups' averages at which they still add up.
+_ADDS_UP = 0.95
 
 _Cells = dict[int, tuple[int, int]]  # step (or step and bucket) -> total, count
 _Best = dict[int, ProfileExemplar]
@@ -87,6 +89,16 @@ def merge_gauges(
     totals = {line.labels: sum(value for step, value in groups[line.labels].items() if step > 0) for line in returned}
     averages = {average.labels: average for average in _averages(integrals, totals, (start_ms + 1) * NS_PER_MS)}
     return tuple(replace(line, average=averages.get(line.labels)) for line in returned)
+
+
+def total_of(lines: Sequence[TimeSeries]) -> float | None:
+    """Return the value of all lines together over the whole range.
+
+    Returns None for gauges of groups that ran at different times, because their averages do not add up.
+    """
+    whole = sum(line.total if line.average is None else line.average.contribution for line in lines)
+    totals = [line.total for line in lines if line.average is not None]
+    return whole if all(total <= whole for total in totals) and whole >= _ADDS_UP * sum(totals) else None
 
 
 def merge_integrals(integrals: Sequence[IntegralReply], start_ms: int, step_ms: int) -> tuple[TimeSeries, ...]:

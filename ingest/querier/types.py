@@ -25,6 +25,14 @@ from ingest.scheduling.errors import UnavailableError as UnavailableError  # noq
 T = TypeVar("T")
 
 
+def included_range(from_ms: int, until_ms: int) -> tuple[int, int]:
+    """Return the first and the last millisecond of a range that a user has given.
+
+    ``until_ms`` is excluded, so adjoining ranges never share a profile. Equal ends select that one millisecond.
+    """
+    return from_ms, until_ms if until_ms == from_ms else until_ms - 1
+
+
 @dataclass(frozen=True, slots=True)
 class Selection:
     """Selection of rows for a query. Both ends of the range are inclusive Unix milliseconds; 0 means not given."""
@@ -44,6 +52,11 @@ class Selection:
     #: If set, gauge profiles from longer than this before the range are not read, although they might still be valid.
     look_back_ms: int = 0
     added_types: tuple[ProfileType, ...] = ()  #: their profiles count as if they were of ``profile_type``
+
+    @property
+    def until_ms(self) -> int:
+        """The exclusive end, as links and responses state it. The inverse of :func:`included_range`."""
+        return self.end_ms + 1
 
     @property
     def is_gauge(self) -> bool:
@@ -124,6 +137,11 @@ class TimeSeries:
     values: list[float]
     exemplars: list[ProfileExemplar | None] | None = None  #: None unless requested
     average: GaugeAverage | None = None  #: over the whole range; None unless this is a gauge
+
+    @property
+    def total(self) -> float:
+        """The value of the whole range: the sum of the points, or the average of a gauge."""
+        return sum(self.values) if self.average is None else self.average.value
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
 from types import MappingProxyType
@@ -30,7 +30,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.rollups import ROLLUPS
 from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, UnavailableError
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from ingest.time_units import MS_PER_HOUR
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring.calls import get_page_reader
 
@@ -71,11 +71,8 @@ class FleetPage:
     def selection(self) -> Selection:
         """The page's time range and selector. Raises RequestRejectedError and QueryRejectedError."""
         query = self.read(SelectorQuery)
-        sel = Selection(self.tenants, query["matchers"], None, query["from"], query["until"])
-        start_ms, end_ms = self.reader.querier.bounds(sel)
-        # The look-back limit moves with the clock, and would shift the steps of each later query.
-        start_ms = start_ms if start_ms == sel.start_ms else min(start_ms + MS_PER_MINUTE, end_ms)
-        return aligned(replace(sel, start_ms=start_ms, end_ms=end_ms), self.given["from"].startswith("now"))
+        sel = Selection(self.tenants, query["matchers"], None, *query["range_ms"])
+        return aligned(self.reader.bounded(sel), self.given["from"].startswith("now"))
 
     @property
     def own_only(self) -> bool:

@@ -17,6 +17,7 @@ from ingest.profiles.cost_filter import CostView
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.libraries import language_and_name
+from ingest.profiles.notices import LOWER_BOUND_NOTICE
 from ingest.querier.costs import Cost, CostQuery, CostReport, cost_report, monthly
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
@@ -91,6 +92,8 @@ def _build_context(page: FleetPage) -> LibrariesContext:
     if page.given["from"].startswith("now-"):
         query = replace(query, selection=_from_whole_blocks(query.selection))
     report = page.value(cost_report(processes.get_querier(), query))
+    if report.is_lower_bound:
+        page.notices.append(LOWER_BOUND_NOTICE)
     shown = _RowFormatter(page, query, report)
     language, name = language_and_name(query.choice.library)
     lists: dict[str, CostRows] = {
@@ -108,7 +111,7 @@ def _build_context(page: FleetPage) -> LibrariesContext:
         "money": _money(report.cores),
         "service_count": report.service_count,
         "since": datetime.fromtimestamp(report.from_ms / 1000, UTC),
-        "until": datetime.fromtimestamp(query.selection.end_ms / 1000, UTC),
+        "until": datetime.fromtimestamp(query.selection.until_ms / 1000, UTC),
         "all_libraries": shown.own(),
         "more": page.link("/libraries", {**page.given, "tenant": None, "limit": _ALL_ROWS}),
         "has_more": query.limit < _ALL_ROWS,
@@ -117,7 +120,7 @@ def _build_context(page: FleetPage) -> LibrariesContext:
 
 def _from_whole_blocks(sel: Selection) -> Selection:
     """Round the start of a long time range up to a whole day or hour, so that the range can be read from roll-ups."""
-    unit_ms = next((unit for least, unit in _WHOLE if sel.end_ms - sel.start_ms >= least), 1)
+    unit_ms = next((unit for least, unit in _WHOLE if sel.until_ms - sel.start_ms >= least), 1)
     return replace(sel, start_ms=-(-sel.start_ms // unit_ms) * unit_ms)
 
 
@@ -178,6 +181,6 @@ class _RowFormatter:
     def _explore(self, cost: Cost) -> str:
         """Return the Explore URL for a row's function, in the service where that function uses the most CPU."""
         selector = selector_text((Matcher(LABEL_SERVICE_NAME, "=", cost.service),))
-        times = {"from": self.report.from_ms, "until": self.query.selection.end_ms}
+        times = {"from": self.report.from_ms, "until": self.query.selection.until_ms}
         place = {"fn": cost.function} if cost.function else {}
         return self.page.link("/explore", {"query": selector, "type": cost.profile_type, **times, **place})

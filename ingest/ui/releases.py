@@ -177,7 +177,7 @@ def judged_range(scope: ServiceScope, verdict: ReleaseVerdict | None) -> JudgedR
     """Return the range that a stored verdict is about, which is not the page's range. None without a verdict."""
     if verdict is None:
         return None
-    address = scope.link("/service", tab="releases", **{"from": scope.whole.start_ms, "until": scope.whole.end_ms})
+    address = scope.link("/service", tab="releases", **{"from": scope.whole.start_ms, "until": scope.whole.until_ms})
     return {"since": as_datetime(verdict.start_ms), "until": as_datetime(verdict.end_ms), "address": address}
 
 
@@ -247,7 +247,7 @@ def _change(scope: ServiceScope, change: HandlerChange, verdict: ReleaseVerdict 
     if verdict is not None and verdict.end_ms < scope.whole.start_ms:  # the page's range may not show the change
         judged = {
             "from": verdict.start_ms,
-            "until": verdict.end_ms,
+            "until": verdict.end_ms + 1,
             "release": scope.release,
             "baseline": scope.baseline,
         }

@@ -24,9 +24,10 @@ from ingest.insights.reports.document import Document
 from ingest.insights.reports.report_document import report_document
 from ingest.insights.reports.weekly import last_monday_ms
 from ingest.insights.reports.wording import Style, format_time, visible
-from ingest.insights.service_stats.usage import Period, UsageReader
+from ingest.insights.service_stats.usage import Period
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
 from ingest.time_units import MS_PER_WEEK
 from ingest.ui.service_frame import REPORT, ServiceFrame, frame_context
 from ingest.ui.tenancy import tenants_of_page
@@ -68,7 +69,8 @@ def report(request: HttpRequest) -> HttpResponse:
             raise RequestRejectedError(tenant)
         period: Period = query["period"]
         found = get_report(tenant, query["service"], period)
-        names = UsageReader(processes.get_querier(), (tenant,), (), "").names(period)
+        everything = Selection((tenant,), (), None, period.from_ms, period.until_ms - 1)
+        names = whole(processes.get_querier().label_values(everything, LABEL_SERVICE_NAME))
     except _FAILURES as error:
         return _render_failure(request, context, error)
     context["services"] = [(name, visible(name)) for name in sorted({*names, query["service"]} - {""})]

@@ -73,7 +73,7 @@ class ServiceScope(ComparedService):
         """Return the URL of a flame graph."""
         state = {"query": selector_text(sel.matchers), "type": kind.id, "code": "own" if self.page.own_only else ""}
         # The stacks of a script's run have one timestamp, and nothing else tells the runs of a host apart.
-        instant = {"from": sel.start_ms, "until": sel.end_ms + 1} if sel.start_ms == sel.end_ms else {}
+        instant = {"from": sel.start_ms, "until": sel.until_ms} if sel.start_ms == sel.end_ms else {}
         return self.page.onward("/explore", service=self.service.name, **state | instant | parameters)
 
     def charts(self) -> TimeCharts | None:

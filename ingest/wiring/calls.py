@@ -18,7 +18,7 @@ def get_call_costs() -> CallCosts:
 
 def get_page_reader(tenants: tuple[str, ...]) -> PageReader:
     """Return a reader for the queries of one page or request."""
-    return PageReader(processes.get_querier(), get_call_reader(), processes.get_limits(tenants[0]).release_label)
+    return PageReader(processes.get_querier(), processes.get_limits(tenants[0]).release_label, get_call_reader())
 
 
 def get_verdicts() -> ReleaseVerdicts:

@@ -186,7 +186,7 @@ def test_presets_swap_and_halves_change_both_sides_and_back_undoes_them(page: Pa
     page.get_by_role("button", name=controls.HALVES).click()
     has_status(page, "loaded")
     state = url_parameters(page)
-    assert int(state["right_from"]) == int(state["left_until"]) + 1
+    assert int(state["right_from"]) == int(state["left_until"])
     page.get_by_role("button", name=controls.DAY_EARLIER).click()
     expect(page.locator("#notices .notice.warn")).to_have_count(1)
 
@@ -200,7 +200,7 @@ def test_a_click_splits_the_timeline_and_a_drag_selects_a_range(page: Page) -> N
     page.mouse.click(box["x"] + box["width"] * 0.8, middle)
     has_status(page, "loaded")
     cut = url_parameters(page)
-    assert int(cut["left_until"]) + 1 == int(cut["right_from"])
+    assert int(cut["left_until"]) == int(cut["right_from"])
     page.get_by_role("radio", name="A", exact=True).check()
     page.mouse.move(box["x"] + box["width"] * 0.5, middle)
     page.mouse.down()
@@ -369,7 +369,7 @@ def test_every_control_is_reachable_by_keyboard(page: Page) -> None:
     page.keyboard.press("Enter")
     expect(page).to_have_url(re.compile("left_until"))
     has_status(page, "loaded")
-    assert int(url_parameters(page)["left_until"]) + 1 == int(url_parameters(page)["right_from"])
+    assert int(url_parameters(page)["left_until"]) == int(url_parameters(page)["right_from"])
     page.locator("h1").evaluate("() => document.activeElement.blur()")
     page.keyboard.press("/")
     page.keyboard.type("place_order")

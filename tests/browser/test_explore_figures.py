@@ -48,18 +48,9 @@ def test_timeline_groups_match_the_api(page: Page, cluster: Cluster, tmp_path: P
     parameters: dict[str, Any] = {"query": CHECKOUT, "from": end - 1_800_000, "until": end}
     explore(page, type=CPU, group="region", **{name: str(value) for name, value in parameters.items()})
     response = api(cluster, "timeline", profile_type=CPU, group_by="region", **parameters)
-    groups = {
-        line["labels"]["region"]: [
-            value
-            for time, value in zip(line["timestamps_ms"], line["values"], strict=True)
-            if time > parameters["from"]
-        ]
-        for line in response["series"]
-    }
+    groups = {line["labels"]["region"]: line["values"] for line in response["series"]}
     whole = sum(sum(values) for values in groups.values())
-    assert (
-        whole == api(cluster, "flamegraph", profile_type=CPU, **{**parameters, "from": parameters["from"] + 1})["total"]
-    )
+    assert whole == api(cluster, "flamegraph", profile_type=CPU, **parameters)["total"]
     for region, values in groups.items():
         texts = formatted(
             tmp_path,

@@ -40,7 +40,7 @@ def test_a_heatmap_area_shows_the_flame_graph_of_its_profiles(page: Page, cluste
     state = state_of(page)
     heatmap = api(cluster, "heatmap", query=CPU + CHECKOUT, **{edge: state[edge] for edge in ("from", "until")})
     (first, last), least = map(int, state["sel"].split("-")), int(state["band"].removesuffix("-"))
-    slots = [slot["counts"] for slot in heatmap["slots"] if first <= slot["timestamp_ms"] <= last]
+    slots = [slot["counts"] for slot in heatmap["slots"] if first < slot["timestamp_ms"] <= last]
     count = sum(sum(counts[heatmap["floors"].index(least) :]) for counts in slots)
     assert 0 < count < sum(map(sum, slots))
     expect(page.locator("#facts")).to_contain_text(f" in {count} profile")

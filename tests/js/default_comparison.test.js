@@ -24,14 +24,14 @@ function serve(times, stepOf = () => STEP) {
     const { pathname, searchParams } = new URL(url, 'http://here');
     const from = Number(searchParams.get('from')),
       until = Number(searchParams.get('until'));
-    const seen = times.filter((time) => time >= from && time <= until);
+    const seen = times.filter((time) => time >= from && time < until);
     requests.push({ pathname, from, until });
     if (pathname === '/api/v1/series')
       return Response.json({ series: seen.length ? [{ service_name: 'shop', __profile_type__: CPU }] : [] });
     const step = stepOf(until - from),
       sums = new Map();
     for (const time of seen) {
-      const at = Math.ceil(time / step) * step;
+      const at = from + (Math.floor((time - from) / step) + 1) * step;
       sums.set(at, (sums.get(at) ?? 0) + 1);
     }
     const timestamps = [...sums.keys()].sort((a, b) => a - b);
@@ -46,7 +46,7 @@ function serve(times, stepOf = () => STEP) {
 /** Return the number of profiles on each side of a comparison. */
 function counts({ state }, times) {
   const value = (name, standard) => (name in state ? Number(state[name]) : standard);
-  const within = (from, until) => times.filter((time) => time >= from && time <= until).length;
+  const within = (from, until) => times.filter((time) => time >= from && time < until).length;
   return [
     within(value('left_from', NOW - HOUR), value('left_until', NOW - HOUR / 2)),
     within(value('right_from', NOW - HOUR / 2), value('right_until', NOW)),

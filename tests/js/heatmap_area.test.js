@@ -9,13 +9,13 @@ const cell = (column, bucket) => ({ column, bucket });
 
 test('an area has exactly the times and values that are counted in its cells', () => {
   const area = areaOf(HEATMAP, cell(4, 1), cell(2, 2));
-  assert.deepEqual(area, { from: 1101, until: 1400, least: 20, most: 39 });
+  assert.deepEqual(area, { from: 1100, until: 1400, least: 20, most: 39 });
   for (let value = 0; value < 60; value++)
     assert.equal(area.least <= value && value <= area.most, [1, 2].includes(bucketOf(HEATMAP.floors, value)));
 });
 
 test('the outer buckets are open, and the last column ends with the range', () => {
-  assert.deepEqual(areaOf(HEATMAP, cell(1, 0), cell(10, 3)), { from: 1001, until: 1950, least: 0, most: null });
+  assert.deepEqual(areaOf(HEATMAP, cell(1, 0), cell(10, 3)), { from: 1000, until: 1950, least: 0, most: null });
 });
 
 test('buckets of zero width give no area', () => {

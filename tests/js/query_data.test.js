@@ -11,13 +11,11 @@ import {
   failureTexts,
   hiddenText,
   missingNotice,
-  pointsAfter,
   preferredType,
   queryOf,
   resolutionText,
   serviceOf,
   servicesOf,
-  slotsAfter,
   typeOf,
   typesOf,
 } from '../../static/phlare/query/query_data.js';
@@ -198,17 +196,3 @@ test('exemplars of all steps are sorted by value', () => {
   ]);
 });
 
-test('a point at the start of the range is dropped, because it covers earlier time', () => {
-  const [some, none] = pointsAfter(
-    [
-      { labels: {}, timestamps_ms: [10, 20, 30], values: [1, 2, 3] },
-      { labels: {}, timestamps_ms: [10], values: [1] },
-    ],
-    10,
-  );
-  assert.deepEqual([some.timestamps_ms, some.values, none.values], [[20, 30], [2, 3], []]);
-});
-
-test('a heatmap shows no profile that is not in the graph', () => {
-  assert.deepEqual(slotsAfter([{ timestamp_ms: 10 }, { timestamp_ms: 20 }], 10), [{ timestamp_ms: 20 }]);
-});

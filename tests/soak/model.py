@@ -54,7 +54,7 @@ class RealDeployment:
         self._request("POST", "/push.v1.PusherService/Push", body, {"Content-Type": "application/proto"})
 
     def delete(self, deletion: Query) -> None:
-        self._admin("deletions", {"query": deletion.selector, "from": deletion.first_ms, "until": deletion.last_ms})
+        self._admin("deletions", {"query": deletion.selector, "from": deletion.first_ms, "until": deletion.last_ms + 1})
 
     def advance_to(self, time_ms: int) -> None:
         assert time_ms < 1000 * time.time()

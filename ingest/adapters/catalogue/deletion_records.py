@@ -178,13 +178,13 @@ def _in_range(tenant: str, start_ns: int, end_ns: int) -> QuerySet[ProfileDeleti
 
 
 def deletion_document(row: ProfileDeletion) -> dict[str, Any]:
-    """Serialize a deletion for the API and the CLI. Times are Unix milliseconds, and ``until`` is inclusive."""
+    """Serialize a deletion for the API and the CLI. Times are Unix milliseconds, and ``until`` is exclusive."""
     return {
         "id": row.id,
         "tenant": row.tenant,
         "query": row.selector,
         "from": row.start_ns // NS_PER_MS,
-        "until": (row.end_ns - 1) // NS_PER_MS,
+        "until": row.end_ns // NS_PER_MS,
         "created_at": row.created_ms,
         "created_by": row.created_by,
         "removed_at": row.removed_ms or None,

@@ -24,7 +24,7 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector, selector_text
 from ingest.profiles.reasons import Rejection
-from ingest.querier.types import QueryResult, Selection
+from ingest.querier.types import QueryResult, Selection, included_range
 from ingest.text.units import counted, no_time, parse_time_ns, quantity
 from ingest.wiring import processes
 
@@ -118,7 +118,7 @@ def complete(result: QueryResult[T]) -> T:
 
 
 def range_ms(start: str, until: str, now_ns: int) -> tuple[int, int]:
-    """Return both ends of a range in Unix milliseconds."""
+    """Return the first and the last Unix millisecond of a range."""
     ends = []
     for text in (start, until):
         timestamp_ns = parse_time_ns(text, now_ns)
@@ -127,7 +127,7 @@ def range_ms(start: str, until: str, now_ns: int) -> tuple[int, int]:
         ends.append(max(1, timestamp_ns // 1_000_000))
     if ends[0] >= ends[1]:
         raise ToolError(f"The range is empty: it begins at {start} and ends at {until}.")
-    return ends[0], ends[1]
+    return included_range(*ends)
 
 
 def matchers_of(text: str) -> tuple[Matcher, ...]:
@@ -187,7 +187,7 @@ def about(selection: Selection) -> str:
     assert selection.profile_type is not None
     return (
         f"{one_line(selector_text(selection.matchers))}, {short_type(selection.profile_type)}, "
-        f"{span(selection.start_ms, selection.end_ms)}"
+        f"{span(selection.start_ms, selection.until_ms)}"
     )
 
 
@@ -213,7 +213,7 @@ def explore_link(caller: Caller, selection: Selection, **more: object) -> str:
     """Return the link to the explore page with the same profiles."""
     assert selection.profile_type is not None
     selector = selector_text(selection.matchers)
-    ends = {"from_": selection.start_ms, "until": selection.end_ms}
+    ends = {"from_": selection.start_ms, "until": selection.until_ms}
     return caller.link("explore", query=selector, type=selection.profile_type.id, **ends, **more)
 
 
@@ -245,7 +245,7 @@ def _format_names(names: Iterable[str]) -> str:
 
 def _nothing_there(selection: Selection) -> str:
     """Return the error message for an empty selection, listing the services that have data in its range."""
-    between = span(selection.start_ms, selection.end_ms)
+    between = span(selection.start_ms, selection.until_ms)
     everything = Selection(selection.tenants, (), None, selection.start_ms, selection.end_ms)
     services = complete(processes.get_querier().label_values(everything, LABEL_SERVICE_NAME))
     message = f"No profile matches {one_line(selector_text(selection.matchers))} from {between}."

@@ -47,8 +47,8 @@ def cost_per_call(caller: Caller, args: CostPerCall) -> TextBuilder:
     sel = typed_selection(sel, ":cpu:nanoseconds:")
     table = complete(get_call_costs().table(sel, processes.get_limits(caller.tenants[0]).release_label))
     selector = selector_text(matchers)
-    report = TextBuilder(caller.link("service", **service_parameters(sel), from_=sel.start_ms, until=sel.end_ms))
-    report.add(f"{one_line(selector)}, {span(table.start_ms, table.end_ms)}")
+    report = TextBuilder(caller.link("service", **service_parameters(sel), from_=sel.start_ms, until=sel.until_ms))
+    report.add(f"{one_line(selector)}, {span(table.start_ms, table.end_ms + 1)}")
     report.add(*(one_line(note, _NOTE_CHARS) for note in table.notes))
     if not table.rows:
         report.add("top_functions and compare work without call counts.")

@@ -87,13 +87,13 @@ def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
     matchers = matchers_of(args.base) or after.matchers
     if not any(matcher.name == LABEL_SERVICE_NAME for matcher in matchers):
         matchers = (*(matcher for matcher in after.matchers if matcher.name == LABEL_SERVICE_NAME), *matchers)
-    length_ms = after.end_ms - after.start_ms
+    length_ms = after.until_ms - after.start_ms
     is_earlier = selector_text(matchers) == selector_text(after.matchers)
     start_ms, end_ms = (
         (after.start_ms - length_ms, after.start_ms - 1) if is_earlier else (after.start_ms, after.end_ms)
     )
     if args.base_from or args.base_until:
-        start_ms, end_ms = range_ms(args.base_from or str(start_ms), args.base_until or str(end_ms), caller.now_ns)
+        start_ms, end_ms = range_ms(args.base_from or str(start_ms), args.base_until or str(end_ms + 1), caller.now_ns)
     return replace(after, matchers=matchers, profile_type=None, start_ms=max(1, start_ms), end_ms=end_ms)
 
 
@@ -116,7 +116,7 @@ def _link(caller: Caller, before: Selection, after: Selection) -> str:
         for name, value in (
             ("query", selector_text(selection.matchers)),
             ("from", selection.start_ms),
-            ("until", selection.end_ms),
+            ("until", selection.until_ms),
         )
     }
     return caller.link("diff", type=after.profile_type.id, **sides)

@@ -115,7 +115,7 @@ def _link(caller: Caller, page: str, compared: ComparedService, **labels: str) -
         release=compared.release,
         baseline=compared.baseline_name,
         from_=sel.start_ms,
-        until=sel.end_ms,
+        until=sel.until_ms,
     )
 
 

@@ -113,10 +113,10 @@ def _from_profiles(selection: Selection, wanted: str) -> tuple[str, list[Point]]
 
     Steps without profiles are omitted.
     """
-    step_ms = max(1, -(-(selection.end_ms - selection.start_ms) // _PROFILE_STEPS))
+    step_ms = max(1, -(-(selection.until_ms - selection.start_ms) // _PROFILE_STEPS))
     tables: list[tuple[int, int, dict[str, tuple[int, int]]]] = []
-    for start_ms in range(selection.start_ms, selection.end_ms, step_ms):
-        end_ms = min(start_ms + step_ms, selection.end_ms + 1) - 1
+    for start_ms in range(selection.start_ms, selection.until_ms, step_ms):
+        end_ms = min(start_ms + step_ms, selection.until_ms) - 1
         merged = processes.get_querier().merge_by_name(replace(selection, start_ms=start_ms, end_ms=end_ms), None)
         profile = complete(merged)
         if merged.profiles:
@@ -129,7 +129,7 @@ def _from_profiles(selection: Selection, wanted: str) -> tuple[str, list[Point]]
 def _from_rollups(selection: Selection, function: str) -> tuple[list[Point], list[str]]:
     """Return a function's values from the hourly roll-ups, and notes on missing or double-counted hours."""
     assert selection.profile_type is not None
-    length_ms = selection.end_ms - selection.start_ms
+    length_ms = selection.until_ms - selection.start_ms
     step_ms = -(-length_ms // _POINTS // MS_PER_HOUR) * MS_PER_HOUR
     found = processes.get_history().of(
         HistoryQuery(

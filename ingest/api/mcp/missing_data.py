@@ -58,7 +58,7 @@ def why_no_data(caller: Caller, args: WhyNoData) -> TextBuilder:
 def _describe_stored(selection: Selection) -> list[str]:
     """Report whether the range has matching profiles. If not, report which time range and services do have data."""
     querier, what = processes.get_querier(), one_line(selector_text(selection.matchers))
-    between = span(selection.start_ms, selection.end_ms)
+    between = span(selection.start_ms, selection.until_ms)
     if complete(querier.series(selection, (LABEL_SERVICE_NAME,))):
         return [f"There is data for {what} from {between}. The other tools can read it."]
     extent = complete(querier.extent(selection.tenants[0]))

@@ -63,5 +63,5 @@ def _selection(caller: Caller, args: ProcessStateArguments) -> Selection:
 
 def _text(caller: Caller, sel: Selection, tab: str, lines: Iterable[str]) -> TextBuilder:
     names = [matcher.value for matcher in sel.matchers if (matcher.name, matcher.op) == (LABEL_SERVICE_NAME, "=")]
-    link = caller.link("service", service=names[0], tab=tab, from_=sel.start_ms, until=sel.end_ms) if names else ""
+    link = caller.link("service", service=names[0], tab=tab, from_=sel.start_ms, until=sel.until_ms) if names else ""
     return TextBuilder(link, [one_line(line, _LINE_CHARS) for line in lines])

@@ -44,7 +44,7 @@ class CallsQuery(shapes.SelectorQuery):
 
 def call_selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
     """Build a selection from validated query parameters."""
-    return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
+    return Selection(tenants, query["matchers"], query["profile_type"], *query["range_ms"])
 
 
 class PerCallResponse(serializers.Serializer):
@@ -137,7 +137,7 @@ class CallsView(ApiView):
             result,
             source=table.source.value,
             from_ms=table.start_ms,
-            until_ms=table.end_ms,
+            until_ms=table.end_ms + 1,
             cpu_ns=table.cpu_ns,
             outside_ns=table.outside_ns,
             release=table.release,
@@ -171,7 +171,7 @@ class DenominatorView(ApiView):
             query=selector_text(selection.matchers),
             profile_type=query["profile_type"].id,
             from_ms=selection.start_ms,
-            until_ms=selection.end_ms,
+            until_ms=selection.until_ms,
             has_table=query["profile_type"].is_cpu_time and names_one_service(query["matchers"]),
             notes=result.value.notes,
         )

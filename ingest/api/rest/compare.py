@@ -275,4 +275,4 @@ class CompareView(ApiView):
 
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
-    return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
+    return Selection(tenants, query["matchers"], query["profile_type"], *query["range_ms"])

@@ -82,7 +82,7 @@ def cost_query(tenants: tuple[str, ...], params: dict[str, Any]) -> CostQuery:
         choice = CostFilter(CostView.CALLS, library, params.get("function"))
     else:
         choice = CostFilter(CostView.FUNCTIONS if params["by"] == "function" else CostView.LIBRARIES)
-    selection = Selection(tenants, matchers, None, params["from"], params["until"])
+    selection = Selection(tenants, matchers, None, *params["range_ms"])
     return CostQuery(selection, choice, params["order"], params["limit"])
 
 
@@ -139,6 +139,9 @@ class CostsResponse(shapes.QueryResponse):
         allow_null=True,
         help_text="Totals of the selected library or function; null if none was selected or it did not run.",
     )
+    is_lower_bound = serializers.BooleanField(
+        help_text="With `by=function`: there were too many functions to read all, so values may be too low."
+    )
     counts = serializers.DictField(
         child=serializers.IntegerField(), help_text="Number of rows in each list before `limit` was applied."
     )
@@ -171,10 +174,11 @@ class CostsView(ApiView):
         return self.result_response(
             found,
             from_ms=report.from_ms,
-            until_ms=query.selection.end_ms,
+            until_ms=query.selection.until_ms,
             cores=report.cores,
             service_count=report.service_count,
             chosen=None if report.chosen is None else _row(report.chosen),
+            is_lower_bound=report.is_lower_bound,
             counts={name: cost_list.count for name, cost_list in report.lists.items()},
             **lists,
         )

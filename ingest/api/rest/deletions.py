@@ -44,7 +44,7 @@ class DeletionResponse(serializers.Serializer):
     id = serializers.IntegerField()
     tenant = serializers.CharField()
     query = serializers.CharField()
-    until = serializers.IntegerField(help_text="Inclusive.")
+    until = serializers.IntegerField(help_text="Exclusive.")
     created_at = serializers.IntegerField()
     created_by = serializers.CharField()
     removed_at = serializers.IntegerField(
@@ -94,14 +94,14 @@ class DeletionsView(TenantAdminView):
         """Permanently delete profiles. They disappear from queries immediately, and from the bucket within hours."""
         tenant = self.tenant()
         query: dict[str, Any] = self.read_query(DeleteQuery, reject_others=True)
-        sel = Selection((tenant,), query["matchers"], query["profile_type"], query["from"], query["until"])
+        sel = Selection((tenant,), query["matchers"], query["profile_type"], *query["range_ms"])
         if query["dry_run"]:
             counted = processes.get_querier().count(sel)
             self.check(counted)
             samples, _ = count_deletable(sel)
             return json_response({"profiles": counted.value, "samples": samples})
         try:
-            row = new_deletion(tenant, sel.conditions, sel.start_ms * NS_PER_MS, (sel.end_ms + 1) * NS_PER_MS)
+            row = new_deletion(tenant, sel.conditions, sel.start_ms * NS_PER_MS, sel.until_ms * NS_PER_MS)
         except ValidationError as error:
             raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, " ".join(error.messages))) from error
         return json_response(deletion_document(save_deletion(row, self.actor)), status=201)

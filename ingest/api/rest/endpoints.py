@@ -204,7 +204,7 @@ class _ServiceView(ApiView):
     def respond(self, query: dict[str, Any], read: Callable[[ComparedService], Document]) -> HttpResponse:
         """Return the document that ``read`` builds for a validated query."""
         reader = get_page_reader(self.tenants())
-        sel = aligned(Selection(self.tenants(), query["matchers"], None, query["from"], query["until"]))
+        sel = aligned(Selection(self.tenants(), query["matchers"], None, *query["range_ms"]))
         document = read(read_service(reader, sel, query["service"], query["release"], query["baseline"]))
         return self.result_response(reader.log.result(None), **document)
 

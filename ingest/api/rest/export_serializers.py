@@ -61,7 +61,7 @@ class DiffQuery(serializers.Serializer):
             given = {name: attrs[f"{prefix}_{name}"] for name in _SIDE_FIELDS if f"{prefix}_{name}" in attrs}
             if "profile_type" in attrs:
                 given["profile_type"] = attrs["profile_type"]
-            query = ProfileQuery(data=given)
+            query = ProfileQuery(data=given, context=self.context)
             if not query.is_valid():
                 raise serializers.ValidationError({prefix: query.errors})
             attrs[prefix] = query.validated_data

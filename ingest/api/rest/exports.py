@@ -54,7 +54,7 @@ _PACKED = (ExportFormat.PPROF, ExportFormat.PARQUET)
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
     choice, frames = query.get("choice", EVERY_SAMPLE), query.get("frame_choice", EVERY_FRAME)
-    rows = query["matchers"], query["profile_type"], query["from"], query["until"]
+    rows = query["matchers"], query["profile_type"], *query["range_ms"]
     return Selection(tenants, *rows, choice, frames=frames)
 
 

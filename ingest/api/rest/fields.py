@@ -56,12 +56,17 @@ class PercentageField(serializers.FloatField):
         return super().to_internal_value(points)
 
 
+def request_time_ns(field: serializers.Field) -> int:
+    """Return what ``now`` means in all fields of a query, so that equal relative times give equal timestamps."""
+    return int(field.context.setdefault("now_ns", time.time_ns()))
+
+
 class TimeField(serializers.CharField):
     """A timestamp, parsed into Unix milliseconds."""
 
     def to_internal_value(self, data: Any) -> Any:
         text = super().to_internal_value(data)
-        timestamp_ns = parse_time_ns(text, time.time_ns())
+        timestamp_ns = parse_time_ns(text, request_time_ns(self))
         if timestamp_ns is None:
             raise serializers.ValidationError(no_time(text))
         return max(1, timestamp_ns // 1_000_000)  # 0 would mean "not set"

@@ -181,7 +181,7 @@ class FunctionsView(ApiView):
 
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
-    return Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"], query["choice"])
+    return Selection(tenants, query["matchers"], query["profile_type"], *query["range_ms"], query["choice"])
 
 
 @dataclass(frozen=True, slots=True)

@@ -121,8 +121,7 @@ class HistoryView(ApiView):
                 query["function"],
                 query["matchers"],
                 query["profile_type"],
-                query["from"],
-                query["until"],
+                *query["range_ms"],
                 query["step"],
                 shapes.comma_separated(query["group_by"]),
             )

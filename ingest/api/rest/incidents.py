@@ -77,7 +77,7 @@ class IncidentsView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the incidents of a time range, including those that have ended."""
         query = self.read_query(IncidentsQuery)
-        return self.json_response(history_document(self.tenant(), query["from"], query["until"]))
+        return self.json_response(history_document(self.tenant(), *query["range_ms"]))
 
 
 def history_document(tenant: str, start_ms: int, end_ms: int) -> dict[str, Any]:

@@ -66,7 +66,7 @@ class LabelCardinalitiesView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the sample labels that have thousands of values in one service, largest first."""
         query, tenant = self.read_query(shapes.RangeQuery), self.tenant()
-        selection = Selection((tenant,), (), None, query["from"], query["until"])
+        selection = Selection((tenant,), (), None, *query["range_ms"])
         result = processes.get_querier().cardinalities(selection, _MANY_VALUES)
         rows = get_inbox().rows(tenant) if result.value else []
         labels = [

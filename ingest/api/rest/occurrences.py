@@ -69,8 +69,7 @@ class OccurrencesView(ApiView):
                 query["prefix"],
                 query["matchers"],
                 query["profile_type"],
-                query["from"],
-                query["until"],
+                *query["range_ms"],
             ),
         )
         document = {

@@ -12,7 +12,8 @@ from rest_framework.request import Request
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
 from ingest.insights.service_stats.overview import ServiceUsage, overview
-from ingest.wiring import processes
+from ingest.querier.types import Selection
+from ingest.wiring.calls import get_page_reader
 
 
 class AmountResponse(serializers.Serializer):
@@ -40,7 +41,7 @@ class ServiceResponse(serializers.Serializer):
     name = serializers.CharField()
     cores = AmountResponse()
     cpu_type = serializers.CharField(help_text="Profile type from which the CPU cores are computed.")
-    memory = AmountResponse(help_text="Bytes in use by all processes together.")
+    memory = AmountResponse(help_text="Resident bytes of all processes together, or the heap if only that is sent.")
     memory_type = serializers.CharField()
     cores_by_step = serializers.ListField(
         child=serializers.FloatField(allow_null=True),
@@ -81,14 +82,14 @@ class OverviewView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the services with their CPU and memory usage, compared with the preceding period."""
         query = self.read_query(shapes.RangeQuery)
-        release_label = processes.get_limits(self.tenants()[0]).release_label
-        found = overview(processes.get_querier(), self.tenants(), query["from"], query["until"], release_label)
+        reader = get_page_reader(self.tenants())
+        found = overview(reader, Selection(self.tenants(), (), None, *query["range_ms"]))
         cores = found.value.cores
         return self.result_response(
             found,
             from_ms=query["from"],
             until_ms=query["until"],
-            release_label=release_label,
+            release_label=reader.release_label,
             cores=cores,
             cores_from_ms=found.value.cores_from_ms,
             services=[_service(service, cores) for service in found.value.services],

@@ -192,7 +192,7 @@ class ProcessStateView(ApiView):
         self, query: dict[str, Any], read: Callable[[ProcessStateReader, Selection, int], Document]
     ) -> HttpResponse:
         """Return the document that ``read`` builds for a validated query."""
-        log, sel = QueryLog(), Selection(self.tenants(), query["matchers"], None, query["from"], query["until"])
+        log, sel = QueryLog(), Selection(self.tenants(), query["matchers"], None, *query["range_ms"])
         document = read(ProcessStateReader(processes.get_querier(), log.value), sel, query["limit"])
         return self.result_response(log.result(None), **document)
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import gzip
 import uuid
+from bisect import bisect_right
 from collections.abc import Sized
+from dataclasses import replace
 from typing import Any
 
 from django.http import HttpResponse
@@ -18,6 +20,7 @@ from ingest.api.rest.view import ApiView
 from ingest.application.named_queries import get_cancelled_queries, get_query_progress
 from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.frame_options import EVERY_FRAME
+from ingest.querier.points import total_of
 from ingest.querier.timeline_step import fitted_step_ms
 from ingest.querier.types import ProfileExemplar, Selection, TimeSeries
 from ingest.wiring import processes
@@ -27,7 +30,7 @@ _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
     choice, frames = query.get("choice", EVERY_SAMPLE), query.get("frame_choice", EVERY_FRAME)
-    rows = query["matchers"], query["profile_type"], query["from"], query["until"]
+    rows = query["matchers"], query["profile_type"], *query["range_ms"]
     return Selection(tenants, *rows, choice, frames=frames)
 
 
@@ -65,7 +68,7 @@ class ProfileTypesView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the profile types with data in the range, sorted by id."""
         query = self.read_query(shapes.RangeQuery)
-        result = processes.get_querier().profile_types(self.tenants(), query["from"], query["until"])
+        result = processes.get_querier().profile_types(self.tenants(), *query["range_ms"])
         types = [
             {
                 "id": profile_type.id,
@@ -177,24 +180,46 @@ class TimelineView(ApiView):
         operation_id="timeline", parameters=[shapes.TimelineQuery], responses={200: shapes.TimelineResponse, **_ERRORS}
     )
     def get(self, request: Request) -> HttpResponse:
-        """Return values over time. The point at t covers the profiles with a timestamp in (t - step, t]."""
+        """Return values over time. The point at t covers the profiles with a timestamp in [t - step, t)."""
         query = self.read_query(shapes.TimelineQuery)
-        querier, selection, step_ms = processes.get_querier(), _selection(self.tenants(), query), query["step"]
+        querier, selection, step_ms = processes.get_querier(), _in_steps(self.tenants(), query), query["step"]
         group_by, limit = shapes.comma_separated(query["group_by"]), query["limit"] or None
         result = querier.select_series(selection, step_ms, group_by, limit, False)
         if query["is_default_step"]:
             step_ms = fitted_step_ms(querier, selection, group_by, step_ms, result.value)
         if step_ms != query["step"]:
             result = querier.select_series(selection, step_ms, group_by, limit, False)
-        lines = [_line(series) for series in result.value]
-        return self.result_response(result, **about_values(query["profile_type"]), step_ms=step_ms, series=lines)
+        lines = [line for series in result.value if (line := _after(series, selection.start_ms)).values]
+        return self.result_response(
+            result,
+            **about_values(query["profile_type"]),
+            step_ms=step_ms,
+            series=list(map(_line, lines)),
+            total=total_of(lines),
+        )
+
+
+def _in_steps(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
+    """Return the selection of a timeline or heatmap, which starts one millisecond early.
+
+    The querier names a step by its last millisecond, as Pyroscope does, and the first step ends at the selection's
+    start. That step is dropped, so that the others cover exactly the query's range.
+    """
+    selection = _selection(tenants, query)
+    return replace(selection, start_ms=max(1, selection.start_ms - 1))
+
+
+def _after(series: TimeSeries, start_ms: int) -> TimeSeries:
+    first = bisect_right(series.timestamps_ms, start_ms)
+    return replace(series, timestamps_ms=series.timestamps_ms[first:], values=series.values[first:])
 
 
 def _line(series: TimeSeries) -> dict[str, Any]:
     line: dict[str, Any] = {
         "labels": dict(series.labels),
-        "timestamps_ms": series.timestamps_ms,
+        "timestamps_ms": [last_ms + 1 for last_ms in series.timestamps_ms],
         "values": series.values,
+        "total": series.total,
     }
     if series.average is not None:
         line |= {
@@ -216,18 +241,17 @@ class HeatmapView(ApiView):
         exemplar.
         """
         query = self.read_query(shapes.HeatmapQuery)
-        counted = ExemplarKind(query["counted"])
-        result = processes.get_querier().heatmap(
-            _selection(self.tenants(), query), query["step"], (), None, counted, exemplars=True
-        )
+        selection, counted = _in_steps(self.tenants(), query), ExemplarKind(query["counted"])
+        result = processes.get_querier().heatmap(selection, query["step"], (), None, counted, exemplars=True)
         slots = [
             {
-                "timestamp_ms": slot.timestamp_ms,
+                "timestamp_ms": slot.timestamp_ms + 1,
                 "counts": slot.counts,
                 "exemplars": [_exemplar(exemplar) for exemplar in slot.exemplars],
             }
             for line in result.value.series
             for slot in line.slots
+            if slot.timestamp_ms > selection.start_ms
         ]
         return self.result_response(
             result,

@@ -51,6 +51,6 @@ class ReleasesView(ApiView):
         label = processes.get_limits(tenants[0]).release_label
         found: QueryResult[tuple[Release, ...]] = QueryResult((), SourceReport(), 0)
         if label:
-            selection = Selection(tenants, query["matchers"], query["profile_type"], query["from"], query["until"])
+            selection = Selection(tenants, query["matchers"], query["profile_type"], *query["range_ms"])
             found = processes.get_releases().of(selection, label)
         return self.result_response(found, label=label, releases=[asdict(release) for release in found.value])

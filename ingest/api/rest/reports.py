@@ -19,11 +19,10 @@ from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
 from ingest.api.rest.export_serializers import DiffQuery
-from ingest.api.rest.fields import ChoiceField
+from ingest.api.rest.fields import ChoiceField, request_time_ns
 from ingest.api.rest.serializers import ErrorResponse, RangeQuery
 from ingest.api.rest.view import ApiView
 from ingest.application.reports import get_explanation, get_report, get_style
-from ingest.clock import unix_ms
 from ingest.insights.reports import markdown
 from ingest.insights.reports.comparison_document import comparison_document
 from ingest.insights.reports.document import Document
@@ -33,7 +32,7 @@ from ingest.insights.reports.wording import Style, visible
 from ingest.insights.service_stats.usage import Period
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY, MS_PER_WEEK
+from ingest.time_units import MS_PER_DAY, MS_PER_WEEK, NS_PER_MS
 
 FORMATS: Final = ("html", "markdown")
 _MAX_DAYS: Final = 92
@@ -60,10 +59,9 @@ class ReportQuery(RangeQuery):
     )
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
-        until_ms = min(attrs.get("until", unix_ms()), unix_ms())
+        now_ms = request_time_ns(self) // NS_PER_MS
+        until_ms = min(attrs.get("until", now_ms), now_ms)
         length_ms = until_ms - attrs.get("from", until_ms - MS_PER_WEEK)
-        # `now-7d` and `now` are parsed at slightly different times. Round, so that the range is exactly a week.
-        length_ms = round(length_ms, -3)
         if not 0 < length_ms <= min(_MAX_DAYS * MS_PER_DAY, until_ms - MS_PER_DAY):
             message = (
                 f"A report must cover at most {_MAX_DAYS} days. Its start must be after 1970, in the past, "
@@ -83,7 +81,7 @@ class ComparisonFileQuery(DiffQuery):
 def sides_of(tenants: tuple[str, ...], query: dict[str, Any]) -> tuple[Selection, Selection]:
     """Return the two selections of a validated query."""
     left, right = (
-        Selection(tenants, side["matchers"], side["profile_type"], side["from"], side["until"])
+        Selection(tenants, side["matchers"], side["profile_type"], *side["range_ms"])
         for side in (query["left"], query["right"])
     )
     return left, right

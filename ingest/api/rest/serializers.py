@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from dataclasses import replace
 from typing import Any
 
 from rest_framework import serializers
 
-from ingest.api.rest.fields import ChoiceField, CountField, DurationField, TimeField, WordsField
+from ingest.api.rest.fields import ChoiceField, CountField, DurationField, TimeField, WordsField, request_time_ns
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
@@ -18,11 +17,10 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind
 from ingest.profiles.tenant_limits.limit_table import MAX_COUNT
+from ingest.querier.types import included_range
 from ingest.text.units import format_duration
 
-_RANGE_HELP = (
-    "`now-1h30m`, `2h ago`, `2026-01-31T08:00` (UTC unless it has a zone), or Unix time in s, ms, µs or ns. Inclusive."
-)
+_RANGE_HELP = "`now-1h30m`, `2h ago`, `2026-01-31T08:00` (UTC unless it has a zone), or Unix time in s, ms, µs or ns."
 
 #: Target number of points when no step is given, and the candidate steps, which put axis labels on round times.
 _DEFAULT_POINTS = 120
@@ -71,7 +69,7 @@ def partial_field() -> serializers.BooleanField:
 
 
 class RangeQuery(serializers.Serializer):
-    """The range of a query."""
+    """The range of a query. The validated ``range_ms`` has its first and last millisecond."""
 
     default_seconds = 3600  #: length of the range when no start is given
     partial = partial_field()
@@ -83,19 +81,22 @@ class RangeQuery(serializers.Serializer):
             f"Default: `now-{format_duration(self.default_seconds)}`. If the range ends before that time, the "
             "default range has the same length and ends at `until`."
         )
-        fields["from"] = TimeField(required=False, help_text=f"{_RANGE_HELP} {default} `start` is an alias.")
+        fields["from"] = TimeField(required=False, help_text=f"{_RANGE_HELP} Inclusive. {default} `start` is an alias.")
         fields["until"] = TimeField(
-            required=False, help_text=f"{_RANGE_HELP} Default: `now`. `to`, `end` and `time` are aliases."
+            required=False,
+            help_text=f"{_RANGE_HELP} Exclusive, unless it equals `from`. Default: `now`. `to`, `end` and `time` are "
+            "aliases.",
         )
         return fields
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
-        now_ms, default_ms = time.time_ns() // 1_000_000, 1000 * self.default_seconds
+        now_ms, default_ms = request_time_ns(self) // 1_000_000, 1000 * self.default_seconds
         until_ms = attrs.setdefault("until", now_ms)
         start_ms = now_ms - default_ms
         attrs.setdefault("from", start_ms if start_ms < until_ms else max(1, until_ms - default_ms))
         if attrs["from"] > attrs["until"]:
             raise serializers.ValidationError("from is after until.", code=Reason.INVALID_TIME_RANGE.value)
+        attrs["range_ms"] = included_range(attrs["from"], attrs["until"])
         return attrs
 
 
@@ -489,6 +490,7 @@ class LineResponse(serializers.Serializer):
     labels = serializers.DictField(child=serializers.CharField())
     timestamps_ms = serializers.ListField(child=serializers.IntegerField())
     values = serializers.ListField(child=serializers.FloatField())
+    total = serializers.FloatField(help_text="The sum of the values, or the average of a gauge.")
     average = serializers.FloatField(
         required=False, help_text="For a gauge: the average during `covered_ms`, as in a flame graph of this series."
     )
@@ -505,6 +507,10 @@ class TimelineResponse(ValuesResponse):
 
     step_ms = serializers.IntegerField()
     series = LineResponse(many=True)
+    total = serializers.FloatField(
+        allow_null=True,
+        help_text="Of all returned series. Null for gauges of groups that ran at different times, which do not add up.",
+    )
 
 
 class HeatmapQuery(StepQuery):
@@ -526,7 +532,7 @@ class ExemplarResponse(serializers.Serializer):
 class SlotResponse(serializers.Serializer):
     """One step of a heatmap."""
 
-    timestamp_ms = serializers.IntegerField(help_text="End of the time slot, inclusive.")
+    timestamp_ms = serializers.IntegerField(help_text="End of the time slot, exclusive.")
     counts = serializers.ListField(child=serializers.IntegerField(), help_text="Count for each bucket.")
     exemplars = ExemplarResponse(
         many=True, help_text="Exemplars in bucket order, at most one for each non-empty bucket."

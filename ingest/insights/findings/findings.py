@@ -156,7 +156,7 @@ def explore(sel: Selection, from_ms: int = 0, until_ms: int = 0, function: str =
     If ``function`` is given, the page opens it in the function panel. The time range defaults to the selection's range.
     If ``from_ms`` is given without ``until_ms``, the range ends now.
     """
-    ends = {"from": from_ms, "until": until_ms} if from_ms else {"from": sel.start_ms, "until": sel.end_ms}
+    ends = {"from": from_ms, "until": until_ms} if from_ms else {"from": sel.start_ms, "until": sel.until_ms}
     parameters = {"query": selector_text(sel.matchers), "type": _type(sel), **ends, "fn": function}
     return f"/explore?{urlencode({name: value for name, value in parameters.items() if value})}"
 
@@ -168,7 +168,7 @@ def per_call(sel: Selection) -> str:
 
 def call_table(sel: Selection) -> str:
     """Return the URL path of the page that lists the routes and tasks of the selected service."""
-    return f"/service?{urlencode({**service_parameters(sel), 'from': sel.start_ms, 'until': sel.end_ms})}"
+    return f"/service?{urlencode({**service_parameters(sel), 'from': sel.start_ms, 'until': sel.until_ms})}"
 
 
 def service_parameters(sel: Selection) -> dict[str, str]:
@@ -194,7 +194,7 @@ def difference(left: Selection, right: Selection) -> str:
     """Return the path of the diff page for two selections with the same profile type."""
     parameters: dict[str, object] = {"type": _type(right)}
     for side, sel in (("left", left), ("right", right)):
-        ends = {"from": sel.start_ms, "until": sel.end_ms}
+        ends = {"from": sel.start_ms, "until": sel.until_ms}
         parameters |= {
             f"{side}_{name}": value for name, value in {"query": selector_text(sel.matchers), **ends}.items()
         }

@@ -28,7 +28,7 @@ def running_document(reader: ProcessStateReader, history: DurationHistory, sel: 
     """Describe the calls that were running at the end of the selection, for at most ``limit`` handlers."""
     running = read_running(reader, history, sel)
     return {
-        "at_ms": sel.end_ms,
+        "at_ms": sel.until_ms,
         "calls": sum(calls.calls for calls in running),
         "stuck": sum(calls.stuck for calls in running),
         "running": [_running(calls) for calls in with_lines(reader, sel, running[:limit])],

@@ -93,7 +93,8 @@ def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
             return other.value != run.value and other.end_ms > run.quiet_since_ms
 
         oldest = next((earlier for earlier in islice(runs, at) if filled_it(earlier)), None)
-        if oldest is not None and oldest.start_ms <= run.start_ms - quiet_ms:
+        # Versions that start at about the same time run side by side, unless the first had ended by then.
+        if oldest is not None and (oldest.start_ms <= run.start_ms - quiet_ms or oldest.end_ms < run.start_ms):
             newest = next(runs[number] for number in range(at - 1, -1, -1) if filled_it(runs[number]))
             if newest.start_ms < initial_ms:
                 initial = takewhile(lambda span: span.start_ms < initial_ms, islice(runs, at))

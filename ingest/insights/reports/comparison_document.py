@@ -44,7 +44,7 @@ def comparison_document(explanation: Explanation, style: Style) -> Document:
         [
             Text(name, style.url(explore(selection))),
             style.escape(selector_text(selection.matchers)),
-            style.span(selection.start_ms, selection.end_ms),
+            style.span(selection.start_ms, selection.until_ms),
             str(size.profiles),
             quantity(size.total, kind.sample_unit),
         ]
@@ -56,7 +56,7 @@ def comparison_document(explanation: Explanation, style: Style) -> Document:
     return Document(
         title="Comparison",
         subtitle=style.escape(kind.id) + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
-        file_name=f"comparison-{format_time(explanation.right.end_ms, '%Y-%m-%d-%H%M', style.zone)}",
+        file_name=f"comparison-{format_time(explanation.right.until_ms, '%Y-%m-%d-%H%M', style.zone)}",
         sections=[
             comparison_section("What changed", explanation, ("A, before", "B, after"), style),
             Section("What was compared", table=table(_SIDES, rows)),

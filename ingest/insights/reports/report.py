@@ -16,7 +16,18 @@ from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Release
 from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.insights.reports.explanation import Explainer, Explanation
-from ingest.insights.service_stats.usage import Period, Steps, Usage, UsageReader, average
+from ingest.insights.service_stats.reader import ServiceReader
+from ingest.insights.service_stats.services import ServiceSummary, read_average_memory, read_services
+from ingest.insights.service_stats.usage import (
+    Period,
+    Steps,
+    Usage,
+    average,
+    is_comparable,
+    read_earlier,
+    read_usage,
+    sum_steps,
+)
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
@@ -68,9 +79,8 @@ class Report:
     asked: Period
     period: Period  #: the part of the requested period that the figures cover
     services: Sequence[Usage]
-    before: Steps | None  #: cores in the previous period; None if it has too few profiles
+    earlier: Sequence[Usage]  #: in the previous period, including services that have stopped
     memory: dict[str, float]  #: bytes in use, by service
-    running: dict[str, str]  #: the release at the end of the period, by service
     without_cpu: Sequence[str]  #: services without CPU profiles
     events: Sequence[Event] = ()  #: those with a cause first, the most expensive at the top
     not_compared: int = 0  #: candidates skipped because of the count limit, the time limit or an error
@@ -84,9 +94,20 @@ class Report:
         return sum(service.cores for service in self.services)
 
     @property
+    def line(self) -> Steps:
+        """The cores of all services at each step. There must be a service."""
+        return sum_steps([service.line for service in self.services])
+
+    @property
+    def before(self) -> Steps | None:
+        """The cores at each step of the previous period, or None if that period has too few profiles."""
+        before = sum_steps([service.line for service in self.earlier]) if self.earlier else None
+        return before if before is not None and (not self.services or is_comparable(before, self.line)) else None
+
+    @property
     def cores_before(self) -> float | None:
         """The average CPU usage in cores during the previous period, or None if that period has too few profiles."""
-        return None if self.before is None else average(self.before)
+        return None if self.before is None else sum(service.cores for service in self.earlier)
 
     @property
     def path(self) -> str:
@@ -113,14 +134,8 @@ class Reporter:
 
         Later errors are recorded in the report's ``failures``.
         """
-        reader = UsageReader(self.querier, (self.tenant,), _of_service(service) if service else (), self.release_label)
-        period, services, before = reader.read(requested)
-        without_cpu = sorted(set(reader.names(requested)) - {service.name for service in services})
-        memory = {
-            name: usage.average.value for name, usage in reader.memory(period.from_ms + 1, period.until_ms).items()
-        }
-        running = {name: current.value for name, current in reader.running(period, services).items()}
-        report = Report(self.tenant, service, requested, period, services, before, memory, running, without_cpu)
+        report = self._usage(service, requested)
+        period, services = report.period, report.services
         explainer, failures = Explainer(self.querier, self.comparer, self.repositories), list[str]()
         least = min(MIN_CORES, _PART_OF_ALL * report.cores)
         candidates = [candidate for usage in services for candidate in self._candidates(usage, period, least)]
@@ -152,6 +167,21 @@ class Reporter:
                     report = replace(report, calls=whole(self.call_costs.table(whole_period, self.release_label)))
         return replace(report, events=events, not_compared=left_out, failures=tuple(dict.fromkeys(failures)))
 
+    def _usage(self, service: str, requested: Period) -> Report:
+        """Return the report without its comparisons."""
+        reader = ServiceReader(self.querier, self.release_label)
+        matchers = _of_service(service) if service else ()
+        sel = reader.bounded(Selection((self.tenant,), matchers, None, requested.from_ms, requested.until_ms - 1))
+        services = read_services(reader, sel, with_memory=False)
+        _, earlier = read_earlier(reader, sel, requested)
+        # The days before profiling began must not make services look idle.
+        period = requested if earlier else _with_profiles(requested, services)
+        usages = read_usage(reader, sel, period, services, earlier)
+        memory = {name: gauge.value for name, gauge in read_average_memory(reader, sel, services).items()}
+        without_cpu = [summary.name for summary in services if not summary.main_type.is_cpu_time]
+        report = Report(self.tenant, service, requested, period, usages, earlier, memory, without_cpu)
+        return whole(reader.log.result(report))
+
     def _release_event(self, candidate: Candidate, period: Period) -> Event | None:
         """Return the event of a release that has a stored verdict."""
         if self.verdicts is None or candidate.release is None:
@@ -164,16 +194,15 @@ class Reporter:
         return Event(candidate, Explanation(*verdict.sides(candidate.left, candidate.right), verdict.comparison))
 
     def _candidates(self, usage: Usage, period: Period, least_cores: float) -> Iterator[Candidate]:
-        releases = usage.releases(period, period.from_ms)
+        releases = usage.releases(period.from_ms)
         yield from (self._of_release(usage, period, release) for release in releases)
-        before = usage.line_before
-        if before is None:
+        if (baseline := usage.baseline) is None:
             return
-        rise = usage.cores - average(before)
-        if rise >= max(least_cores, MORE_THAN_USUAL * average(before)):
+        rise = usage.cores - baseline.cores
+        if rise >= max(least_cores, MORE_THAN_USUAL * baseline.cores):
             # Compare the day with the largest rise with the same day of the previous period.
             steps = min(period.steps, max(1, _SIDE_MS // period.step_ms))
-            more = np.convolve(np.nan_to_num(usage.line - before), np.ones(steps), "valid")
+            more = np.convolve(np.nan_to_num(usage.line - baseline.line), np.ones(steps), "valid")
             first = int(np.argmax(more))
             left, right = (
                 self._selection(usage, of.time_of(first), of.time_of(first + steps)) for of in (period.before, period)
@@ -195,13 +224,20 @@ class Reporter:
             self._selection(usage, start_ms, until_ms, Matcher(self.release_label, "=", value))
             for start_ms, value in ((from_ms, release.before), (release.first_seen_ms, release.value))
         )
-        earlier = usage.line_before if usage.line_before is not None else np.full(period.steps, np.nan)
+        earlier = usage.baseline.line if usage.baseline else np.full(period.steps, np.nan)
         both, at = np.concatenate([earlier, usage.line]), period.steps + first
         rise = average(both[at : at + steps]) - average(both[at - steps : at])
         return Candidate(usage, release, left, right, float(np.nanmean(line)), rise)
 
     def _selection(self, usage: Usage, from_ms: int, until_ms: int, *more: Matcher) -> Selection:
-        return Selection((self.tenant,), (*_of_service(usage.name), *more), usage.cpu_type, from_ms + 1, until_ms)
+        return Selection((self.tenant,), (*_of_service(usage.name), *more), usage.cpu_type, from_ms, until_ms - 1)
+
+
+def _with_profiles(period: Period, services: Sequence[ServiceSummary]) -> Period:
+    """Return the part of a period in which there are CPU profiles, or the period itself if there are none."""
+    runs = [service.run for service in services if service.main_type.is_cpu_time]
+    from_ms = max(period.from_ms, min((start_ms for start_ms, _ in runs), default=0))
+    return Period.of(from_ms, min(period.until_ms, max((end_ms for _, end_ms in runs), default=period.until_ms)))
 
 
 def _of_service(name: str) -> tuple[Matcher, ...]:

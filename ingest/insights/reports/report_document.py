@@ -19,7 +19,7 @@ from ingest.insights.reports.document import Column, Content, Document, Figure, 
 from ingest.insights.reports.pictures import Chart, Tick, flames, tick
 from ingest.insights.reports.report import Event, Report
 from ingest.insights.reports.wording import Style, change, format_time, length, number
-from ingest.insights.service_stats.usage import Period, Steps, Usage, average, sum_steps
+from ingest.insights.service_stats.usage import Period, Steps, Usage, sum_steps
 from ingest.profiles.calls import Handler
 from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
@@ -74,7 +74,7 @@ def report_document(report: Report, style: Style) -> Document:
         warnings=list(_warnings(report, style)),
         figures=list(_figures(report, style)),
         chart=_chart(
-            sum_steps([service.line for service in report.services]),
+            report.line,
             report.before,
             period,
             _marks(caused, period, style, with_service=not report.service),
@@ -96,7 +96,7 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
         if cause is not None and lines and (is_own_file(lines[0].file) or not event.explanation.found.handlers):
             where = f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {source_location(lines[0], style)}."
         result = f"{comparison_summary(event.explanation, style)} {_cost(event, style)}"
-        yield f"{_title(event, style)}: {result}{where}{_rollback(event, report, style)}"
+        yield f"{_title(event, style)}: {result}{where}{_rollback(event, style)}"
     if len(caused) > _MAX_LISTED:
         yield f"Not listed: {counted(len(caused) - _MAX_LISTED, 'more change')} with a known cause."
     unpriced = [event for event in report.events if event.added_cores is None]
@@ -144,7 +144,8 @@ def _title(event: Event, style: Style) -> str:
     usage, release = event.of.usage, event.of.release
     if release is not None:
         return f"{style.service(usage.name)} {style.escape(release.value)}"
-    return f"{style.service(usage.name)} uses {number(usage.cores)} cores, up from {number(usage.cores_before or 0.0)}"
+    before = usage.baseline.cores if usage.baseline else 0.0
+    return f"{style.service(usage.name)} uses {number(usage.cores)} cores, up from {number(before)}"
 
 
 def _cost(event: Event, style: Style) -> str:
@@ -153,13 +154,13 @@ def _cost(event: Event, style: Style) -> str:
     return f"At equal load that {'adds' if cores > 0 else 'saves'} {number(cores)} cores{money}."
 
 
-def _rollback(event: Event, report: Report, style: Style) -> str:
+def _rollback(event: Event, style: Style) -> str:
     """Return a sentence to append if the release has stopped and its predecessor runs, or else an empty string.
 
     A release that was replaced by a newer one gets no such sentence, because its change may still be in effect.
     """
     usage, release = event.of.usage, event.of.release
-    if release is None or report.running[usage.name] != release.before:
+    if release is None or usage.service.current.value != release.before:
         return ""
     has_stopped = math.isnan(usage.by_release[release.value][-1])
     return f" The service later returned to {style.escape(release.before)}." if has_stopped else ""
@@ -168,9 +169,9 @@ def _rollback(event: Event, report: Report, style: Style) -> str:
 def _since(event: Event, period: Period, style: Style) -> str:
     release = event.of.release
     if release is None:
-        when = style.span(event.of.right.start_ms, event.of.right.end_ms)
+        when = style.span(event.of.right.start_ms, event.of.right.until_ms)
         # A release late in the previous period can explain a rise, because it runs throughout this one.
-        earlier = event.of.usage.releases(period, period.before.from_ms)
+        earlier = event.of.usage.releases(period.before.from_ms)
         last = max(earlier, key=lambda release: release.first_seen_ms, default=None)
         began = "No new release was seen"
         if last is not None:
@@ -187,8 +188,14 @@ def _change(event: Event, report: Report, style: Style) -> Section:
     is_drawn = section.flames and not report.service
     return replace(
         section,
-        sentences=[_since(event, period, style) + _rollback(event, report, style), _cost(event, style)],
-        chart=_chart(usage.line, usage.line_before, period, _marks([event], period, style), style.zone)
+        sentences=[_since(event, period, style) + _rollback(event, style), _cost(event, style)],
+        chart=_chart(
+            usage.line,
+            usage.baseline.line if usage.baseline else None,
+            period,
+            _marks([event], period, style),
+            style.zone,
+        )
         if is_drawn
         else None,
     )
@@ -209,15 +216,15 @@ def _others(report: Report, style: Style) -> Section | None:
 
 
 def _services(report: Report, style: Style) -> Section:
-    cores, length_ms = report.cores, report.period.length_ms
+    cores, length_ms, is_comparable = report.cores, report.period.length_ms, report.before is not None
 
     def cost(of: float) -> list[str]:
         return [number(of), f"{100 * of / (cores or 1):.1f} %", style.money(of, length_ms)]
 
     def changed(usage: Usage) -> str:
-        if usage.cores_before is not None:
-            return change(usage.cores, usage.cores_before)
-        return "new" if report.before is not None and not usage.by_release_before else ""
+        if usage.baseline is not None:
+            return change(usage.cores, usage.baseline.cores)
+        return "new" if is_comparable and usage.earlier is None else ""
 
     rows: list[list[Content]] = [
         [
@@ -226,13 +233,15 @@ def _services(report: Report, style: Style) -> Section:
             *cost(service.cores),
             changed(service),
             quantity(round(report.memory[service.name]), "bytes") if service.name in report.memory else "",
-            style.escape(report.running[service.name]),
+            style.escape(service.service.current.value),
         ]
         for service in report.services[:_MAX_SERVICES]
     ]
     if rest := report.services[_MAX_SERVICES:]:
         line = sum_steps([event.line for event in rest])
-        rows.append([counted(len(rest), "more service"), Chart(line), *cost(average(line)), "", "", ""])
+        rows.append(
+            [counted(len(rest), "more service"), Chart(line), *cost(sum(usage.cores for usage in rest)), "", "", ""]
+        )
     more = Column("Change", "number"), Column("Memory", "number"), Column("Release")
     names = [style.service(service) for service in report.without_cpu]
     listed = ", ".join(names[:_MAX_LISTED]) + (f" and {len(names) - _MAX_LISTED} more" if names[_MAX_LISTED:] else "")
@@ -299,7 +308,7 @@ def _functions(report: Report, graph: FlameGraph, style: Style) -> Section:
 
 def _selection(report: Report, usage: Usage) -> Selection:
     matchers, period = (Matcher(LABEL_SERVICE_NAME, "=", usage.name),), report.period
-    return Selection((report.tenant,), matchers, usage.cpu_type, period.from_ms, period.until_ms)
+    return Selection((report.tenant,), matchers, usage.cpu_type, period.from_ms, period.until_ms - 1)
 
 
 def _chart(line: Steps, before: Steps | None, period: Period, marks: Sequence[Tick], zone: tzinfo) -> Chart:

@@ -14,7 +14,7 @@ from statistics import median_low
 from typing import Final, NamedTuple
 
 from ingest.insights.calls.steps import SHORT_PERIOD_MS, totals_by_type
-from ingest.insights.service_stats.reader import PageReader, any_of, including, narrowed
+from ingest.insights.service_stats.reader import ServiceReader, any_of, including, narrowed
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.totals import Totals
@@ -122,10 +122,10 @@ def step_of(sel: Selection) -> int:
     return unit_ms * max(1, round(length_ms / (_STEPS * unit_ms)))
 
 
-def read_activity(reader: PageReader, sel: Selection, services: Collection[str]) -> dict[str, ServiceActivity]:
+def read_activity(reader: ServiceReader, sel: Selection, services: Collection[str]) -> dict[str, ServiceActivity]:
     """Return the activity of those of ``services`` that have profiles of the selection's type."""
     step_ms = step_of(sel)
-    activities = _read(reader, sel, services, step_ms)
+    activities = read_steps(reader, sel, services, step_ms)
     edges: dict[tuple[int, int], set[str]] = defaultdict(set)
     for name, activity in activities.items():
         steps = [step for step, _ in activity.totals]
@@ -137,7 +137,7 @@ def read_activity(reader: PageReader, sel: Selection, services: Collection[str])
         within = replace(sel, start_ms=steps[0][0], end_ms=min(sel.end_ms, steps[-1][1] - 1))
         if len(steps) > 1:  # the other services would add hours of profiles
             within = narrowed(within, any_of(LABEL_SERVICE_NAME, names))
-        finer = _read(reader, within, names, _FINE_MS)
+        finer = read_steps(reader, within, names, _FINE_MS)
         for step in steps:
             for name in edges[step] & finer.keys():
                 activities[name] = activities[name].refined(step, finer[name])
@@ -157,7 +157,7 @@ def _read_together(steps: Sequence[tuple[int, int]]) -> list[list[tuple[int, int
 
 
 def read_fine_activities(
-    reader: PageReader, sel: Selection, services: Mapping[ProfileType, Collection[str]]
+    reader: ServiceReader, sel: Selection, services: Mapping[ProfileType, Collection[str]]
 ) -> dict[ProfileType, dict[str, ServiceActivity]]:
     """Like :func:`read_activity` for a range of minutes, with one query for the services of several types."""
     if not services:
@@ -171,7 +171,7 @@ def read_fine_activities(
 
 
 def read_short_periods(
-    reader: PageReader, sel: Selection, activities: Mapping[str, ServiceActivity]
+    reader: ServiceReader, sel: Selection, activities: Mapping[str, ServiceActivity]
 ) -> dict[str, tuple[int, int]]:
     """Return the exact period of each service that ran briefly, if its profiles have durations."""
     short = {
@@ -188,23 +188,26 @@ def read_short_periods(
     return {name: periods[name] for name in short.keys() & periods.keys()}
 
 
-def earlier_releases(reader: PageReader, sel: Selection, service: str) -> list[ReleasePeriod]:
+def earlier_releases(reader: ServiceReader, sel: Selection, service: str) -> list[ReleasePeriod]:
     """Return the releases of a service in the days before the range, to the hour, newest first."""
     for back_ms in _LOOK_BACKS_MS:
         start_ms = max(1, (sel.start_ms - back_ms) // MS_PER_HOUR + 1) * MS_PER_HOUR
         earlier = replace(sel, start_ms=start_ms, end_ms=max(1, sel.start_ms - 1))
         if reader.querier.reads_all_of(earlier):
-            return _read(reader, earlier, [service], MS_PER_HOUR).get(service, ServiceActivity()).releases
+            return read_steps(reader, earlier, [service], MS_PER_HOUR).get(service, ServiceActivity()).releases
     return []
 
 
-def _read(reader: PageReader, sel: Selection, services: Collection[str], step_ms: int) -> dict[str, ServiceActivity]:
+def read_steps(
+    reader: ServiceReader, sel: Selection, services: Collection[str], step_ms: int
+) -> dict[str, ServiceActivity]:
+    """Like :func:`read_activity`, in equal steps from the start of the selection."""
     totals = reader.log.value(reader.querier.totals(including(sel, services), step_ms, reader.by_release))
     return _activities(reader, sel, services, step_ms, totals)
 
 
 def _activities(
-    reader: PageReader, sel: Selection, services: Collection[str], step_ms: int, totals: Totals
+    reader: ServiceReader, sel: Selection, services: Collection[str], step_ms: int, totals: Totals
 ) -> dict[str, ServiceActivity]:
     keys = [
         (label_value(labels, LABEL_SERVICE_NAME), label_value(labels, reader.release_label)) for labels in totals.groups

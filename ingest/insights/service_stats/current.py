@@ -1,33 +1,18 @@
-"""Finds the release that each service runs at the end of a range, for pages, reports and the overview."""
+"""Finds the release that each service runs at the end of a range."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Protocol, TypeVar
 
 from ingest.insights.releases.current import CurrentRelease, current_in, current_releases
-from ingest.insights.service_stats.reader import including
-from ingest.querier.service import Querier
-from ingest.querier.types import QueryRejectedError, QueryResult, Selection
+from ingest.insights.service_stats.reader import ServiceReader, including
+from ingest.querier.types import QueryRejectedError, Selection
 from ingest.time_units import MS_PER_MINUTE
-
-T = TypeVar("T")
-
-
-class ResultHandler(Protocol):
-    """Returns the value of a result. It records the missing sources, or raises UnavailableError if there are any."""
-
-    def __call__(self, result: QueryResult[T], /) -> T: ...
 
 
 def read_current(
-    querier: Querier,
-    sel: Selection,
-    release_label: str,
-    seen: Mapping[str, Mapping[str, Sequence[int]]],
-    step_ms: int,
-    value: ResultHandler,
+    reader: ServiceReader, sel: Selection, seen: Mapping[str, Mapping[str, Sequence[int]]], step_ms: int
 ) -> dict[str, CurrentRelease]:
     """Return each service's current release. ``seen`` has, by service and release, the ends of the steps with profiles.
 
@@ -37,7 +22,7 @@ def read_current(
     current = {service: current_in(times, step_ms) for service, times in seen.items()}
     if changed := {service for service, times in seen.items() if len(times) > 1}:
         with suppress(QueryRejectedError):  # the tenant's limits allow only shorter ranges
-            recent = value(current_releases(querier, including(sel, changed), release_label))
+            recent = reader.log.value(current_releases(reader.querier, including(sel, changed), reader.release_label))
             for service in changed & recent.keys():
                 is_other = step_ms > MS_PER_MINUTE and recent[service].value != current[service].value
                 if recent[service].rollback or is_other:

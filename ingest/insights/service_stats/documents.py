@@ -196,7 +196,7 @@ def _sides(compared: ComparedService, has_baseline_calls: bool) -> Document:
         "release": compared.release,
         "baseline": compared.baseline,
         "from_ms": compared.whole.start_ms,
-        "until_ms": compared.whole.end_ms,
+        "until_ms": compared.whole.until_ms,
         "baseline_warning": warning,
         "stalls": stalls and stalls._asdict() | {"cause": stalls.cause.text},
     }

@@ -14,7 +14,7 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.service_stats.reader import PageReader, including
+from ingest.insights.service_stats.reader import ServiceReader, including
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.processes import process_label_names
 from ingest.profiles.stacks.columns import Labels
@@ -31,7 +31,7 @@ _BY_SERVICE: Final = (LABEL_SERVICE_NAME,)
 _Uploads = dict[Labels, list[int]]
 
 
-def read_memory(reader: PageReader, sel: Selection, services: Collection[str]) -> dict[str, float]:
+def read_memory(reader: ServiceReader, sel: Selection, services: Collection[str]) -> dict[str, float]:
     """Return the value of the selection's gauge for those of ``services`` that have one."""
     recent = replace(sel, start_ms=sel.end_ms - _WINDOW_MS, look_back_ms=_WINDOW_MS)
     uploads = _read_uploads(reader, including(recent, services)) if reader.querier.reads_all_of(recent) else {}
@@ -47,7 +47,7 @@ def read_memory(reader: PageReader, sel: Selection, services: Collection[str]) -
     return {name: sum(values.values()) for name, values in memory.items() if values}
 
 
-def _read_uploads(reader: PageReader, sel: Selection) -> dict[str, _Uploads]:
+def _read_uploads(reader: ServiceReader, sel: Selection) -> dict[str, _Uploads]:
     querier, value = reader.querier, reader.log.value
     names = value(querier.label_names(sel))
     of_samples = value(querier.label_values(sel, LABEL_SAMPLE_LABELS)) if LABEL_SAMPLE_LABELS in names else ()
@@ -61,7 +61,7 @@ def _read_uploads(reader: PageReader, sel: Selection) -> dict[str, _Uploads]:
 
 
 def _at_end(
-    reader: PageReader, sel: Selection, services: Collection[str], group_by: tuple[str, ...]
+    reader: ServiceReader, sel: Selection, services: Collection[str], group_by: tuple[str, ...]
 ) -> dict[str, dict[Labels, float]]:
     """Return the gauge at the end of the range, by service and label group."""
     gauges: dict[str, dict[Labels, float]] = defaultdict(dict)

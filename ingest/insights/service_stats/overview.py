@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, pairwise
-from typing import Any, Final, TypeVar
+from typing import Final
 
 import numpy as np
 
 from ingest.insights.releases.current import Rollback
-from ingest.insights.service_stats.usage import MIN_COVERAGE, Period, Steps, Usage, UsageReader, sum_steps
+from ingest.insights.service_stats.reader import ServiceReader, including
+from ingest.insights.service_stats.services import ServiceSummary, by_memory_type, read_average_memory, read_services
+from ingest.insights.service_stats.usage import MIN_COVERAGE, Period, Steps, Usage, read_earlier, read_usage
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.costs import averaging_start
-from ingest.querier.service import Querier
-from ingest.querier.tenants import together
-from ingest.querier.types import QueryResult, Selection
-from ingest.time_units import MS_PER_SECOND
+from ingest.querier.types import GaugeAverage, QueryResult, Selection
 
 #: The minimum increases at which a service is flagged. The first is relative to the service's earlier usage, and the
 #: second to the cores of all services.
@@ -25,14 +26,11 @@ _PART_OF_ALL: Final = 0.02
 #: Number of steps per range, used to find how much of the range has CPU profiles. For a one-day range, each step is one
 #: hour.
 _STEPS: Final = 24
-#: The time of the first profile is found to within a second, or a step divided by this number if that is longer.
-_FINE_STEPS: Final = 10_000
 #: A release that reappears counts as deployed again if it was absent for more than this many steps.
 _MISSED_STEPS: Final = 2
 
 #: One value per step of a range; None for a step without profiles.
 OptionalSteps = tuple[float | None, ...]
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,89 +96,81 @@ class Overview:
         return sum(service.cores.now or 0 for service in self.services)
 
 
-def overview(
-    querier: Querier, tenants: tuple[str, ...], start_ms: int, end_ms: int, release_label: str
-) -> QueryResult[Overview]:
+def overview(reader: ServiceReader, sel: Selection) -> QueryResult[Overview]:
     """Return the usage of all services in a range. Raises QueryRejectedError and UnavailableError."""
-    results: list[QueryResult[Any]] = []
-
-    def recorded(result: QueryResult[T]) -> T:
-        results.append(result)
-        return result.value
-
-    reader, step_ms = UsageReader(querier, tenants, (), release_label, recorded), max(1, (end_ms - start_ms) // _STEPS)
-    period = Period(end_ms - _STEPS * step_ms, step_ms, _STEPS)
-    services, usages, from_ms = _memory(reader, period, start_ms), reader.cores(period), start_ms
-    if averaging_start(start_ms, end_ms, end_ms) > start_ms:  # in a short range, the first profile makes no difference
-        from_ms = averaging_start(start_ms, end_ms, _first_ms(reader, period, usages, start_ms))
-    running = reader.running(period, usages)
-    for usage in usages:
-        release, rollback = running[usage.name].value, running[usage.name].rollback
-        services[usage.name] = replace(
-            services.get(usage.name, ServiceUsage(usage.name)),
-            cores=_cores(usage, step_ms / max(1, end_ms - from_ms)),
-            cpu_type=usage.cpu_type.id,
-            release=release,
-            previous_release=_previous_release(usage, period, release),
-            rollback=rollback if rollback is not None and rollback.at_ms >= start_ms else None,
-            cores_by_step=_optional(usage.line),
-        )
-    used = [service for service in services.values() if (service.cores.now, service.memory.now) != (None, None)]
-    used.sort(key=lambda service: (-(service.cores.now or 0), -(service.memory.now or 0), service.name))
-    sources = together([result.sources for result in results])
-    return QueryResult(Overview(tuple(used), from_ms), sources, sum(result.profiles for result in results))
-
-
-def _memory(reader: UsageReader, period: Period, start_ms: int) -> dict[str, ServiceUsage]:
-    """Return the services that have memory profiles, without their CPU usage."""
-    usages, services = reader.memory(start_ms, period.until_ms), {}
-    for gauge in {usage.profile_type for usage in usages.values()}:
-        lines, earlier = (
-            reader.lines(period, gauge),
-            reader.averages(gauge, 2 * start_ms - period.until_ms, start_ms - 1),
-        )
-        for name, (profile_type, now) in usages.items():
-            if profile_type == gauge:
-                is_comparable = name in earlier and earlier[name].covered_ms >= MIN_COVERAGE * now.covered_ms
-                amount = Amount(now.value, earlier[name].value if is_comparable else None)
-                by_step = _optional(lines.get((name, ""), np.full(period.steps, np.nan)))
-                services[name] = ServiceUsage(name, memory=amount, memory_type=gauge.id, memory_by_step=by_step)
-    return services
+    period, bounded = Period.of(sel.start_ms, sel.until_ms, _STEPS), reader.bounded(sel)
+    services = read_services(reader, bounded, with_memory=False)
+    earlier_services, earlier = read_earlier(reader, sel, period)
+    usages = {usage.name: usage for usage in read_usage(reader, sel, period, services, earlier)}
+    first_ms = min((usage.service.run[0] for usage in usages.values()), default=sel.start_ms)
+    from_ms = averaging_start(sel.start_ms, sel.until_ms, first_ms)
+    memory, memory_by_step = (
+        read_average_memory(reader, bounded, services),
+        _memory_by_step(reader, sel, period, services),
+    )
+    memory_types = {service.name: service.types.memory for service in services}
+    comparable = [service for service in earlier_services if memory_types.get(service.name) == service.types.memory]
+    earlier_memory = read_average_memory(reader, period.before.selection(sel), comparable)
+    listed = []
+    for service in services:
+        name, rollback = service.name, service.current.rollback
+        rollback = rollback if rollback is not None and rollback.at_ms >= sel.start_ms else None
+        row = ServiceUsage(name, release=service.current.value, rollback=rollback)
+        if (usage := usages.get(name)) is not None:
+            row = replace(
+                row,
+                cores=_cores(usage, sel.until_ms - from_ms),
+                cpu_type=usage.cpu_type.id,
+                previous_release=_previous_release(usage, row.release),
+                cores_by_step=_optional(usage.line),
+            )
+        if name in memory and service.types.memory is not None:
+            amount, by_step = _memory(memory[name], earlier_memory.get(name)), _optional(memory_by_step[name])
+            row = replace(row, memory=amount, memory_type=service.types.memory.id, memory_by_step=by_step)
+        if name in usages or name in memory:
+            listed.append(row)
+    listed.sort(key=lambda service: (-(service.cores.now or 0), -(service.memory.now or 0), service.name))
+    return reader.log.result(Overview(tuple(listed), from_ms))
 
 
-def _cores(usage: Usage, step_fraction: float) -> Amount:
-    """Return the average cores in the range and before it. A step is ``step_fraction`` of the time to average over.
+def _memory(now: GaugeAverage, before: GaugeAverage | None) -> Amount:
+    is_comparable = before is not None and before.covered_ms >= MIN_COVERAGE * now.covered_ms
+    return Amount(now.value, before.value if before is not None and is_comparable else None)
+
+
+def _memory_by_step(
+    reader: ServiceReader, sel: Selection, period: Period, services: Sequence[ServiceSummary]
+) -> dict[str, Steps]:
+    lines: dict[str, Steps] = defaultdict(lambda: np.full(period.steps, np.nan))
+    for kind, names in by_memory_type({service.name: service.types for service in services}).items():
+        # A point has the timestamp of its step's last millisecond.
+        points = replace(including(sel, names), profile_type=kind, start_ms=period.time_of(1) - 1)
+        for line in reader.log.value(
+            reader.querier.select_series(points, period.step_ms, (LABEL_SERVICE_NAME,), None, average=False)
+        ):
+            if (name := label_value(line.labels, LABEL_SERVICE_NAME)) in names:
+                lines[name][np.minimum(list(map(period.step_of, line.timestamps_ms)), period.steps - 1)] = line.values
+    return lines
+
+
+def _cores(usage: Usage, averaged_ms: int) -> Amount:
+    """Return the cores in the range and before it, both averaged over ``averaged_ms``.
 
     Both averages represent the same number of steps with profiles. The earlier one is computed from the latest such
     steps before the range, and is None if there are too few of them.
     """
-    now = usage.line[np.isfinite(usage.line)]
-    if not len(now):
-        return Amount()
-    earlier = sum_steps([np.full(_STEPS, np.nan), *usage.by_release_before.values()])
-    before = earlier[np.isfinite(earlier)][-len(now) :]
+    now, steps = usage.service.cores_over(averaged_ms), int(np.isfinite(usage.line).sum())
+    if usage.earlier is None:
+        return Amount(now)
+    before = usage.earlier.line[np.isfinite(usage.earlier.line)][-steps:]
     # Allow one step fewer, because profiles may be less frequent than steps.
-    is_enough = len(before) >= max(1, min(len(now) - 1, MIN_COVERAGE * len(now)))
-    return Amount(
-        float(now.sum()) * step_fraction, len(now) * float(before.mean()) * step_fraction if is_enough else None
-    )
+    is_enough = len(before) >= min(steps - 1, MIN_COVERAGE * steps)
+    return Amount(now, steps * float(before.mean()) * usage.period.step_ms / averaged_ms if is_enough else None)
 
 
-def _first_ms(reader: UsageReader, period: Period, usages: Sequence[Usage], default_ms: int) -> int:
-    """Return the time of the first CPU profile in a period, rounded up, or ``default_ms`` if there is none."""
-    firsts, fine_ms = [], max(MS_PER_SECOND, period.step_ms // _FINE_STEPS)
-    for cpu_type in {usage.cpu_type for usage in usages}:
-        total = sum_steps([usage.line for usage in usages if usage.cpu_type == cpu_type])
-        for step in np.flatnonzero(np.isfinite(total))[:1].tolist():
-            sel = Selection(reader.tenants, (), cpu_type, period.time_of(step) + fine_ms, period.time_of(step + 1))
-            lines = reader.querier.select_series(sel, fine_ms, (), None, average=False).value
-            firsts.append(min((line.timestamps_ms[0] for line in lines), default=sel.end_ms))
-    return min(firsts, default=default_ms)
-
-
-def _previous_release(usage: Usage, period: Period, release: str) -> str:
+def _previous_release(usage: Usage, release: str) -> str:
     """Return the release that preceded ``release``, if that was deployed or redeployed during the period."""
-    seen = usage.step_starts_by_release(period)
+    seen = usage.step_starts_by_release()
     index = {time_ms: at for at, time_ms in enumerate(sorted({*chain(*seen.values())}))}
     own = seen.pop(release, None)
     if own is None or not seen:
@@ -188,7 +178,9 @@ def _previous_release(usage: Usage, period: Period, release: str) -> str:
     previous = max(seen, key=lambda name: (seen[name][-1], seen[name][0], name))
     returns = (at for before, at in pairwise(own) if index[at] - index[before] > 1 + _MISSED_STEPS)
     began_ms = max(returns, default=own[0])
-    return previous if began_ms >= period.from_ms and began_ms > seen[previous][0] else ""
+    if began_ms >= usage.period.from_ms and began_ms > seen[previous][0]:
+        return previous
+    return next((new.before for new in usage.releases(usage.period.from_ms) if new.value == release), "")
 
 
 def _optional(line: Steps) -> OptionalSteps:

@@ -16,24 +16,38 @@ from ingest.profiles.stacks.columns import StackProfile
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from ingest.time_units import MS_PER_MINUTE
 
 #: With more services than this, selecting all is cheaper than listing them in a regular expression.
 _MAX_LISTED: Final = 20
 
 
-@dataclass(frozen=True, slots=True)
-class PageReader:
+@dataclass(frozen=True)
+class ServiceReader:
     """A querier with a log of results. Every query may raise QueryRejectedError and UnavailableError."""
 
     querier: Querier
-    calls: CallReader
     release_label: str  #: empty if releases are switched off
-    log: QueryLog = field(default_factory=QueryLog)
+    log: QueryLog = field(default_factory=QueryLog, kw_only=True)
 
     @property
     def by_release(self) -> tuple[str, ...]:
         """The labels that identify a release of a service."""
         return tuple(filter(None, (LABEL_SERVICE_NAME, self.release_label)))
+
+    def bounded(self, sel: Selection) -> Selection:
+        """Cut a selection to the range that the tenant's limits allow."""
+        start_ms, end_ms = self.querier.bounds(sel)
+        # The look-back limit moves with the clock, and would shift the steps of each later query.
+        start_ms = start_ms if start_ms == sel.start_ms else min(start_ms + MS_PER_MINUTE, end_ms)
+        return replace(sel, start_ms=start_ms, end_ms=end_ms)
+
+
+@dataclass(frozen=True)
+class PageReader(ServiceReader):
+    """Also reads the calls and stacks of services."""
+
+    calls: CallReader
 
     def of_release(self, sel: Selection, release: str) -> Selection:
         """Restrict a selection to a release, unless ``release`` is empty."""

@@ -1,6 +1,6 @@
 """Summarizes each service: its release, calls, CPU usage and current memory.
 
-The home page and the service page both call :func:`read_services`, so that they agree.
+Pages, reports, the API, commands and MCP tools all get these figures from :func:`read_services`, so that they agree.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from ingest.insights.releases.current import CurrentRelease
 from ingest.insights.service_stats.activity import ServiceActivity, read_activity, read_short_periods, step_of
 from ingest.insights.service_stats.current import read_current
 from ingest.insights.service_stats.memory import read_memory
-from ingest.insights.service_stats.reader import PageReader, release_of
+from ingest.insights.service_stats.reader import PageReader, ServiceReader, including, release_of
 from ingest.profiles.call_types import CALLS, COUNT_NAMES
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
-from ingest.querier.types import Selection
+from ingest.querier.types import GaugeAverage, Selection
 from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 _RESIDENT, _PEAK = "inuse_resident_space", "inuse_peak_space"
@@ -78,11 +78,16 @@ class ServiceSummary:
     current: CurrentRelease
     start_ms: int  #: the part of the range in which the service ran; the end is exclusive
     end_ms: int
-    run_ms: int  #: the time that the totals cover, by which rates are divided
+    run: tuple[int, int]  #: the time that the totals cover; more exact than those two if the service ran briefly
     has_stopped: bool
     memory: float | None  #: bytes at the end of the range, summed over the processes
     calls: Mapping[CallGroup, CallSummary] = field(default_factory=dict)  #: by release, and possibly by handler
     omitted_calls: int = 0  #: the number in the releases that ``calls`` leaves out
+
+    @property
+    def run_ms(self) -> int:
+        """The time by which rates are divided."""
+        return self.run[1] - self.run[0]
 
     @cached_property
     def _calls_by_release(self) -> Mapping[str, list[tuple[CallGroup, CallSummary]]]:
@@ -114,9 +119,12 @@ class ServiceSummary:
     @property
     def deployments(self) -> list[tuple[int, str]]:
         """The time and name of each release that began or was rolled back to in the range, newest first."""
-        first_ms = self.start_ms + self.activity.interval_ms
+        # Releases that run side by side from the start send their first profiles within one interval.
+        releases, first_ms = self.activity.releases, self.start_ms + self.activity.interval_ms
         deployments = [
-            (release.start_ms, release.name) for release in self.activity.releases if release.start_ms > first_ms
+            (release.start_ms, release.name)
+            for release in releases
+            if release.start_ms > first_ms or release.start_ms >= releases[-1].end_ms
         ]
         if (rollback := self.current.rollback) is not None:
             deployments = [
@@ -136,7 +144,11 @@ class ServiceSummary:
     @property
     def cores(self) -> float | None:
         """The CPU usage of all releases together. None without CPU time, or if the service ran only briefly."""
-        return self._per_ms(self.activity.total / NS_PER_MS) if self.main_type.is_cpu_time else None
+        return self.cores_over(self.run_ms) if self.main_type.is_cpu_time and self.run_ms >= MIN_PERIOD_MS else None
+
+    def cores_over(self, period_ms: int) -> float:
+        """Return the CPU usage as an average over a period, such as the common one of a report's services."""
+        return self.activity.total / NS_PER_MS / period_ms if self.main_type.is_cpu_time else 0.0
 
     @property
     def has_only_wall_time(self) -> bool:
@@ -152,7 +164,7 @@ class ServiceSummary:
         return total / self.run_ms if self.run_ms >= MIN_PERIOD_MS else None
 
 
-def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:
+def read_services(reader: ServiceReader, sel: Selection, with_memory: bool = True) -> list[ServiceSummary]:
     """Return the services that have profiles in a selection, sorted by name, without their calls."""
     types = read_types(reader, sel)
     memory = cache(lambda: dict(read_service_memory(reader, sel, types)))
@@ -161,7 +173,7 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
         typed = replace(sel, profile_type=kind)
         activities = read_activity(reader, typed, names)
         seen = {name: activity.step_ends_by_release() for name, activity in activities.items()}
-        current = read_current(reader.querier, typed, reader.release_label, seen, step_of(sel), reader.log.value)
+        current = read_current(reader, typed, seen, step_of(sel))
         exact = read_short_periods(reader, typed, activities)
         for name, activity in activities.items():
             if name in services and services[name].activity.total >= activity.total:
@@ -179,7 +191,7 @@ def read_services(reader: PageReader, sel: Selection, with_memory: bool = True) 
                 current[name],
                 start_ms,
                 end_ms,
-                run_ms=(end_ms if is_idle else last_ms) - first_ms,
+                run=(first_ms, end_ms if is_idle else last_ms),
                 has_stopped=is_quiet and not is_idle,
                 memory=memory().get(name) if with_memory else None,
             )
@@ -223,7 +235,7 @@ def _by_type(types: Mapping[str, Collection[ProfileType]]) -> dict[ProfileType, 
     return names
 
 
-def read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
+def read_types(reader: ServiceReader, sel: Selection) -> dict[str, ServiceTypes]:
     """Return the profile types of each service that has profiles in a selection."""
     types: dict[str, set[ProfileType]] = defaultdict(set)
     for labels in reader.log.value(reader.querier.series(sel, (LABEL_SERVICE_NAME, LABEL_PROFILE_TYPE))):
@@ -233,8 +245,26 @@ def read_types(reader: PageReader, sel: Selection) -> dict[str, ServiceTypes]:
 
 
 def read_service_memory(
-    reader: PageReader, sel: Selection, types: Mapping[str, ServiceTypes]
+    reader: ServiceReader, sel: Selection, types: Mapping[str, ServiceTypes]
 ) -> Iterator[tuple[str, float]]:
     """Yield the name and the bytes of each service whose memory at the end of the range is known."""
-    for kind, names in _by_type({name: [own.memory] for name, own in types.items() if own.memory}).items():
+    for kind, names in by_memory_type(types).items():
         yield from read_memory(reader, replace(sel, profile_type=kind), names).items()
+
+
+def read_average_memory(
+    reader: ServiceReader, sel: Selection, services: Collection[ServiceSummary]
+) -> dict[str, GaugeAverage]:
+    """Return the bytes of each service, averaged over the part of the range that its memory profiles cover."""
+    averages = {}
+    for kind, names in by_memory_type({service.name: service.types for service in services}).items():
+        typed = replace(including(sel, names), profile_type=kind)
+        for average in reader.log.value(reader.querier.gauge_averages(typed, (LABEL_SERVICE_NAME,))):
+            if (name := label_value(average.labels, LABEL_SERVICE_NAME)) in names:
+                averages[name] = average
+    return averages
+
+
+def by_memory_type(types: Mapping[str, ServiceTypes]) -> dict[ProfileType, set[str]]:
+    """Group the services that report memory by the type that counts as their memory."""
+    return _by_type({name: [own.memory] for name, own in types.items() if own.memory})

@@ -1,24 +1,23 @@
-"""Reads the cores, memory and release of services in a period and the one before it, for reports and the overview."""
+"""Divides the CPU usage of services into the steps of a period and the one before it, for reports and the overview."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Final, NamedTuple
+from itertools import pairwise
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.insights.releases.current import CurrentRelease
 from ingest.insights.releases.detection import Release, releases_in
-from ingest.insights.service_stats.current import ResultHandler, read_current
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.insights.service_stats.activity import read_steps
+from ingest.insights.service_stats.reader import ServiceReader
+from ingest.insights.service_stats.services import ServiceSummary, read_services
 from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.labels.selector import Matcher
-from ingest.querier.service import Querier
-from ingest.querier.types import GaugeAverage, QueryRejectedError, Selection, whole
+from ingest.querier.types import QueryRejectedError, Selection
 from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
 
 #: Maximum number of steps in a period: the hours of a week.
@@ -32,47 +31,47 @@ MIN_COVERAGE: Final = 0.9
 
 #: One value per step; NaN for steps without profiles.
 Steps = NDArray[np.float64]
-#: Cores by service and profile type, then by release.
-_Cores = dict[tuple[str, ProfileType], dict[str, Steps]]
 
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """A time range that is divided into equal steps.
+    """A time range that is divided into equal steps, of which the last may be cut short.
 
-    Times are Unix milliseconds. A step includes its end but not its start.
+    Times are Unix milliseconds. The period and its steps include their start but not their end.
     """
 
     from_ms: int
+    until_ms: int
     step_ms: int
-    steps: int
 
     @classmethod
-    def of(cls, from_ms: int, until_ms: int) -> Period:
-        """Return the period that covers a time range in steps of whole minutes.
-
-        The period may start up to one step before the range, so that it consists of a whole number of steps.
-        """
-        step_ms = MS_PER_MINUTE * -(-(until_ms - from_ms) // (_STEPS * MS_PER_MINUTE))
-        steps = -(-(until_ms - from_ms) // step_ms)
-        return cls(until_ms - steps * step_ms, step_ms, steps)
+    def of(cls, from_ms: int, until_ms: int, steps: int | None = None) -> Period:
+        """Divide a time range. By default, the steps are as close to whole minutes as its length allows."""
+        length_ms = until_ms - from_ms
+        minutes = -(-length_ms // (_STEPS * MS_PER_MINUTE))
+        steps = steps or -(-length_ms // (minutes * MS_PER_MINUTE))
+        return cls(from_ms, until_ms, -(-length_ms // steps))
 
     @property
     def length_ms(self) -> int:
-        return self.steps * self.step_ms
+        return self.until_ms - self.from_ms
 
     @property
-    def until_ms(self) -> int:
-        return self.from_ms + self.length_ms
+    def steps(self) -> int:
+        return -(-self.length_ms // self.step_ms)
 
     @property
     def before(self) -> Period:
         """The preceding period, which ends where this period begins."""
-        return Period(self.from_ms - self.length_ms, self.step_ms, self.steps)
+        return Period(self.from_ms - self.length_ms, self.from_ms, self.step_ms)
+
+    def selection(self, sel: Selection) -> Selection:
+        """Return ``sel`` with this period as its range."""
+        return replace(sel, start_ms=self.from_ms, end_ms=self.until_ms - 1)
 
     def time_of(self, step: int) -> int:
-        """Return the start of a step."""
-        return self.from_ms + step * self.step_ms
+        """Return the start of a step, or the end of the period for the step after the last."""
+        return min(self.from_ms + step * self.step_ms, self.until_ms)
 
     def step_of(self, time_ms: int) -> int:
         """Return the index of the last step that starts at or before ``time_ms``."""
@@ -81,56 +80,69 @@ class Period:
 
 @dataclass(frozen=True)
 class Usage:
-    """The CPU usage of one service."""
+    """The CPU usage of one service in a period."""
 
-    name: str
-    cpu_type: ProfileType
+    service: ServiceSummary
+    period: Period
     #: Cores by the value of the release label, which is empty for profiles without it.
     by_release: Mapping[str, Steps]
-    by_release_before: Mapping[str, Steps]
+    earlier: Usage | None = None  #: in the preceding period, unless the service had no profiles of this type then
+
+    @property
+    def name(self) -> str:
+        return self.service.name
+
+    @property
+    def cpu_type(self) -> ProfileType:
+        return self.service.main_type
 
     @cached_property
     def line(self) -> Steps:
         """The CPU usage in cores at each step, summed over all releases."""
         return sum_steps(list(self.by_release.values()))
 
-    @cached_property
-    def line_before(self) -> Steps | None:
-        """The CPU usage in cores per step during the previous period, or None if that period has too few profiles."""
-        return _to_compare(list(self.by_release_before.values()), self.line)
-
     @property
     def cores(self) -> float:
         """The average CPU usage in cores over the period."""
-        return average(self.line)
+        return self.service.cores_over(self.period.length_ms)
 
-    @property
-    def cores_before(self) -> float | None:
-        """The average CPU usage in cores during the previous period, or None if that period has too few profiles."""
-        before = self.line_before
-        return None if before is None else average(before)
+    @cached_property
+    def baseline(self) -> Usage | None:
+        """The usage in the preceding period, unless that has too few profiles for a comparison."""
+        return self.earlier if self.earlier and is_comparable(self.earlier.line, self.line) else None
 
-    def step_starts_by_release(self, period: Period) -> dict[str, list[int]]:
+    def step_starts_by_release(self) -> dict[str, list[int]]:
         """Return the start of each step in which a release has profiles, in both periods, in ascending order."""
         seen: dict[str, list[int]] = defaultdict(list)
-        for steps, lines in ((period.before, self.by_release_before), (period, self.by_release)):
-            for release in lines.keys() - {""}:
-                seen[release] += map(steps.time_of, np.flatnonzero(np.isfinite(lines[release])).tolist())
-        return {release: times for release, times in seen.items() if times}
+        for usage in filter(None, (self.earlier, self)):
+            for release in usage.by_release.keys() - {""}:
+                seen[release] += map(
+                    usage.period.time_of, np.flatnonzero(np.isfinite(usage.by_release[release])).tolist()
+                )
+        return seen
 
-    def releases(self, period: Period, since_ms: int) -> list[Release]:
+    def releases(self, since_ms: int) -> list[Release]:
         """Return the releases that started at or after ``since_ms``, which may be in the previous period.
 
         Each transition between two releases is listed only once.
         """
-        seen = {(self.name, release): times for release, times in self.step_starts_by_release(period).items()}
-        begun = releases_in(seen, _NEW_STEPS * period.step_ms)
+        seen = {(self.name, release): times for release, times in self.step_starts_by_release().items()}
+        begun = releases_in(seen, _NEW_STEPS * self.period.step_ms)
         new = [release for release in begun if release.first_seen_ms == seen[self.name, release.value][0]]
+        new += (release for release in self._deployed() if all(release.value != known.value for known in new))
         first: dict[tuple[str, str], Release] = {}
-        for release in (*new, *releases_in(seen, _QUIET_STEPS * period.step_ms)):
+        for release in (*new, *releases_in(seen, _QUIET_STEPS * self.period.step_ms)):
             if release.first_seen_ms >= since_ms:
                 first.setdefault((release.before, release.value), release)
         return list(first.values())
+
+    def _deployed(self) -> Iterator[Release]:
+        """Yield the new releases that the service's page marks. They may follow each other within one step."""
+        deployed = {name for _, name in self.service.deployments} - {*(self.earlier.by_release if self.earlier else ())}
+        for release, before in pairwise(self.service.activity.releases):
+            if release.name in deployed & self.by_release.keys():
+                step = int(np.argmax(np.isfinite(self.by_release[release.name])))
+                yield Release(self.name, release.name, self.period.time_of(step), before.name)
 
 
 def sum_steps(lines: list[Steps]) -> Steps:
@@ -139,10 +151,9 @@ def sum_steps(lines: list[Steps]) -> Steps:
     return total
 
 
-def _to_compare(lines_before: list[Steps], now: Steps) -> Steps | None:
-    """Return the sum of the previous period's series, or None if too few steps have data for a comparison."""
-    before = sum_steps(lines_before) if lines_before else None
-    return before if before is not None and np.isfinite(before).sum() >= MIN_COVERAGE * np.isfinite(now).sum() else None
+def is_comparable(before: Steps, now: Steps) -> bool:
+    """Return whether enough steps of the previous period have profiles for a comparison."""
+    return bool(np.isfinite(before).sum() >= MIN_COVERAGE * np.isfinite(now).sum())
 
 
 def average(line: Steps) -> float:
@@ -150,135 +161,36 @@ def average(line: Steps) -> float:
     return float(np.nansum(line)) / len(line)
 
 
-class CoreUsage(NamedTuple):
-    """The CPU usage of all services, in cores."""
-
-    period: Period  #: the period that the figures cover
-    services: list[Usage]  #: sorted by cores, highest first
-    #: total in the previous period, including services that have stopped; None if it has too few profiles
-    before: Steps | None
-
-
-class MemoryUsage(NamedTuple):
-    """The memory in use of one service, summed over its processes."""
-
-    profile_type: ProfileType
-    average: GaugeAverage  #: in bytes, over the time for which the service has profiles
+def read_earlier(reader: ServiceReader, sel: Selection, period: Period) -> tuple[list[ServiceSummary], list[Usage]]:
+    """Return the services of the period before ``period`` and their usage, unless the query limits exclude it."""
+    try:
+        if period.before.from_ms > 0:
+            services = read_services(reader, reader.bounded(period.before.selection(sel)), with_memory=False)
+            return services, read_usage(reader, sel, period.before, services)
+    except QueryRejectedError:
+        pass
+    return [], []
 
 
-@dataclass(frozen=True, slots=True)
-class UsageReader:
-    """Reads the usage of the matching services. Methods raise QueryRejectedError and UnavailableError.
-
-    If two profilers cover a service, the one that reports more is used.
-    """
-
-    querier: Querier
-    tenants: tuple[str, ...]
-    matchers: tuple[Matcher, ...]
-    release_label: str
-    value: ResultHandler = whole
-
-    def read(self, requested: Period) -> CoreUsage:
-        """Return the CPU usage of the services that have CPU profiles in a period.
-
-        If the previous period has no profiles, the requested period is trimmed to the part that has profiles, so that
-        the days before profiling began do not make services look idle.
-        """
-        now, before = self._cores(requested), self._cores_before(requested)
-        period = requested
-        if now and not before:
-            period, now = self._with_profiles(requested, now)
-            if (finer := Period.of(period.from_ms, period.until_ms)).step_ms < period.step_ms:
-                period, now = self._with_profiles(finer, self._cores(finer))
-        earlier, services = _by_service(before, {}), _by_service(now, before)
-        total = sum_steps([usage.line for usage in services]) if services else np.zeros(0)
-        return CoreUsage(period, services, _to_compare([usage.line for usage in earlier], total))
-
-    def cores(self, period: Period) -> list[Usage]:
-        """Return the CPU usage of the services that have CPU profiles in a period or in the one before it."""
-        before = self._cores_before(period)
-        stopped = {key: {"": np.full(period.steps, np.nan)} for key in before}
-        return _by_service(stopped | self._cores(period), before)
-
-    def names(self, period: Period) -> tuple[str, ...]:
-        """Return the services with profiles of any type."""
-        return self.value(self.querier.label_values(self._selection(period, None), LABEL_SERVICE_NAME))
-
-    def memory(self, start_ms: int, end_ms: int) -> dict[str, MemoryUsage]:
-        """Return each service's memory in use in a range whose ends are inclusive."""
-        types = self.value(self.querier.profile_types(self.tenants, start_ms, end_ms))
-        usages = [
-            (name, MemoryUsage(gauge, average))
-            for gauge in types
-            if gauge.is_gauge and gauge.sample_unit == "bytes"
-            for name, average in self.averages(gauge, start_ms, end_ms).items()
-        ]
-        return dict(sorted(usages, key=lambda item: item[1].average.value))
-
-    def averages(self, gauge: ProfileType, start_ms: int, end_ms: int) -> dict[str, GaugeAverage]:
-        """Return each service's average of a gauge in a range whose ends are inclusive."""
-        sel = Selection(self.tenants, self.matchers, gauge, start_ms, end_ms)
-        averages = self.value(self.querier.gauge_averages(sel, (LABEL_SERVICE_NAME,)))
-        return {label_value(average.labels, LABEL_SERVICE_NAME): average for average in averages}
-
-    def running(self, period: Period, services: Sequence[Usage]) -> dict[str, CurrentRelease]:
-        """Return the release that each service runs at the end of the period."""
-        current: dict[str, CurrentRelease] = {}
-        for cpu_type in {usage.cpu_type for usage in services}:
-            ends = {
-                usage.name: {
-                    name: [at + period.step_ms for at in times]
-                    for name, times in usage.step_starts_by_release(period).items()
-                }
-                for usage in services
-                if usage.cpu_type == cpu_type
-            }
-            sel = self._selection(period, cpu_type)
-            current |= read_current(self.querier, sel, self.release_label, ends, period.step_ms, self.value)
-        return current
-
-    def lines(self, period: Period, profile_type: ProfileType, label: str = "") -> dict[tuple[str, str], Steps]:
-        """Return the sum of each step, or the average for a gauge, by service and by the value of ``label``."""
-        # A point covers the step before it, so the first point is one step after the start.
-        sel = Selection(self.tenants, self.matchers, profile_type, period.time_of(1), period.until_ms)
-        group_by = (LABEL_SERVICE_NAME, label) if label else (LABEL_SERVICE_NAME,)
-        lines = {}
-        for line in self.value(self.querier.select_series(sel, period.step_ms, group_by, None, average=False)):
-            values = np.full(period.steps, np.nan)
-            at = (np.array(line.timestamps_ms, np.int64) - period.from_ms - 1) // period.step_ms
-            values[np.minimum(at, period.steps - 1)] = line.values
-            if np.isfinite(values).any():
-                lines[label_value(line.labels, LABEL_SERVICE_NAME), label_value(line.labels, label)] = values
-        return lines
-
-    def _selection(self, period: Period, profile_type: ProfileType | None) -> Selection:
-        return Selection(self.tenants, self.matchers, profile_type, period.from_ms + 1, period.until_ms)
-
-    def _with_profiles(self, period: Period, cores: _Cores) -> tuple[Period, _Cores]:
-        if not cores:  # the profiles were deleted since the previous query
-            return period, cores
-        seen = np.flatnonzero(np.isfinite(sum_steps([line for lines in cores.values() for line in lines.values()])))
-        first, end = int(seen[0]), int(seen[-1]) + 1
-        cut = {key: {value: line[first:end] for value, line in lines.items()} for key, lines in cores.items()}
-        return Period(period.time_of(first), period.step_ms, end - first), cut
-
-    def _cores_before(self, period: Period) -> _Cores:
-        try:
-            return self._cores(period.before) if period.before.from_ms > 0 else {}
-        except QueryRejectedError:  # the previous period is beyond the tenant's query limits
-            return {}
-
-    def _cores(self, period: Period) -> _Cores:
-        cores: _Cores = {}
-        for cpu_type in self.value(self.querier.profile_types(self.tenants, period.from_ms + 1, period.until_ms)):
-            if cpu_type.is_cpu_time:
-                for (name, release), line in self.lines(period, cpu_type, self.release_label).items():
-                    cores.setdefault((name, cpu_type), {})[release] = line / (period.step_ms * NS_PER_MS)
-        return cores
+def read_usage(
+    reader: ServiceReader,
+    sel: Selection,
+    period: Period,
+    services: Sequence[ServiceSummary],
+    earlier: Sequence[Usage] = (),
+) -> list[Usage]:
+    """Return the usage of those of a period's ``services`` that have CPU time, highest first."""
+    before, usages = {(usage.name, usage.cpu_type): usage for usage in earlier}, []
+    for cpu_type in {service.main_type for service in services if service.main_type.is_cpu_time}:
+        by_name = {service.name: service for service in services if service.main_type == cpu_type}
+        typed = reader.bounded(replace(period.selection(sel), profile_type=cpu_type))
+        for name, activity in read_steps(reader, typed, by_name, period.step_ms).items():
+            lines = {release: _cores_by_step(period, totals) for release, totals in activity.steps.items()}
+            usages.append(Usage(by_name[name], period, lines, before.get((name, cpu_type))))
+    return sorted(usages, key=lambda usage: (-usage.cores, usage.name))
 
 
-def _by_service(cores: _Cores, before: _Cores) -> list[Usage]:
-    usages = [Usage(*key, lines, before.get(key, {})) for key, lines in cores.items()]
-    by_name = {usage.name: usage for usage in sorted(usages, key=lambda usage: usage.cores)}
-    return sorted(by_name.values(), key=lambda usage: (-usage.cores, usage.name))
+def _cores_by_step(period: Period, totals_ns: Mapping[tuple[int, int], int]) -> Steps:
+    line = np.full(period.steps, np.nan)
+    line[[period.step_of(start_ms) for start_ms, _ in totals_ns]] = list(totals_ns.values())
+    return line / (period.step_ms * NS_PER_MS)

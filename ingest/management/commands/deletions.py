@@ -25,7 +25,7 @@ from ingest.models import ProfileDeletion
 from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
-from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, included_range
 from ingest.text.units import no_time, parse_time_ns, shown_ns
 from ingest.time_units import NS_PER_MS
 from ingest.wiring.processes import get_ring
@@ -82,7 +82,7 @@ class Command(CommandWithExamples):
         if isinstance(matchers, Rejection):
             raise CommandError(matchers.message)
         now_ns = time.time_ns()
-        start_ms, end_ms = _time_ms(options["start"], now_ns), _time_ms(options["until"], now_ns)
+        start_ms, end_ms = included_range(_time_ms(options["start"], now_ns), _time_ms(options["until"], now_ns))
         selection = Selection((options["tenant"],), matchers, None, start_ms, end_ms)
         if options["dry_run"]:
             self.stdout.write("\n".join(_count(selection)))

@@ -15,7 +15,7 @@ class Caption:
     query: str  #: the selector as the user wrote it
     profile_type: ProfileType
     start_ms: int  #: Unix milliseconds, inclusive
-    end_ms: int
+    end_ms: int  #: exclusive
     filters: str = ""  #: the other parameters that select samples or frames, as ``name=value``
 
     @property

@@ -11,7 +11,7 @@ value      int64            self value of the stack in the unit of the sample ty
 =========  ===============  ===================================================================
 
 The file's key-value metadata has ``phlare.export`` (the layout version, "1"), ``phlare.profile_type``, ``phlare.unit``,
-``phlare.query``, ``phlare.start_ms`` and ``phlare.end_ms`` (Unix milliseconds, both inclusive).
+``phlare.query``, ``phlare.start_ms`` and ``phlare.end_ms`` (Unix milliseconds, the end is exclusive).
 """
 
 from __future__ import annotations

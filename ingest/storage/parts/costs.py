@@ -51,7 +51,7 @@ def narrowed(table: Costs, choice: CostFilter) -> Costs:
         # Use ``entered``, because the totals of a library's functions overlap.
         return summed(table.set_column(SCHEMA.names.index("total"), "total", table["entered"]), ("service", "library"))
     if choice.view is CostView.FUNCTIONS:
-        return largest(summed(table, ("library", "function")), "self", MAX_FUNCTIONS)
+        return _most_expensive(summed(table, ("library", "function")))
     table = table.filter(_compute.equal(table["library"], choice.library))
     return table if choice.function is None else table.filter(_compute.equal(table["function"], choice.function))
 
@@ -75,14 +75,13 @@ def added(tables: Iterable[Costs]) -> Costs:
     return summed(pa.concat_tables(waiting))
 
 
-def largest(table: Costs, value: str, most: int) -> Costs:
-    """Return the rows with the largest positive values, in descending order.
+def _most_expensive(functions: Costs) -> Costs:
+    """Return the ``MAX_FUNCTIONS`` rows with most self time.
 
-    ``value`` is the name of the column to sort by, and ``most`` is the maximum number of rows.
+    A function without self time stays, because its total counts if it has self time in another part.
     """
-    table = table.filter(_compute.greater(table[value], 0))
-    order = [(value, "descending"), *((name, "ascending") for name in KEYS)]
-    return table.take(_compute.sort_indices(table, order)[:most])
+    order = [("self", "descending"), ("total", "descending"), *((name, "ascending") for name in KEYS)]
+    return functions.take(_compute.sort_indices(functions, order)[:MAX_FUNCTIONS])
 
 
 def encode_costs(table: Costs) -> bytes:

@@ -35,6 +35,8 @@ _PROFILES: Final = "profiles"
 #: Footer key for the time of the oldest profile (Unix nanoseconds) per profile type and service, as JSON. Version 0.7
 #: did not write this key.
 _FIRST_NS: Final = "first_ns"
+#: Footer key of files whose list of functions includes those without self time. Versions before 0.16 left them out.
+_HAS_ALL_TOTALS: Final = "has_all_totals"
 _BOUNDED: Final = ("profile_type", "view", "library")
 _ORDER: Final = [(name, "ascending") for name in ("library", "function", "caller")]
 _compute: Any = pc
@@ -66,7 +68,9 @@ def write_costs(block: Block, path: Path) -> None:
                     rows = table.sort_by(_ORDER) if is_all else costs.narrowed(table, CostFilter(view))
                     keys = (pa.repeat(str(text), rows.num_rows) for text in (type_id, view))
                     writer.write_table(pa.table([*keys, *rows.columns], schema=SCHEMA), row_group_size=ROW_GROUP_ROWS)
-        writer.add_key_value_metadata({_PROFILES: json.dumps(profiles), _FIRST_NS: json.dumps(first_ns)})
+        writer.add_key_value_metadata(
+            {_PROFILES: json.dumps(profiles), _FIRST_NS: json.dumps(first_ns), _HAS_ALL_TOTALS: "true"}
+        )
 
 
 def _is_cpu_time(type_id: str) -> bool:
@@ -107,7 +111,8 @@ def read_costs(source: Any, type_id: str, is_wanted: Callable[[str], bool], choi
     services = [name for name in profiles if is_wanted(name)]
     is_of_all = len(services) == len(profiles)
     # The precomputed function list covers all services. For a subset of services, compute the list from the calls.
-    view = choice.view if is_of_all or choice.view is CostView.LIBRARIES else CostView.CALLS
+    has_functions = is_of_all and _HAS_ALL_TOTALS.encode() in footer
+    view = choice.view if has_functions or choice.view is CostView.LIBRARIES else CostView.CALLS
     bounds = {"profile_type": type_id, "view": str(view)}
     if choice.view is CostView.CALLS:
         bounds["library"] = choice.library

@@ -18,7 +18,7 @@ from ingest.application.tenants import all_tenants
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
-from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, included_range
 from ingest.time_units import NS_PER_MS
 from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, is_confirmed
 from ingest.ui.admin.filters import TenantNameFilter
@@ -56,7 +56,7 @@ class DeletionForm(forms.ModelForm):
         matchers = parse_selector(found["selector"])
         if isinstance(matchers, Rejection):
             raise ValidationError({"selector": matchers.message})
-        first_ms, last_ms = found["start"] // NS_PER_MS, found["end"] // NS_PER_MS
+        first_ms, last_ms = included_range(found["start"] // NS_PER_MS, found["end"] // NS_PER_MS)
         found["deletion"] = new_deletion(found["tenant"], matchers, first_ms * NS_PER_MS, (last_ms + 1) * NS_PER_MS)
         found["selection"] = Selection((found["tenant"],), matchers, None, first_ms, last_ms)
         return found
@@ -119,12 +119,12 @@ def _confirmation(row: ProfileDeletion, selection: Selection) -> Confirmation:
         matches = describe_matches(selection)
     except (NotReadyError, QueryRejectedError, UnavailableError) as error:
         matches = [f"The profiles could not be counted: {error}"]
-    times = f"from {local_time_ns(row.start_ns)} until {local_time_ns(row.end_ns - 1)} {get_current_timezone()}"
+    times = f"from {local_time_ns(row.start_ns)} until {local_time_ns(row.end_ns)} {get_current_timezone()}"
     return Confirmation(
         f"Delete profiles of {row.tenant}?",
         f"This deletes {row.selector} {times}, also what arrives later for that range. It cannot be undone.",
         matches,
-        pinned={"start": _absolute(selection.start_ms), "end": _absolute(selection.end_ms)},
+        pinned={"start": _absolute(selection.start_ms), "end": _absolute(selection.until_ms)},
     )
 
 

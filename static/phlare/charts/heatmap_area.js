@@ -11,8 +11,8 @@ export const bucketOf = (floors, value) =>
   );
 
 /**
- * The times and values, both ends included, of the cells between two corners. The lowest and the highest bucket are
- * open, as they are when values are counted.
+ * The times and values of the cells between two corners; only `until` is excluded. The lowest and the highest bucket
+ * are open, as they are when values are counted.
  * @returns {{from: number, until: number, least: number, most: ?number}} null if the cells cover no value, which
  *   happens when there are few distinct values
  */
@@ -23,7 +23,7 @@ export function areaOf({ from, until, step, floors }, corner, other) {
     most = high + 1 < floors.length ? floors[high + 1] - 1 : null;
   return most !== null && most < least
     ? null
-    : { from: from + (first - 1) * step + 1, until: Math.min(until, from + last * step), least, most };
+    : { from: from + (first - 1) * step, until: Math.min(until, from + last * step), least, most };
 }
 
 /**

@@ -41,7 +41,7 @@ export class Timeline extends TimeChart {
   /**
    * @param {object} shown times are in milliseconds
    * @param {any[]} shown.series of the API: [{labels, timestamps_ms, values}]; a point at t is the sum over
-   *   (t - step, t]
+   *   [t - step, t)
    * @param {number} shown.from
    * @param {number} shown.until
    * @param {number} shown.step

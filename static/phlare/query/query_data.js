@@ -120,18 +120,6 @@ export function hiddenText({ hidden_nodes: nodes, hidden, total }) {
     : '';
 }
 
-/** Drop the point at the start of the range, which covers the step before it, so that sums cover only the range. */
-export function pointsAfter(series, fromMs) {
-  return series.map((line) => {
-    const first = line.timestamps_ms.findIndex((time) => time > fromMs);
-    const at = first < 0 ? line.timestamps_ms.length : first;
-    return { ...line, timestamps_ms: line.timestamps_ms.slice(at), values: line.values.slice(at) };
-  });
-}
-
-/** Drop the heatmap slot at the start of the range: its profiles are not in the graph. */
-export const slotsAfter = (slots, fromMs) => slots.filter(({ timestamp_ms: time }) => time > fromMs);
-
 /** Describe the profiles or spans in the selected area of a heatmap. */
 export function bandText({ least, most }, chart, unit) {
   const [low, high] = [least, most + 1].map((value) => quantity(value, unit));

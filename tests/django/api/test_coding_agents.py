@@ -65,16 +65,16 @@ def test_the_client_of_the_sdk_lists_and_calls_tools(shop: Site, mode: str) -> N
 
 
 def test_services_are_listed_with_their_query_options(shop: Site) -> None:
-    assert call_tool("list_services", **{"from": "now-2h"}).splitlines()[1:3] == [
-        f"- checkout: process_cpu:cpu; last data {format_time(shop.now_ms)}",
-        "  labels: version=1.4.0, 1.5.0",
-    ]
+    _, service, labels, *_ = call_tool("list_services", **{"from": "now-2h"}).splitlines()
+    # The profile began a minute ago, and is taken to have lasted a minute at most.
+    assert service in {f"- checkout: process_cpu:cpu; last data {format_time(shop.now_ms - ms)}" for ms in (60_000, 0)}
+    assert labels == "  labels: version=1.4.0, 1.5.0"
 
 
 def test_a_service_that_stopped_is_listed_with_its_last_data(shop: Site) -> None:
     lines = call_tool("list_services", **{"from": "now-2h", "until": "now-30m"}).splitlines()
     stopped_ms = shop.now_ms - 90 * 60_000
-    assert lines[1] in {f"- checkout: process_cpu:cpu; last data {format_time(stopped_ms + ms)}" for ms in (0, 90_000)}
+    assert lines[1] in {f"- checkout: process_cpu:cpu; last data {format_time(stopped_ms + ms)}" for ms in (0, 10_000)}
 
 
 def test_functions_are_listed_by_their_shares(shop: Site) -> None:

@@ -329,7 +329,7 @@ def test_a_range_accepts_the_parameter_names_of_prometheus_and_grafana(filled: S
     path, query = ("compare", "left_query") if start.startswith("left_") else ("top", "query")
     response = filled.get(path, **{query: CPU + "{}", "right_query": CPU + "{}", **ends})
     selection = filled.querier.queries[0][1]
-    assert (response.status_code, selection.start_ms, selection.end_ms) == (200, 1_769_846_400_000, 1_769_850_000_000)
+    assert (response.status_code, selection.start_ms, selection.until_ms) == (200, 1_769_846_400_000, 1_769_850_000_000)
 
 
 def test_contradictory_parameters_are_rejected(filled: Site) -> None:

@@ -47,7 +47,7 @@ class Site:
     """
 
     def __init__(self, deployment: InProcessDeployment) -> None:
-        self.deployment, self.range = deployment, {"from": START_MS, "until": START_MS + 4 * HOUR_MS - 1}
+        self.deployment, self.range = deployment, {"from": START_MS, "until": START_MS + 4 * HOUR_MS}
         self.stored, self.surplus, self.legacy = Counter[str](), Counter[str](), Counter[str]()
         self.between, rng = 0, Random(1)
         for upload in range(6):

@@ -35,7 +35,7 @@ def test_the_rest_route_returns_the_history_of_a_service(scene: Scene) -> None:
         "in_use": False,
         "step_ms": 24 * MS_PER_HOUR,
         "from_ms": START_MS,
-        "until_ms": START_MS + 49 * MS_PER_HOUR,
+        "until_ms": START_MS + 48 * MS_PER_HOUR,
         "missing": [],
         "repeated": [],
         "series": [{"labels": {}, "points": days}],

@@ -31,7 +31,7 @@ def merged(scene: Scene) -> Scene:
 def get(scene: Scene, **parameters: object) -> dict[str, Any]:
     with override(history=scene.service()):
         found = Client().get(
-            "/api/v1/occurrences", {"from": START_MS, "until": START_MS + 48 * MS_PER_HOUR - 1, **parameters}
+            "/api/v1/occurrences", {"from": START_MS, "until": START_MS + 48 * MS_PER_HOUR, **parameters}
         )
     return {"status": found.status_code, **found.json()}
 

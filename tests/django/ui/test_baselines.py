@@ -50,12 +50,12 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
         push(deployment, traffic.profiles)
 
         def page(path, start_s=today, **parameters):
-            times = {"from": START_MS + 1000 * start_s, "until": START_MS + 1000 * (start_s + 300) - 1}
+            times = {"from": START_MS + 1000 * start_s, "until": START_MS + 1000 * (start_s + 300)}
             html = html_of(deployment.get(path, {**times, **parameters}))
             assert HOST not in html
             return html
 
-        times = {"from": START_MS + 1000 * today, "until": START_MS + 1000 * (today + 300) - 1}
+        times = {"from": START_MS + 1000 * today, "until": START_MS + 1000 * (today + 300)}
 
         def api(resource, **parameters):
             return json.loads(deployment.get(f"/api/v1/{resource}", {**times, "service": "shop", **parameters}))

@@ -31,7 +31,7 @@ def shown() -> Iterator[Callable[..., str]]:
     for hours_ago, version in ((1, "1.4"), (0, "1.5")):
         fleet.ran("<b>large", 4, hours_ago)
         fleet.ran("shop", 2 - hours_ago, hours_ago, version=version)
-    fleet.held("cache", 1 << 20, minutes=0)
+    fleet.held("cache", 1 << 20, minutes=1)
     with override(querier=fleet.sources.querier(), tenant_settings=default_settings(), inbox=FixedInbox()):
         yield (
             lambda **parameters: html_of(

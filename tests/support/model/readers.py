@@ -49,12 +49,12 @@ class Readers:
         if "rollups" in graph["sources"]["asked"]:
             reader += " after retention" if graph["sources"]["resolution_ms"] else " from roll-ups"
             tolerance += selection.rollup_error(*_range(query)) if query.profile_type in GAUGES else 0
-        self._compare(reader, query, _stacks_of_graph(graph), _merged(selection, query), tolerance)
+        self._compare(reader, query, stacks_of_graph(graph), _merged(selection, query), tolerance)
         self._compare("profile count", query, {"": graph["profiles"]}, {"": len(selection.within(*_range(query)))})
 
     def top_and_export(self, query: Query) -> None:
         expected = _merged(self._model.select(query), query)
-        exported = _stacks_of_pprof(self._deployment.get("/api/v1/export", _parameters(query, format="pprof")))
+        exported = stacks_of_pprof(self._deployment.get("/api/v1/export", _parameters(query, format="pprof")))
         self._compare("export", query, exported, expected, _tolerance(query))
         functions = self._json("top", query)["functions"]
         listed = {(one["name"], kind): one[kind] for one in functions for kind in ("self", "total")}
@@ -64,15 +64,15 @@ class Readers:
         step_ms = max(self._rng.choice([1, 7, 60]) * MINUTE_MS, (query.last_ms - query.first_ms) // 200)
         self._timeline(query, step_ms, self._rng.choice(["", "pod", "service_name", "route"]))
         # Steps of whole hours or five minutes are read from sums, where those are up to date.
-        first_ms, last_ms = query.first_ms // HOUR_MS * HOUR_MS - 1, (query.last_ms // HOUR_MS + 1) * HOUR_MS - 1
+        first_ms, last_ms = query.first_ms // HOUR_MS * HOUR_MS, (query.last_ms // HOUR_MS + 1) * HOUR_MS - 1
         self._timeline(replace(query, first_ms=first_ms, last_ms=last_ms), HOUR_MS, "version")
         self._timeline(replace(query, first_ms=first_ms, last_ms=last_ms), HOUR_MS, "pod")  # some sums drop it
-        self._timeline(replace(query, first_ms=first_ms, last_ms=first_ms + 4 * HOUR_MS), 20 * MINUTE_MS, "version")
+        self._timeline(replace(query, first_ms=first_ms, last_ms=first_ms + 4 * HOUR_MS - 1), 20 * MINUTE_MS, "version")
 
     def whole_days(self, query: Query) -> None:
         """Query a range of whole days, whose sums are cached. The steps differ from one call to the next."""
         self.top_and_export(query)
-        self._timeline(replace(query, first_ms=query.first_ms - 1), self._rng.choice([5, 7, 96]) * HOUR_MS, "version")
+        self._timeline(query, self._rng.choice([5, 7, 96]) * HOUR_MS, "version")
 
     def _timeline(self, query: Query, step_ms: int, label: str) -> None:
         lines = self._json("timeline", query, step=f"{step_ms}ms", group_by=label)["series"]
@@ -84,13 +84,13 @@ class Readers:
         selection = self._model.select(query)
         # A point covers the step that ends at its time. Every step with a profile has one, and a gauge may have more.
         points = set(found) | {
-            (row.labels.get(label, ""), query.first_ms - (query.first_ms - row.time_ms) // step_ms * step_ms)
-            for row in selection.within(query.first_ms - step_ms + 1, query.last_ms + 1)
+            (row.labels.get(label, ""), row.time_ms - (row.time_ms - query.first_ms) % step_ms + step_ms)
+            for row in selection.within(*_range(query))
         }
         value_of = selection.average if query.profile_type in GAUGES else selection.sum
         expected = {
             (group, time_ms): _total(
-                value_of(time_ms - step_ms + 1, min(time_ms, query.last_ms) + 1, _has_label(label, group))
+                value_of(time_ms - step_ms, min(time_ms, query.last_ms + 1), _has_label(label, group))
             )
             for group, time_ms in points
         }
@@ -137,7 +137,7 @@ class Readers:
     def costs(self, query: Query) -> None:
         services = tuple(one for one in query.conditions if one[:2] == ("service_name", "="))
         query = replace(query, profile_type=CPU, conditions=services)
-        parameters = {"from": query.first_ms, "until": query.last_ms} | (
+        parameters = {"from": query.first_ms, "until": query.last_ms + 1} | (
             {"service": services[0].value} if services else {}
         )
         result = self._get("/api/v1/costs", parameters)
@@ -146,9 +146,9 @@ class Readers:
             return
         selection = self._model.select(query, with_expired=True)
         first_ms = min((row.time_ms for row in selection.within(*_range(query))), default=query.first_ms)
-        from_ms = max(query.first_ms, min(first_ms, query.last_ms - HOUR_MS))
+        from_ms = max(query.first_ms, min(first_ms, query.last_ms + 1 - HOUR_MS))
         self._compare("costs span", query, {"from_ms": result["from_ms"]}, {"from_ms": from_ms})
-        range_ns = (query.last_ms - result["from_ms"]) * 10**6
+        range_ns = (query.last_ms + 1 - result["from_ms"]) * 10**6
         found = {
             (one["library"], kind): one[f"{kind}_cores"] * range_ns
             for one in result["libraries"]
@@ -158,13 +158,12 @@ class Readers:
         self._compare("costs", query, found, expected, tolerance=1)
 
     def services(self, query: Query) -> None:
-        first_ms = query.last_ms - (query.last_ms - query.first_ms) // 24 * 24  # the page divides it into 24 steps
-        result = self._get("/api/v1/overview", {"from": first_ms, "until": query.last_ms})
+        result = self._get("/api/v1/overview", {"from": query.first_ms, "until": query.last_ms + 1})
         listed = {one["name"]: one for one in result["services"]}
-        range_ns = (query.last_ms - result["cores_from_ms"]) * 10**6
+        range_ns = (query.last_ms + 1 - result["cores_from_ms"]) * 10**6
         for name in sorted({row.labels["service_name"] for row in self._model.rows.values()}):
-            memory = Query(IN_USE, (Condition("service_name", "=", name),), first_ms, query.last_ms)
-            cpu = replace(memory, profile_type=CPU, first_ms=first_ms + 1)
+            memory = Query(IN_USE, (Condition("service_name", "=", name),), query.first_ms, query.last_ms)
+            cpu = replace(memory, profile_type=CPU)
             for asked, field, unit in ((cpu, "cores", range_ns), (memory, "memory", 1)):
                 selection = self._model.select(asked)
                 found = (listed[name][field]["now"] or 0) * unit if name in listed else 0
@@ -264,7 +263,7 @@ class Readers:
 
 
 def _parameters(query: Query, **more: object) -> dict[str, object]:
-    times = {"from": query.first_ms, "until": query.last_ms}
+    times = {"from": query.first_ms, "until": query.last_ms + 1}
     return {"profile_type": query.profile_type, "query": query.selector, **times, **more}
 
 
@@ -295,7 +294,7 @@ def _merged(selection: Selection, query: Query) -> Stacks:
     return (selection.average if is_gauge else selection.sum)(*_range(query))
 
 
-def _stacks_of_graph(graph: Mapping[str, Any]) -> Stacks:
+def stacks_of_graph(graph: Mapping[str, Any]) -> Stacks:
     """Decode the levels of a flame graph: each node is an offset, a total, a self value and a name."""
     stacks: dict[Stack, float] = defaultdict(int)
     parents: list[tuple[int, Stack]] = [(graph["total"], ())]  # each with its right edge
@@ -312,7 +311,7 @@ def _stacks_of_graph(graph: Mapping[str, Any]) -> Stacks:
     return stacks
 
 
-def _stacks_of_pprof(data: bytes) -> Stacks:
+def stacks_of_pprof(data: bytes) -> Stacks:
     profile = profile_pb2.Profile.FromString(gzip.decompress(data))
     functions = {function.id: profile.string_table[function.name] for function in profile.function}
     names = {location.id: functions[location.line[0].function_id] for location in profile.location}

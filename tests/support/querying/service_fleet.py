@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from ingest.insights.service_stats.overview import Overview, ServiceUsage, overview
+from ingest.insights.service_stats.reader import ServiceReader
 from ingest.profiles.stacks.columns import SampleType
+from ingest.querier.types import Selection
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
 
@@ -44,7 +46,8 @@ class Fleet:
         return {one.name: one for one in self.overview(start_ms).services}
 
     def overview(self, start_ms: int = START_MS) -> Overview:
-        return overview(self.sources.querier(), (TENANT,), start_ms, NOW_MS, "version").value
+        reader = ServiceReader(self.sources.querier(), "version")
+        return overview(reader, Selection((TENANT,), (), None, start_ms, NOW_MS - 1)).value
 
 
 def rolled_back(minutes_ago: int) -> Fleet:

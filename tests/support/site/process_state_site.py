@@ -31,21 +31,23 @@ def process(number: int, service: str = "shop") -> SimulatedProcess:
 
 
 class Site:
-    """Requests for the last hour."""
+    """Requests for the last hour, including the uploads at ``END_MS``."""
 
     def __init__(self, deployment: InProcessDeployment) -> None:
         self._deployment = deployment
 
     def page(self, path: str, **parameters: object) -> str:
-        html = html_of(self._deployment.get(path, {"from": END_MS - 3_600_000, "until": END_MS, **parameters}))
+        html = html_of(self._deployment.get(path, {"from": END_MS - 3_600_000, "until": END_MS + 1, **parameters}))
         assert MARKUP not in html
         return html
 
     def api(self, resource: str) -> Any:
-        return json.loads(self._deployment.get(f"/api/v1/{resource}", {"from": END_MS - 3_600_000, "until": END_MS}))
+        return json.loads(
+            self._deployment.get(f"/api/v1/{resource}", {"from": END_MS - 3_600_000, "until": END_MS + 1})
+        )
 
     def tool(self, name: str, **arguments: str) -> list[str]:
-        result = Tools(Caller((DEFAULT_TENANT,), False, "", END_MS * 10**6), "").call(name, arguments)
+        result = Tools(Caller((DEFAULT_TENANT,), False, "", (END_MS + 1) * 10**6), "").call(name, arguments)
         return result["content"][0]["text"].splitlines()
 
 

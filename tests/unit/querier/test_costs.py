@@ -92,3 +92,19 @@ def test_wall_time_is_no_cpu_time() -> None:
     sources, group = MemorySources(), profile(1, "shop", {python_stack("json.dumps"): 2})
     sources.add("a", replace(group, sample_types=tuple(one._replace(name="wall") for one in group.sample_types)))
     assert report(sources).service_count == 0
+
+
+def test_a_function_has_its_total_also_where_it_has_no_self_time() -> None:
+    sources = MemorySources()
+    sources.add("a", profile(1, "shop", {python_stack("app.main json.dumps"): 3}))
+    sources.add("b", profile(2, "shop", {python_stack("app.main"): 1}))
+    listed = report(sources, CostFilter(CostView.FUNCTIONS))
+    assert [(row.function, row.total_cores) for row in listed.lists["functions"].rows] == [("dumps", 3), ("main", 4)]
+    assert not listed.is_lower_bound
+
+
+def test_the_list_of_functions_says_when_it_could_not_read_all() -> None:
+    sources = MemorySources()
+    sources.add("a", profile(1, "shop", {python_stack(f"app.f{at}"): 1 for at in range(costs.MAX_FUNCTIONS + 1)}))
+    assert report(sources, CostFilter(CostView.FUNCTIONS)).is_lower_bound
+    assert not report(sources).is_lower_bound

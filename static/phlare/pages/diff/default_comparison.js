@@ -2,7 +2,7 @@
 // as on the explore page.
 import { getPartial } from '../../lib/requests.js';
 import { parseTime, rangeText, resolve } from '../../lib/time_range.js';
-import { pointsAfter, preferredType, queryOf, serviceOf, servicesOf, typesOf } from '../../query/query_data.js';
+import { preferredType, queryOf, serviceOf, servicesOf, typesOf } from '../../query/query_data.js';
 
 /** Time ranges to search for profiles, in this order. */
 const WINDOWS = [
@@ -36,7 +36,7 @@ export function halves(points, stepMs, { from, until }) {
 /** The page state for the halves. Times are relative if these are the halves of the last hour. */
 function stateOf({ from, cut, until, even }, back, query, type) {
   if (even && back === '1h') return { type, left_query: query, right_query: query };
-  const times = { left_from: from, left_until: cut, right_from: cut + 1, right_until: until, from, until };
+  const times = { left_from: from, left_until: cut, right_from: cut, right_until: until, from, until };
   return {
     type,
     left_query: query,
@@ -55,7 +55,7 @@ function sentence({ from, cut, until, even }, period, service) {
 /** The halves of one window. If all its profiles are in one step, that step is queried again at a finer resolution. */
 async function halvesOf(range, parameters, signal) {
   const { series, step_ms: step } = await getPartial('/api/v1/timeline', { ...range, ...parameters }, signal);
-  const points = pointsAfter(series, range.from).flatMap((line) =>
+  const points = series.flatMap((line) =>
     line.timestamps_ms.map((time, at) => [time, line.values[at]]),
   );
   const found = halves(points, step, range);

@@ -65,7 +65,7 @@ export function splitAt(state, cutMs, nowMs) {
     left_query: state.right_query,
     left_from: state.from,
     left_until: String(at),
-    right_from: String(at + 1),
+    right_from: String(at),
     right_until: state.until,
   };
 }

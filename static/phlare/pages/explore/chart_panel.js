@@ -7,7 +7,7 @@ import { Timeline } from '../../charts/timeline.js';
 import { $ } from '../../lib/dom.js';
 import { onDemand } from '../../lib/on_demand.js';
 import { innerRange, rangeText, selectedRange } from '../../lib/time_range.js';
-import { pointsAfter, resolutionText, slotsAfter } from '../../query/query_data.js';
+import { resolutionText } from '../../query/query_data.js';
 
 export class ChartPanel {
   /**
@@ -75,7 +75,7 @@ export class ChartPanel {
     const area = hasArea && { ...countedRange(values, this.page.nowMs), least: 0, most: null, ...bandOf(values) };
     this.legend.host.hidden = true;
     heatmap.show(
-      { ...response, slots: slotsAfter(response.slots, from) },
+      response,
       { from, until, picked: values.span || values.profile, area },
     );
   }
@@ -85,7 +85,7 @@ export class ChartPanel {
     const { from, until } = this.page.range();
     this.timeline.stacked = values.chart !== 'lines';
     this.timeline.show({
-      series: pointsAfter(response.series, from),
+      series: response.series,
       from,
       until,
       step: response.step_ms,

@@ -40,7 +40,6 @@ import { offerOrigins, sourceNote } from '../../query/origins.js';
 import {
   initialCode,
   initialState,
-  pointsAfter,
   queryOf,
   serviceOf,
   servicesOf,
@@ -176,7 +175,9 @@ async function load() {
     parts.setStatus('cancelled');
   if (!graph) return;
   controls.loadLabels();
-  parts.load(parts.lines, '/api/v1/timeline', linesParameters(state.values, page.nowMs), showLines);
+  parts.load(parts.lines, '/api/v1/timeline', linesParameters(state.values, page.nowMs), (response) =>
+    services.showLines(response, page.range()),
+  );
   chart.loadReleases();
   controls.limitRanges();
 }
@@ -233,15 +234,6 @@ function showServices(response) {
   $('shown').hidden = isEmpty;
   if (isEmpty) offerMetrics();
   showState();
-}
-
-function showLines(response) {
-  services.showLines(pointsAfter(response.series, page.range().from), {
-    ...page.range(),
-    step: response.step_ms,
-    unit: response.unit,
-    inUse: response.in_use,
-  });
 }
 
 /** Without profiles, link to the metrics page if the range has metrics. Failures are ignored. */

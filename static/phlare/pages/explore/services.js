@@ -7,9 +7,7 @@ import { sortServices, readFavourites, writeFavourites } from '../../query/favou
 
 const ROW = 48; // pixels, as in explore.css
 const GAP = 0.6; // gap between two bars, in percent of the sparkline
-const ADDS_UP = 0.95; // least ratio of a gauge's total to the sum of the services' averages
 
-const sum = (values) => values.reduce((a, b) => a + b, 0);
 const titleOf = (name) => (name === null ? 'All services' : name || '(no service name)');
 
 export class ServiceList {
@@ -56,12 +54,9 @@ export class ServiceList {
   }
 
   /** Lines of the timeline of the chosen type, grouped by service_name. */
-  showLines(series, { from, until, step, unit, inUse }) {
-    const amounts = series.map((line) => (inUse ? (line.average ?? 0) : sum(line.values)));
-    const whole = sum(inUse ? series.map((line) => line.contribution ?? 0) : amounts);
-    // Averages of services that ran at different times do not add up. `Overview.memory` applies the same rule.
-    this.whole = amounts.every((amount) => amount <= whole) && whole >= ADDS_UP * sum(amounts) ? whole : null;
-    this.lines = new Map(series.map((line, at) => [line.labels.service_name ?? '', { ...line, amount: amounts[at] }]));
+  showLines({ series, total, step_ms: step, unit }, { from, until }) {
+    this.whole = total;
+    this.lines = new Map(series.map((line) => [line.labels.service_name ?? '', line]));
     this.from = from;
     this.until = until;
     this.step = step;
@@ -93,7 +88,7 @@ export class ServiceList {
     const isAll = name === null;
     const line = isAll ? null : this.lines.get(name);
     const title = titleOf(name);
-    const amount = isAll ? this.whole : line?.amount;
+    const amount = isAll ? this.whole : line?.total;
     const value = amount
       ? quantity(amount, this.unit)
       : isAll

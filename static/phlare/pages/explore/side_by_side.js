@@ -90,7 +90,6 @@ export class SideBySide {
       signal,
     );
     const offered = series
-      .filter((line) => line.timestamps_ms.at(-1) > from)
       .map((line) => line.labels[label])
       .filter(Boolean);
     const columns = [];

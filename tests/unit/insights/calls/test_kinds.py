@@ -49,7 +49,8 @@ def test_setting_must_be_valid_and_must_not_match_tasks(routes):
 def test_percentiles_of_a_service_are_those_of_its_ordinary_calls(by_handler):
     traffic = Traffic()
     durations = serve(traffic, (0, 200), [PAGE, stream(4), plus(health_check(3), FAILING)])
-    reader = PageReader(*traffic.stored(), "")
+    querier, calls = traffic.stored()
+    reader = PageReader(querier, "", calls)
     sel = replace(traffic.selection("{}", (-60, 300)), profile_type=None)
 
     [service] = with_calls(reader, sel, read_services(reader, sel), by_handler)

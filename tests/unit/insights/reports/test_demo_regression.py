@@ -7,6 +7,7 @@ import pytest
 from ingest.demo.schedule import DAY_SECONDS, STREAMS
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.releases.comparer import PerCallComparer
+from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.insights.reports.report import Reporter
 from ingest.insights.reports.report_document import report_document
 from ingest.insights.reports.wording import Style, visible
@@ -23,7 +24,7 @@ CHECKOUT = STREAMS[:2]
 def test_the_cause_is_named_and_drawn(minute: int) -> None:
     pushed_ms = NOW_MS - HOUR_MS + minute * 60_000 + 30_000
     querier = demo_hour(pushed_ms, CHECKOUT).querier()
-    reporter = Reporter(querier, querier, TENANT, "version", (), lambda: True)
+    reporter = Reporter(querier, FunctionComparer(querier), TENANT, "version", (), lambda: True)
     for queried_ms in (pushed_ms + 10_000, pushed_ms + 540_000):
         first, *_ = reporter.report("checkout", Period.of(queried_ms - 7 * 24 * HOUR_MS, queried_ms)).events
         assert first.added_cores is not None

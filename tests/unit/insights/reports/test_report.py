@@ -5,18 +5,20 @@ from __future__ import annotations
 import pytest
 
 from ingest.insights.releases.analysis.comparison import ComparisonVerdict
+from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.insights.reports.document import Document
-from ingest.insights.reports.report import MAX_COMPARED, MAX_DRAWN, Report
+from ingest.insights.reports.report import MAX_COMPARED, MAX_DRAWN, Report, Reporter
 from ingest.insights.reports.report_document import report_document
 from ingest.insights.reports.wording import Style, visible
-from ingest.insights.service_stats.usage import Period, UsageReader
+from ingest.insights.service_stats.usage import Period
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.querier.types import MissingSource, QueryRejectedError, SourceReport, UnavailableError
+from ingest.querier.types import MissingSource, QueryRejectedError, Selection, SourceReport, UnavailableError
 from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
-from tests.support.querying.memory_sources import NOW_MS, TENANT
+from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.querying.service_fleet import rolled_back
 from tests.support.site.fakes import MemoryQuerier
+from tests.support.storage.pushes import Group, samples
 
 
 def written(report: Report, price: float = 0.0) -> Document:
@@ -52,9 +54,8 @@ def test_a_slower_release_has_its_time_cause_line_and_cost() -> None:
 
 def test_a_release_that_was_rolled_back_within_the_last_step_is_not_listed() -> None:
     querier = rolled_back(25).sources.querier()
-    reader, week = UsageReader(querier, (TENANT,), (), "version"), Period(NOW_MS - MS_PER_WEEK, MS_PER_HOUR, 168)
-    services = reader.read(week).services
-    assert reader.running(week, services)["shop"].value == "1.4"
+    reporter = Reporter(querier, FunctionComparer(querier), TENANT, "version", (), lambda: False)
+    assert rows_of(written(reporter.report("", Period.of(NOW_MS - MS_PER_WEEK, NOW_MS))))[0]["Release"] == "1.4"
 
 
 @pytest.mark.parametrize(
@@ -160,7 +161,7 @@ def test_the_first_days_of_an_installation_are_not_spread_over_a_week() -> None:
     document = written(fortnight.report())
     assert float(document.figures[0].value) == pytest.approx(2, rel=0.01)
     assert document.figures[1].value == "96.0"
-    assert document.warnings[0].startswith("Profiles cover only 2 days: ")
+    assert document.warnings[0].startswith("Profiles cover only 48 hours: ")
 
 
 def test_one_service_has_its_functions_and_nothing_of_others() -> None:
@@ -209,10 +210,10 @@ def test_report_fails_when_the_query_result_is_incomplete() -> None:
 
 def test_previous_week_is_unknown_when_query_limits_reject_it() -> None:
     class Forgetful(MemoryQuerier):
-        def profile_types(self, tenants: tuple[str, ...], start_ms: int, end_ms: int) -> object:
-            if end_ms <= WEEK.from_ms:
+        def bounds(self, sel: Selection) -> tuple[int, int]:
+            if sel.end_ms < WEEK.from_ms:
                 raise QueryRejectedError(Rejection(Reason.QUERY_LIMIT, "too old"))
-            return super().profile_types(tenants, start_ms, end_ms)
+            return super().bounds(sel)
 
     fortnight = Fortnight().run("shop", BOTH)
     report = fortnight.report(querier=Forgetful(fortnight.rows, END_MS))
@@ -220,8 +221,23 @@ def test_previous_week_is_unknown_when_query_limits_reject_it() -> None:
 
 
 @pytest.mark.parametrize("length_ms", [1000, MS_PER_HOUR, MS_PER_WEEK, MS_PER_WEEK + 1000, 92 * 24 * MS_PER_HOUR])
-def test_a_period_ends_at_the_requested_time_and_covers_the_range(length_ms: int) -> None:
+def test_a_period_is_exactly_the_requested_range(length_ms: int) -> None:
     period = Period.of(END_MS - length_ms, END_MS)
-    assert period.until_ms == END_MS
-    assert 0 <= period.length_ms - length_ms < period.step_ms
+    assert (period.from_ms, period.time_of(period.steps)) == (END_MS - length_ms, END_MS)
+    assert 0 <= period.steps * period.step_ms - length_ms < period.steps
     assert period.steps <= 168
+
+
+@pytest.mark.parametrize("gap_seconds", [15, 50, 200])
+@pytest.mark.parametrize("hours", [1, 168])
+def test_releases_that_ran_briefly_are_reported(gap_seconds: int, hours: int) -> None:
+    sources = MemorySources()
+    for number, minutes_ago in enumerate((10, 10 - gap_seconds / 60, 10 - 3 * gap_seconds / 60 + 1 / 6)):
+        time_ns = round(NOW_MS - 60_000 * minutes_ago) * 10**6
+        labels = ("__name__", "process_cpu"), ("service_name", "shop"), ("version", f"1.{number}")
+        sources.add("a", Group(samples(main=(1, 10**9)), number + 1, time_ns, labels))
+    querier = sources.querier()
+    reporter = Reporter(querier, FunctionComparer(querier), TENANT, "version", (), lambda: True)
+    report = reporter.report("shop", Period.of(NOW_MS - hours * MS_PER_HOUR, NOW_MS))
+    releases = sorted((event.of.release.before, event.of.release.value) for event in report.events)
+    assert releases == [("1.0", "1.1"), ("1.1", "1.2")]

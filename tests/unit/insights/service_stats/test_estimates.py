@@ -46,7 +46,7 @@ def line_table(service: SampledService) -> dict[str, LineCosts]:
     querier, calls = traffic.stored()
     sel = traffic.selection('{route="/"}', RANGE)
     [summary] = calls.summaries(sel, list(Measure)).value.values()
-    costs = read_breakdown(PageReader(querier, calls, ""), sel, summary).costs
+    costs = read_breakdown(PageReader(querier, "", calls), sel, summary).costs
     return {row.now.site.function: row.now for row in line_rows(costs, [], own_only=True)}
 
 

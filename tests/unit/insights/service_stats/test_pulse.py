@@ -27,7 +27,8 @@ def read(interval_s, lives):
     for pod, (start_s, end_s) in enumerate(lives):
         lengths_s = [interval_s] * int((end_s - start_s) // interval_s)
         traffic.profiles += uploading(*lengths_s, after_ms=round(1000 * start_s), pod=str(pod)).profiles
-    reader = PageReader(*traffic.stored(), "")
+    querier, calls = traffic.stored()
+    reader = PageReader(querier, "", calls)
     sel = replace(traffic.selection("{}", (NOW_S - 3600, NOW_S)), profile_type=None)
     services = read_services(reader, sel)
     return read_recent(reader, sel, services)["shop"], read_trends(reader, sel, services, services)["shop"]
@@ -62,7 +63,7 @@ def test_missing_uploads_never_lower_a_rate_or_a_sparkline(interval_s, seed):
 
 def read_tenant(tenant):
     querier = tenant.querier()
-    reader = PageReader(querier, CallReader(querier, lambda _: Traffic().counters, lambda _: Limits()), "")
+    reader = PageReader(querier, "", CallReader(querier, lambda _: Traffic().counters, lambda _: Limits()))
     sel = Selection((TENANT,), (), None, NOW_MS - HOUR_MS, NOW_MS)
     services = read_services(reader, sel)
     return read_recent(reader, sel, services), read_trends(reader, sel, services, services)

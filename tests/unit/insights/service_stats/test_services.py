@@ -36,7 +36,7 @@ def test_pages_and_the_table_of_calls_show_the_true_rates(
 ) -> None:
     traffic = uploading(*lengths_s)
     (querier, counts), sel = traffic.stored(), traffic.selection('{service_name="shop"}', during)
-    reader, untyped = PageReader(querier, counts, ""), replace(sel, profile_type=None)
+    reader, untyped = PageReader(querier, "", counts), replace(sel, profile_type=None)
 
     [service] = with_calls(reader, untyped, read_services(reader, untyped), by_handler=False)
     [row] = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value.rows
@@ -50,7 +50,7 @@ def test_rates_of_overlapping_pods_include_the_idle_time_between_them() -> None:
     traffic.profiles += uploading(3, 10, after_ms=6_100, pod="b").profiles
     traffic.profiles += uploading(10, 4.5, after_ms=67_200, pod="c").profiles  # until 81.7 s
     (querier, counts), sel = traffic.stored(), traffic.selection('{service_name="shop"}', (-1800, 1800))
-    reader, untyped = PageReader(querier, counts, ""), replace(sel, profile_type=None)
+    reader, untyped = PageReader(querier, "", counts), replace(sel, profile_type=None)
 
     [service] = with_calls(reader, untyped, read_services(reader, untyped), by_handler=False)
     [row] = CallCosts(querier, counts, Releases(querier, None)).table(sel, "").value.rows
@@ -63,7 +63,7 @@ def test_rates_of_overlapping_pods_include_the_idle_time_between_them() -> None:
 @pytest.mark.parametrize("hours", [6, 24])
 def test_brief_services_share_their_queries_and_have_the_activity_that_each_has_alone(hours: int) -> None:
     def read(sources: MemorySources, name: str) -> dict[str, ServiceActivity]:
-        reader = PageReader(sources.querier(), Traffic().stored()[1], "version")
+        reader = PageReader(sources.querier(), "version", Traffic().stored()[1])
         matchers = (Matcher("service_name", "=~", name),)
         return read_activity(reader, Selection((TENANT,), matchers, CPU, NOW_MS - hours * HOUR_MS, NOW_MS - 1), names)
 
