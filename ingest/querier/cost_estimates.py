@@ -54,7 +54,8 @@ def estimated_costs(read: Callable[[Selection, CostFilter], Costs], sel: Selecti
         others = read(sel, choice).filter(~is_estimated)
     weights = added([*stored, _scaled(markers, -1), _scaled(unscaled, -1)])
     estimates = _scaled(weights, np.array([factors[service] for service in weights["service"].to_pylist()]))
-    return added([estimates, unscaled, others]).filter(_compute.field("total") > 0)
+    # The inner calls of a recursion have self time, but no total.
+    return added([estimates, unscaled, others]).filter((_compute.field("total") > 0) | (_compute.field("self") > 0))
 
 
 def leaving_out(sel: Selection, services: Collection[str]) -> Selection:

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 import numpy as np
 
 from ingest.insights.calls.irregular import irregular_processes, selecting
-from ingest.insights.calls.kinds import CallKinds
+from ingest.insights.calls.kinds import CallKind, CallKinds
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.metric import MIN_STEP_MS, CallMetric, CounterSource
 from ingest.insights.calls.pairing import Line, Pairing, only
@@ -34,6 +34,7 @@ from ingest.profiles.call_types import (
 from ingest.profiles.calls import (
     CALL_LABELS,
     HANDLER_LABELS,
+    LABEL_CALL_KIND,
     LABEL_CALL_STATE,
     NAMING_LABELS,
     WHOLE_SERVICE,
@@ -243,6 +244,9 @@ def finished_stacks(querier: Querier, sel: Selection) -> QueryResult[StackProfil
     assert sel.profile_type is not None
     if (backlog_type := _BACKLOG_TYPES.get(sel.profile_type)) is not None:
         sel = replace(_finished_calls(sel), added_types=(backlog_type,))
+        # A run's backlog repeats samples that have no call labels, so a selection must not have both.
+        if all(matcher.matches("") for matcher in sel.matchers if matcher.name in CALL_LABELS):
+            sel = replace(sel, matchers=(*sel.matchers, Matcher(LABEL_CALL_KIND, "!=", CallKind.RUN.value)))
     return querier.merge_by_location(sel)
 
 

@@ -18,6 +18,7 @@ from ingest.insights.service_stats.services import MIN_PERIOD_MS, ServiceSummary
 from ingest.profiles.call_types import BUCKET_CALLS, CALL_DURATION, CALLS, FAILURES
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import ProfileType
+from ingest.profiles.process_state import RUNS
 from ingest.querier.types import Selection
 from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
@@ -59,7 +60,7 @@ class Trends(NamedTuple):
 
 class _LastUpload(NamedTuple):
     service: ServiceSummary
-    time_ms: int  #: the end of the step in which its last profile begins
+    time_ms: int  #: the end of the step in which its last profile begins, or in which its last call is counted
 
 
 class _Window(NamedTuple):
@@ -72,7 +73,12 @@ class _Window(NamedTuple):
 
     @property
     def last_step(self) -> tuple[int, int]:
-        return self.main.totals[-1][0]
+        return self.uploads.totals[-1][0]
+
+    @property
+    def uploads(self) -> ServiceActivity:
+        """The profiles that show when the service uploaded. A script that only waits has none of the main type."""
+        return self.main if self.main.totals else self.calls
 
     def pulse(self, end_ms: int) -> Pulse:
         """Return the figures of the minutes before ``end_ms``, up to which the uploads are complete."""
@@ -116,7 +122,7 @@ def read_recent(reader: PageReader, sel: Selection, services: Collection[Service
                 stopped.append(_LastUpload(service, end_ms))
         else:
             pulses[service.name] = window.pulse(_complete_until_ms(window.main, sel.end_ms))
-    for group in _stopped_together(stopped)[:_MAX_STOPPED_GROUPS]:
+    for group in _stopped_together(_with_last_calls(reader, sel, stopped))[:_MAX_STOPPED_GROUPS]:
         pulses |= _read_last_known(reader, sel, group)
     return pulses
 
@@ -145,6 +151,15 @@ def _has_stopped_uploading(service: ServiceSummary, activity: ServiceActivity, n
     return _complete_until_ms(activity, now_ms) > newest_ms
 
 
+def _with_last_calls(reader: PageReader, sel: Selection, uploads: Collection[_LastUpload]) -> list[_LastUpload]:
+    """Move each time past the service's last call. A run is counted when it ends, after its last profile has begun."""
+    counting = {upload.service.name: upload.time_ms for upload in uploads if RUNS in upload.service.types.every}
+    later = replace(sel, start_ms=min((*counting.values(), sel.end_ms)))
+    calls = read_fine_activities(reader, later, {CALLS: counting})[CALLS] if counting else {}
+    last_ms = {name: activity.totals[-1][0][1] for name, activity in calls.items()}
+    return [upload._replace(time_ms=max(upload.time_ms, last_ms.get(upload.service.name, 0))) for upload in uploads]
+
+
 def _stopped_together(uploads: Collection[_LastUpload]) -> list[list[_LastUpload]]:
     """Group the services that stopped within one upload interval. Groups and their members are sorted newest first."""
     groups: list[list[_LastUpload]] = []
@@ -159,8 +174,8 @@ def _read_last_known(reader: PageReader, sel: Selection, group: Sequence[_LastUp
     """Return the figures of the minutes before a group of services stopped."""
     services = [upload.service for upload in group]
     types = {service.name: service.types for service in services}
-    until_last = replace(including(sel, types), end_ms=group[0].time_ms - 1)
-    windows = [window for window in _read_windows(reader, until_last, services) if window.main.totals]
+    until_last = replace(including(sel, types), end_ms=min(sel.end_ms, group[0].time_ms - 1))
+    windows = [window for window in _read_windows(reader, until_last, services) if window.uploads.totals]
     if not windows:
         return {}
     # The processes of a service stop one by one, so memory is read shortly before the first service has stopped.
@@ -169,7 +184,7 @@ def _read_last_known(reader: PageReader, sel: Selection, group: Sequence[_LastUp
     pulses = {}
     for window in windows:
         name, pulse = window.service.name, window.pulse(window.last_step[1])
-        pulses[name] = pulse._replace(memory=memory.get(name), last_upload_ms=window.main.period[1])
+        pulses[name] = pulse._replace(memory=memory.get(name), last_upload_ms=window.uploads.period[1])
     return pulses
 
 
