@@ -26,7 +26,7 @@ from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid
 from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import Handler, handler_of
 from ingest.profiles.labels.selector import Matcher, selector_text
-from ingest.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION
+from ingest.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION, RUNS
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.querier.types import Selection
 from ingest.ui.charts import HistogramChart, TimeChartContext, histogram_chart
@@ -126,8 +126,9 @@ def _read_endpoint(scope: ServiceScope, handler: Handler) -> EndpointContext:
     sel = narrowed(scope.now, *handler.exact_matchers)
     all_releases = narrowed(scope.whole, *handler.exact_matchers)
     measures = scope.service.types.available_measures(ENDPOINT_MEASURES)
+    has_runs = RUNS in scope.service.types.every
     timeline, context["running"] = page.reader.querier.both(
-        lambda: CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), measures),
+        lambda: CallTimeline(page.reader, all_releases, TimeGrid.of(scope.service), measures, has_runs=has_runs),
         lambda: running_panel(scope, handler),
     )
     stats = timeline.summary(scope.release)
@@ -219,7 +220,8 @@ def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: Ca
     )
     if not recorded.calls:
         return {}
-    table = LineTable(scope, exemplars, SAMPLED_WALL, shown_duration, (_VIEWS[outcome], _VIEWS[""]), is_per_call=True)
+    titles = _VIEWS[outcome], _VIEWS[""]
+    table = LineTable(scope, exemplars, SAMPLED_WALL, shown_duration, titles, is_per_call=True, has_counts=False)
     return {
         "table": table.of(recorded.costs, every.costs),
         "table_calls": recorded.calls,

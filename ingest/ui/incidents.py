@@ -98,7 +98,8 @@ class IncidentNotice(TypedDict):
 
     headline: str
     since: datetime
-    cause: str
+    cause: str  #: of the incident; empty if a line of another service would not explain this one's trouble
+    own_cause: str  #: this service's line, if the incident's culprit is another service
     effects: str
     is_severe: bool
     is_muted: bool
@@ -125,7 +126,7 @@ def _build_context(request: HttpRequest, page: FleetPage) -> IncidentsContext:
         listed, is_truncated = list(filter(None, [get_incident(tenant, page.given["id"])])), False
     else:
         query = page.read(IncidentsQuery)
-        listed, is_truncated = get_history(tenant, query["from"], query["until"])
+        listed, is_truncated = get_history(tenant, *query["range_ms"])
     may_silence = caller_of(request).may(tenant, Scope.ADMIN)
     return {"incidents": incident_cards(tenant, listed, {}, may_silence), "is_truncated": is_truncated}
 
@@ -136,19 +137,28 @@ def incident_notices(page: FleetPage, service: str) -> list[IncidentNotice]:
     if len(page.tenants) == 1 and page.given.get("until", "now") == "now":
         with suppress(UnavailableError):
             ongoing = get_ongoing(page.tenants[0])
-    return [
-        {
-            "headline": plain(headline(incident)),
-            "since": as_datetime(period_ms(incident)[0]),
-            "cause": plain(cause(incident.culprit)),
-            "effects": plain(effects(incident)),
-            "is_severe": incident.is_severe,
-            "is_muted": incident.is_muted,
-            "address": page.link("/incidents", {"id": incident.id}),
-        }
-        for incident in ongoing
-        if any(symptom.service == service and not symptom.is_over for symptom in incident.symptoms)
-    ]
+    notices: list[IncidentNotice] = []
+    for incident in ongoing:
+        own = next(
+            (symptom for symptom in incident.symptoms if symptom.service == service and not symptom.is_over), None
+        )
+        if own is None:
+            continue
+        is_culprit = incident.culprit.service == service
+        notices.append(
+            {
+                "headline": plain(headline(incident)),
+                "since": as_datetime(period_ms(incident)[0]),
+                # Processes that die together each have their own last line.
+                "cause": "" if own.is_death and not is_culprit else plain(cause(incident.culprit)),
+                "own_cause": "" if is_culprit else plain(cause(own)),
+                "effects": plain(effects(incident)),
+                "is_severe": incident.is_severe,
+                "is_muted": incident.is_muted,
+                "address": page.link("/incidents", {"id": incident.id}),
+            }
+        )
+    return notices
 
 
 def incident_cards(

@@ -62,7 +62,7 @@ class FunctionRow(TypedDict):
 class OperationRow(FunctionRow):
     """A statement or a destination in the details of a line. Its value is its time."""
 
-    count: str
+    count: str  #: empty if it is unknown
     earlier_count: str
     errors: str  #: the share that failed
     service: str  #: behind the destination, if it is known
@@ -136,6 +136,7 @@ class LineTable:
     titles: tuple[str, str]  #: of the values and of the baseline
     is_per_call: bool = False
     changes: VersionChanges = field(default_factory=VersionChanges)  #: since the baseline
+    has_counts: bool = True  #: False if the values are only samples, which do not count queries and outgoing calls
 
     def of(self, now: Sequence[StackCost], before: Sequence[StackCost] = ()) -> LineTableContext | None:
         """Return the table's context, or None if no line has a cost.
@@ -225,7 +226,11 @@ class LineTable:
         page = self.scope.page
         links = page.destination_links if named and file == DESTINATION_FILE else {}
         count = row.now.part(counted)
-        is_known = file == STATEMENT_FILE or bool(row.before.part(counted))  # some profiles count only queries
+        # A side whose operations have no names, as without ``--sql``, may have run any of them.
+        is_named = [any(leaf[side].part(counted) for leaf in named) for side in (0, 1)]
+        is_known = is_named[0] or (self.has_counts and not count)
+        # Some profiles count only queries.
+        was_known = is_named[1] or (file == STATEMENT_FILE and not row.before.part(counted))
         counts = (leaf.now.part(counted) for leaf in named if leaf.now.costs)
         repeated = max(counts, default=0 if row.shown.site in NAMED_ROWS else count)
         return {
@@ -236,8 +241,8 @@ class LineTable:
                     **self._function(SiteGrowth(leaf.shown.site, leaf.before.part(timed), leaf.now.part(timed)), ""),
                     "service": (service := links.get(leaf.shown.site.function, "")),
                     "service_address": page.onward("/service", service=service, query=None) if service else "",
-                    "count": shown_number(leaf.now.part(counted)),
-                    "earlier_count": shown_number(leaf.before.part(counted)) if is_known or leaf.before.costs else "",
+                    "count": shown_number(leaf.now.part(counted)) if is_known else "",
+                    "earlier_count": shown_number(leaf.before.part(counted)) if was_known else "",
                     "errors": shown_share(rate) if (rate := leaf.now.failure_rate) else "",
                 }
                 for leaf in named[:_MAX_LEAVES]

@@ -35,6 +35,7 @@ from ingest.text.service_lines import stall_sentences
 from ingest.text.units import elapsed
 from ingest.ui.charts import TimeChartContext
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_share
+from ingest.ui.linked_events import linked_event
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring.metrics import get_duration_history
 
@@ -208,9 +209,8 @@ def recent_deaths(scope: ServiceScope) -> DeathList | None:
 def deaths_tab(scope: ServiceScope) -> DeathsTab:
     """List the deaths, and show all that is known about the one in the URL, or else about the latest."""
     deaths = read_deaths(scope.page.process_state, scope.whole)
-    if not deaths:
+    if (chosen := linked_event(scope, "death", deaths, read_deaths) or next(iter(deaths), None)) is None:
         return {}
-    chosen = next((death for death in deaths if death.id == scope.page.given.get("death")), deaths[0])
     report = read_death_report(scope.page.process_state, scope.whole, chosen)
     growth = read_last_growth(scope.page.process_state, scope.whole, chosen)
     rows: list[DeathRow] = [

@@ -17,6 +17,7 @@ from ingest.profiles.processes import host_of
 from ingest.text.process_state_lines import every
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_number
 from ingest.ui.line_table import LineTable, LineTableContext
+from ingest.ui.linked_events import linked_event
 from ingest.ui.service_scope import ServiceScope
 
 _MAX_RUNS: Final = 20
@@ -69,15 +70,13 @@ def is_between_runs(scope: ServiceScope) -> bool:
 def runs_tab(scope: ServiceScope) -> RunsTab:
     """Show the run in the URL, or else the latest, beside the baseline in the URL, or else the previous run."""
     reader, sel = scope.page.process_state, scope.whole
-    if not (runs := read_runs(reader, sel)):
+    runs = read_runs(reader, sel)
+    if (chosen := linked_event(scope, "run", runs, read_runs) or next(iter(runs), None)) is None:
         return {}
-    by_id, given = {run.id: run for run in runs}, scope.page.given
-    chosen = by_id.get(given.get("run", ""), runs[0])
-    picked = by_id.get(given.get("base_run", ""))
-    if picked is None and "base_run" in given:
-        scope.page.notices.append("The baseline run is not in this time range. The previous run is shown instead.")
-    picked = None if picked is chosen else picked
-    baseline = picked or previous_run(reader, sel, chosen, runs)
+    picked = linked_event(scope, "base_run", runs, read_runs)
+    picked = None if picked == chosen else picked
+    searched, known = (sel, runs) if chosen in runs else (replace(sel, start_ms=chosen.end_ms), [])
+    baseline = picked or previous_run(reader, searched, chosen, known)
     row, earlier = _row(scope, chosen), _row(scope, baseline) if baseline else None
     titles = "This run", "Baseline" if picked else "Previous"
     changes = run_changes(scope, chosen, baseline)

@@ -63,6 +63,8 @@ from ingest.ui.statuses import status_charts
 _WARM_UP: Final = 0.2
 #: The measure that the alert form proposes, by tab.
 _ALERTS: Final = {"memory": "memory", "deaths": "deaths", "runs": "failures"}
+#: The parameter that opens a tab's run or death, even if the range has none.
+_EVENT_PARAMETERS: Final = {"runs": "run", "deaths": "death"}
 #: The other tabs ignore the baseline, so they do not offer one.
 _COMPARING_TABS: Final = ("overview", "releases", "queries")
 #: The other tabs cover all releases, so they offer no choice of one.
@@ -126,18 +128,10 @@ def _build_context(request: HttpRequest, page: FleetPage) -> Mapping[str, object
     scope = replace(scope, service=read_handler_calls(scope, histograms_of=scope.release))
     types = scope.service.types
     is_script = RUNS in types.every and {group.kind for group in scope.service.calls} == {CallKind.RUN}
-    contents: dict[str, Callable[[ServiceScope], Mapping[str, object]]] = {
-        "overview": partial(_overview, is_script=is_script),
-        "runs": runs_tab,
-        "releases": releases_tab,
-        "queries": _queries,
-        "dependencies": partial(dependencies_tab, request),
-        "memory": _memory,
-        "deaths": deaths_tab,
-        "checks": checks_tab,
-    }
     tabs = tab_names(page, scope.service.name, types)
     tab = page.given.get("tab", "")
+    if tab not in tabs and _EVENT_PARAMETERS.get(tab) in page.given:
+        tabs.append(tab)
     if tab not in tabs:
         tab = "runs" if is_script and is_between_runs(scope) else "overview"
     alert = _ALERTS.get(tab, "duration" if CALL_DURATION in types.every else "cpu")
@@ -152,7 +146,21 @@ def _build_context(request: HttpRequest, page: FleetPage) -> Mapping[str, object
             (REPORT, page.onward("/report", service=scope.service.name)),
         ],
         "alert_address": page.link("/alerts", {"new": alert, "service": scope.service.name}),
-        **contents[tab](scope),
+        **tab_contents(request, is_script)[tab](scope),
+    }
+
+
+def tab_contents(request: HttpRequest, is_script: bool) -> dict[str, Callable[[ServiceScope], Mapping[str, object]]]:
+    """Return the function that builds the context of each tab."""
+    return {
+        "overview": partial(_overview, is_script=is_script),
+        "runs": runs_tab,
+        "releases": releases_tab,
+        "queries": _queries,
+        "dependencies": partial(dependencies_tab, request),
+        "memory": _memory,
+        "deaths": deaths_tab,
+        "checks": checks_tab,
     }
 
 

@@ -195,4 +195,3 @@ test('exemplars of all steps are sorted by value', () => {
     one(1, 5),
   ]);
 });
-

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple, Protocol, TypeVar
@@ -105,6 +106,12 @@ def upload_at(sel: Selection, labels: Labels, time_ms: int, more: Iterable[Match
 def event_id(time_ms: int, labels: Labels) -> str:
     """Return a stable id for something that happened to one process."""
     return f"{time_ms}-{fingerprint(labels) % 16**6:06x}"
+
+
+def event_selection(sel: Selection, event: str) -> Selection | None:
+    """Move a selection to the timestamp in an :func:`event_id`. Returns None if ``event`` is not such an id."""
+    match = re.fullmatch(r"([1-9][0-9]{0,12})-[0-9a-f]{6}", event)
+    return None if match is None else replace(sel, start_ms=int(match[1]), end_ms=int(match[1]))
 
 
 def only(labels: Labels, names: frozenset[str]) -> Labels:

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property, partial
 from typing import Final
 
 import numpy as np
 
 from ingest.insights.calls.measures import Measure
+from ingest.insights.calls.summaries import Summaries
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.service_stats.activity import chart_unit_ms
 from ingest.insights.service_stats.reader import PageReader, release_of
@@ -65,13 +67,15 @@ class CallTimeline:
         grid: TimeGrid,
         measures: Collection[Measure],
         only_latency: bool = False,
+        has_runs: bool = False,
     ) -> None:
-        """See :meth:`CallReader.summaries`."""
+        """See :meth:`CallReader.summaries`. A script's run may end before the grid, which begins with CPU time."""
         self._reader, self._sel, self._grid = reader, replace(sel, start_ms=grid.start_ms), grid
-        read = reader.calls.summaries(
-            self._sel, measures, by=reader.by_release, step_ms=grid.step_ms, only_latency=only_latency
+        self._read = partial(reader.calls.summaries, measures=measures, by=reader.by_release, only_latency=only_latency)
+        self._before_grid = (
+            replace(sel, end_ms=grid.start_ms - 1) if has_runs and sel.start_ms < grid.start_ms else None
         )
-        self._summaries = reader.log.value(read)
+        self._summaries = reader.log.value(self._read(self._sel, step_ms=grid.step_ms))
         by_step: dict[int, list[CallSummary]] = defaultdict(list)
         for (_, step), summary in self._summaries.items():
             by_step[step].append(summary)
@@ -79,9 +83,14 @@ class CallTimeline:
         self.steps = [CallSummary.together(by_step[step]) for step in range(grid.steps)]
 
     def summary(self, release: str) -> CallSummary:
-        """Return the calls of a release, including those after the last whole step."""
-        parts = (summary for (group, _), summary in self._summaries.items() if release_of(group) == release)
-        return sum(parts, CallSummary())
+        """Return the calls of a release, including those before the first and after the last whole step."""
+        every = (*self._earlier.items(), *self._summaries.items())
+        return sum((summary for (group, _), summary in every if release_of(group) == release), CallSummary())
+
+    @cached_property
+    def _earlier(self) -> Summaries:
+        """The runs that ended between the start of the range and that of the grid."""
+        return {} if self._before_grid is None else self._reader.log.value(self._read(self._before_grid))
 
     def per_ms(self, kind: ProfileType) -> list[float]:
         """Return the rate of a profile type in each step.

@@ -13,12 +13,16 @@ from django.test import Client
 from ingest.adapters.insights import destination_records, incident_records
 from ingest.alerting.rules.payloads import AGAIN_MS
 from ingest.application.incidents import get_incident, get_links
+from ingest.insights.findings.kinds import FindingKind
 from ingest.jobs import incidents
 from ingest.models import IncidentDelivery, IncidentRecord, ProfileDeletion, SilenceRecord
 from ingest.profiles.retention_rules import Periods, parse_retention_rules
+from ingest.profiles.stacks.call_sites import CallSite
 from ingest.text.service_lines import finding_lines, history_lines
 from tests.support.findings.outage import TENANT, Outage, post
+from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.findings.troubles import LINKS, MINUTE_MS, cascade, rise
+from tests.support.findings.troubles import outage as trouble
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override
 from tests.support.site.page_text import html_of, text_of
@@ -190,3 +194,19 @@ def test_a_dismissed_row_leaves_its_incident(client: Client, outage: Outage) -> 
     shown, _, folded = html_of(client.get("/").content).partition("2 dismissed</summary>")
     assert re.findall(r'<li class="finding"([^>]*)>', shown) == [f' data-key="{culprit.id}"']
     assert all(dismissed.id in folded for dismissed in findings[:-1])
+
+
+def test_the_page_of_each_service_that_died_together_names_its_own_line(client: Client, outage: Outage) -> None:
+    services, now_ms = ("mail", "search", "shop"), time.time_ns() // 10**6
+    deaths = [
+        trouble(FindingKind.DEATH, name, now_ms - 30_000 * at, host="web-1", site=CallSite("main", f"{name}.py", 7))
+        for at, name in enumerate(services)
+    ]
+    outage.tick(121, deaths)
+    assert IncidentRecord.objects.count() == 1
+    processes = (SimulatedProcess((("service_name", name),), now_ms).serve(-60, 0, []) for name in services)
+    with override(querier=tenant_of(*processes).querier()):
+        for service in services:
+            page = html_of(client.get("/service", {"service": service}).content)
+            notice = text_of(page.partition('class="panel ongoing')[2].partition("</p>")[0])
+            assert [name for name in services if f"{name}.py:7" in notice] == [service]

@@ -126,7 +126,7 @@ def test_any_run_can_be_the_baseline_of_a_run(tmp_path: Path) -> None:
         page = site.page("/service", **dict(parse_qsl(urlsplit(unescape(link)).query)))
         assert "10 s in the baseline" in section(page, "run")
         assert line_rows(page)[0] == "<module> job.py:7 waiting 34 s Baseline: 8 s +26 s"
-        assert "The baseline run is not in" in site.page("/service", service="nightly", base_run="1-0")
+        assert "The baseline run in this link was not found" in site.page("/service", service="nightly", base_run="1-0")
         last, _, first = re.findall(r"; id (\S+)", "\n".join(site.tool("script_runs")))
         assert "6 s (was 5 s) <module> (job.py:3)" in str(site.tool("endpoint_lines", service="nightly", run=last))
         lines = site.tool("endpoint_lines", service="nightly", run=last, base=first)
@@ -174,3 +174,30 @@ def test_only_a_tab_that_depends_on_the_release_offers_a_choice_of_one(tmp_path:
     with site_with(tmp_path, *senders) as site:
         pages = {tab: site.page("/service", service="shop", tab=tab) for tab in ("overview", "deaths", "checks")}
     assert [tab for tab, page in pages.items() if 'name="release"' in page] == ["overview"]
+
+
+@pytest.mark.slow
+def test_a_link_to_a_run_or_death_opens_that_one_or_says_that_it_cannot(tmp_path: Path) -> None:
+    script = process(0, "job").run(-900, 5, 1, "KeyError").run(-100, 7, 1)
+    first, second = (
+        process(1).serve(-900, -800, [], "signal SIGSEGV"),
+        process(2).serve(-600, -300, [], "signal SIGABRT"),
+    )
+    with site_with(tmp_path, script, first, second, process(3).serve(-900, 0, [])) as site:
+        for service, tab, name, oldest, latest in (
+            ("job", "runs", "run", "KeyError", "exit status 0"),
+            ("shop", "deaths", "death", "SIGSEGV", "SIGABRT"),
+        ):
+            linked = {"service": service, "tab": tab, name: site.api(tab)[tab][-1]["id"]}
+            inside, outside = (
+                site.page("/service", **linked),
+                site.page("/service", **linked, **{"from": END_MS - 700_000}),
+            )
+            assert oldest in section(inside, name)
+            assert "in this link" not in inside
+            assert oldest in section(outside, name)
+            assert f"The {name} in this link is outside the time range." in outside
+            for unknown in (f"{END_MS - 5}-abcdef", "9" * 30, MARKUP):
+                page = site.page("/service", **linked | {name: unknown})
+                assert latest in section(page, name)
+                assert f"The {name} in this link was not found" in page

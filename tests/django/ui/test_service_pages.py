@@ -137,9 +137,15 @@ def test_the_slowest_and_the_failed_calls_have_their_own_lines(page: GetPage) ->
     slow = page("/endpoint", **BOOKS, show="slow")
     assert "mean of 15 recorded calls" in slow
     assert line_rows(slow)[0].endswith("views.py:14 waiting 700 ms All calls: 40 ms +660 ms")
+    # The recorded calls have samples but no counts, so the absence of a statement says nothing.
+    assert f"{STATEMENT} not counted was 25× in 60 ms" in text_of(slow)
     failed = page("/endpoint", **BOOKS, show="failed")
     assert open_row(failed).startswith(f"{ERROR} views.py:14 in books 90 calls 10.0 %")
     assert "None of these calls was recorded with its stacks" in failed
+
+
+def test_a_statement_is_not_new_if_the_baseline_sent_no_statements(page: GetPage) -> None:
+    assert re.search(f"{re.escape(STATEMENT)} 25× per call in 60 ms (?!new)", text_of(page("/endpoint", **BOOKS)))
 
 
 def test_notable_stalls_are_named_beside_their_victims(tmp_path: Path) -> None:

@@ -55,9 +55,7 @@ function sentence({ from, cut, until, even }, period, service) {
 /** The halves of one window. If all its profiles are in one step, that step is queried again at a finer resolution. */
 async function halvesOf(range, parameters, signal) {
   const { series, step_ms: step } = await getPartial('/api/v1/timeline', { ...range, ...parameters }, signal);
-  const points = series.flatMap((line) =>
-    line.timestamps_ms.map((time, at) => [time, line.values[at]]),
-  );
+  const points = series.flatMap((line) => line.timestamps_ms.map((time, at) => [time, line.values[at]]));
   const found = halves(points, step, range);
   const only = points.find(([, value]) => value > 0);
   if (found || !only || range.until - range.from <= 2 * step) return found;

@@ -74,10 +74,7 @@ export class ChartPanel {
     const hasArea = bandOf(values) || selectedRange(values.sel);
     const area = hasArea && { ...countedRange(values, this.page.nowMs), least: 0, most: null, ...bandOf(values) };
     this.legend.host.hidden = true;
-    heatmap.show(
-      response,
-      { from, until, picked: values.span || values.profile, area },
-    );
+    heatmap.show(response, { from, until, picked: values.span || values.profile, area });
   }
 
   showTimeline(response) {

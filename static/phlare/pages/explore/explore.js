@@ -37,15 +37,7 @@ import { PageState } from '../../lib/state.js';
 import { clock, rangeError } from '../../lib/time_range.js';
 import { tenant, withParameters } from '../../lib/urls.js';
 import { offerOrigins, sourceNote } from '../../query/origins.js';
-import {
-  initialCode,
-  initialState,
-  queryOf,
-  serviceOf,
-  servicesOf,
-  typeOf,
-  typesOf,
-} from '../../query/query_data.js';
+import { initialCode, initialState, queryOf, serviceOf, servicesOf, typeOf, typesOf } from '../../query/query_data.js';
 
 const state = new PageState(DEFAULTS, load);
 /**

@@ -89,9 +89,7 @@ export class SideBySide {
       { ...selection, group_by: label, limit: MAX_OFFERED },
       signal,
     );
-    const offered = series
-      .map((line) => line.labels[label])
-      .filter(Boolean);
+    const offered = series.map((line) => line.labels[label]).filter(Boolean);
     const columns = [];
     // Load sequentially, so that one page does not occupy a dozen server threads.
     for (const value of columnsOf(chosen, offered))
