@@ -38,8 +38,13 @@ PATHS = ("ingest", "pyroscope/ingest")
 _MAX_PARAMETERS = 100
 #: Formats parsed by compiled code, which does not block other requests. Other formats go to a reader process.
 _COMPILED = frozenset({BodyFormat.FORM, BodyFormat.PPROF, BodyFormat.JFR})
-#: Marks a per-span profile. Some agents still send these; they are accepted and discarded.
+#: Marks the profile of one span, which some old agents send in addition to that of the whole process.
 _LABEL_PROFILE_ID = "profile_id"
+_SPAN_PROFILE = Rejection(
+    Reason.BAD_REQUEST,
+    f"The label {_LABEL_PROFILE_ID} marks a span's profile, which is not stored, because its samples would be counted "
+    "twice. If the label means something else, rename it.",
+)
 
 
 @audience(Audience.SENDER)
@@ -90,7 +95,7 @@ def _ingest(request: HttpRequest) -> HttpResponse:
         if isinstance(body, Rejection):
             return _unread(origin, body, responses.status_of_body(body))
         if parameters.app.labels.get(_LABEL_PROFILE_ID):
-            return responses.success_response("")
+            return _unread(origin, _SPAN_PROFILE, 400)
         # Agents send Unix times. Any other time may be relative, and then a retry needs the first attempt's clock.
         if not query.get("from", "").isdigit():
             parameters = parse_parameters(query, upload_clock(tenant, environ, body, query, limits).now_ns)

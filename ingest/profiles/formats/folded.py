@@ -29,21 +29,12 @@ _RUN_ON = re.compile(
 
 
 def read_groups(data: bytes, tree: StackTree, factor: int) -> None:
-    """Add each line's count, multiplied by ``factor``, to its stack. Single-word lines are skipped.
-
-    Raises ConversionError if a line with several words does not end in a count, or if all lines are single words.
-    """
+    """Add each line's count, multiplied by ``factor``, to its stack. Raises ConversionError if a line has no count."""
     nodes: dict[bytes, int] = {}
-    skipped = 0
     for number, stack, count in counted_lines(data):
         if count is None:
-            skipped = number
-        else:
-            tree.add(_node(tree, stack, nodes), count * factor)
-    if skipped and not nodes:
-        raise malformed(
-            f"the file is not in collapsed format: no line ends in a count, and line {skipped} is a single word"
-        )
+            raise malformed(f"line {number} has no count; if no line has one, send format=lines")
+        tree.add(_node(tree, stack, nodes), count * factor)
 
 
 def read_lines(data: bytes, tree: StackTree, factor: int) -> None:

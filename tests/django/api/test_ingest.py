@@ -75,13 +75,25 @@ def test_several_profiles_of_a_file_are_one_push(site: Site) -> None:
         (b"", {}),
         (b"a 0\n", {}),
         (pprof({}), {"format": "pprof"}),
-        (b"anything", {"name": "app{profile_id=1}"}),
         (json.dumps({**json.loads(SPEEDSCOPE), "profiles": []}).encode(), {"format": "speedscope"}),
     ],
 )
 def test_a_body_with_nothing_to_store_succeeds(site: Site, body: bytes, query: dict[str, str]) -> None:
     response = ingest(site, body, **query)
     assert (response.status_code, response.content) == (200, b"")
+    assert site.distributor.rows == []
+
+
+@pytest.mark.parametrize(
+    ("body", "query", "status", "cause"),
+    [(b"a 1\n", {"name": "app{profile_id=1}"}, 400, "profile_id"), (b"a 1\nb;c\n", {}, 422, "line 2 has no count")],
+)
+def test_samples_are_never_dropped_with_a_success(
+    site: Site, body: bytes, query: dict[str, str], status: int, cause: str
+) -> None:
+    response = ingest(site, body, **query)
+    assert response.status_code == status
+    assert cause in response.json()["message"]
     assert site.distributor.rows == []
 
 
