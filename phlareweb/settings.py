@@ -106,11 +106,12 @@ env.problems.extend(Problem(ProblemId.CONFLICT, "PHLARE_RING_*", message) for me
 
 LIMITS = limits_from_environment(env)
 _ingest = IngestConfig(data_dir=DATA_DIR)  # provides the defaults for the variables below
+_is_multitenant = env.env_bool("PHLARE_MULTITENANCY_ENABLED", _ingest.multitenancy_enabled)
 INGEST = IngestConfig(
     data_dir=DATA_DIR,
     instance_id=INSTANCE_ID,
     zone=ZONE,
-    multitenancy_enabled=env.env_bool("PHLARE_MULTITENANCY_ENABLED", _ingest.multitenancy_enabled),
+    multitenancy_enabled=_is_multitenant,
     push_deadline_seconds=env.env_duration("PHLARE_PUSH_DEADLINE_SECONDS", _ingest.push_deadline_seconds, minimum=0.1),
     payload_keep_seconds=round(
         env.env_duration("PHLARE_PAYLOAD_KEEP_SECONDS", _ingest.payload_keep_seconds, minimum=10)
@@ -149,7 +150,7 @@ INGEST = IngestConfig(
     weekly_report=env.env_bool("PHLARE_WEEKLY_REPORT", _ingest.weekly_report),
     notify_incidents=env.env_bool("PHLARE_NOTIFY_INCIDENTS", _ingest.notify_incidents),
     added_receivers_enabled=env.env_bool("PHLARE_ADDED_RECEIVERS_ENABLED", _ingest.added_receivers_enabled),
-    receiver_forbidden_networks=service_urls.blocklist(env, "PHLARE_RECEIVER_FORBIDDEN_NETWORKS"),
+    receiver_forbidden_networks=service_urls.blocklist(env, "PHLARE_RECEIVER_FORBIDDEN_NETWORKS", _is_multitenant),
     alert_webhook=service_urls.receiver(env, "PHLARE_ALERT_WEBHOOK", gets_alerts=True),
     heartbeat_url=service_urls.server(env, "PHLARE_HEARTBEAT_URL", is_secret=True),
     alertmanager_urls=service_urls.servers(env, "PHLARE_ALERTMANAGER_URL"),

@@ -21,6 +21,7 @@ class AlertmanagerRecord(models.Model):
         default="",
         help_text="Address on which the Alertmanager listens. Empty while the Alertmanager is not running.",
     )
+    silences = models.BinaryField(null=True, help_text="A copy of Alertmanager's snapshot file, for backups.")
 
     def __str__(self) -> str:
         return f"Alertmanager of {self.tenant}"

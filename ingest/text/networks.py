@@ -9,6 +9,8 @@ from typing import Final
 
 #: Stands for every address that is not globally routable: loopback, link-local, private and carrier-grade NAT ranges.
 PRIVATE: Final = "private"
+#: Stands for no address, which overrides a default.
+NONE: Final = "none"
 #: The last 32 bits of an address in these networks are the IPv4 address that is reached: IPv4-mapped and NAT64.
 _EMBEDDING_IPV4: Final = (IPv6Network("::ffff:0:0/96"), IPv6Network("64:ff9b::/96"))
 
@@ -20,6 +22,9 @@ class NetworkBlocklist:
     networks: tuple[IPv4Network | IPv6Network, ...] = ()
     blocks_private: bool = False
 
+    def __bool__(self) -> bool:
+        return bool(self.networks) or self.blocks_private
+
     def blocks(self, address: str) -> bool:
         """Return whether a connection to the IP address ``address`` would reach a forbidden network."""
         destination = _destination(ip_address(address))
@@ -28,8 +33,9 @@ class NetworkBlocklist:
 
 
 def parse_blocklist(entries: Collection[str]) -> NetworkBlocklist:
-    """Parse addresses, networks in CIDR notation and the word ``private``. Raises ValueError."""
-    return NetworkBlocklist(tuple(ip_network(entry) for entry in entries if entry != PRIVATE), PRIVATE in entries)
+    """Parse addresses, networks in CIDR notation and the words ``private`` and ``none``. Raises ValueError."""
+    networks = tuple(ip_network(entry) for entry in entries if entry not in (PRIVATE, NONE))
+    return NetworkBlocklist(networks, PRIVATE in entries)
 
 
 def _destination(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from ingest.text.networks import PRIVATE, NetworkBlocklist, parse_blocklist
+from ingest.text.networks import NONE, PRIVATE, NetworkBlocklist, parse_blocklist
 from ingest.text.receiver_urls import MessageFormat, parse_receiver_url
 from ingest.text.urls import ESCAPES, InvalidUrlError, parse_address
 from phlareweb.config.env import Environment, Problem, ProblemId
@@ -206,12 +206,12 @@ def site(env: Environment, variable: str) -> str:
     return ""
 
 
-def blocklist(env: Environment, variable: str) -> NetworkBlocklist:
-    """Return the networks in a comma-separated variable."""
+def blocklist(env: Environment, variable: str, is_multitenant: bool) -> NetworkBlocklist:
+    """Return the networks in a comma-separated variable. With several tenants, the default is the private ones."""
     try:
-        return parse_blocklist(env.env_list(variable))
+        return parse_blocklist(env.env_list(variable) or ([PRIVATE] if is_multitenant else []))
     except ValueError as error:
-        hint = f"Write IP addresses, networks such as 10.0.0.0/8, or the word {PRIVATE}."
+        hint = f"Write IP addresses, networks such as 10.0.0.0/8, or the word {PRIVATE} or {NONE}."
         env.problems.append(Problem(ProblemId.NOT_A_URL, variable, f"{variable}: {error}.", hint))
         return NetworkBlocklist()
 

@@ -65,7 +65,7 @@ def check(folder: Path) -> list[str]:
     cluster = Cluster(
         folder / "server",
         arguments=("--ingesters=1", "--zones=1", "--replication-factor=1"),
-        environment={"PHLARE_MULTITENANCY_ENABLED": "true"},
+        environment={"PHLARE_MULTITENANCY_ENABLED": "true", "PHLARE_RECEIVER_FORBIDDEN_NETWORKS": "none"},
         loads_itself=True,
     )
     cluster.start(timeout_seconds=600)

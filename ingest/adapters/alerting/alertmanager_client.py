@@ -49,9 +49,9 @@ def environment(folder: Path) -> Mapping[str, str]:
     return {**{name: os.environ[name] for name in _PASSED_ON if name in os.environ}, **own}
 
 
-def write_config(config: AlertmanagerConfig, folder: Path) -> None:
+def write_config(config: AlertmanagerConfig, folder: Path, proxy_url: str = "") -> None:
     """Replace the contents of `folder` with the configuration's files. Raises InvalidConfigError and OSError."""
-    files = files_of(config)
+    files = files_of(config, proxy_url)
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(0o700, parents=True)
     for name, text in files.items():

@@ -41,6 +41,7 @@ class _Running:
     address: str
     log: AlertmanagerLog
     digest: str = ""  #: digest of the loaded configuration
+    copied_ns: int = 0  #: modification time of the silences that the database has
 
 
 class Alertmanagers:
@@ -49,15 +50,17 @@ class Alertmanagers:
     All methods must be called from a single thread that outlives the processes.
     """
 
-    def __init__(self, command: Sequence[str], folder: Path, host: str, site_url: str) -> None:
+    def __init__(self, command: Sequence[str], folder: Path, host: str, site_url: str, proxy_url: str) -> None:
         """Create the supervisor. `command` is the command line that starts Alertmanager.
 
-        Each process listens on `host`, and its notifications link to `site_url`.
+        Each process listens on `host`, and its notifications link to `site_url`. They are sent through `proxy_url`,
+        unless that is empty.
         """
         self._command = command
         self._folder = folder
         self._host = host
         self._site_url = site_url
+        self._proxy_url = proxy_url
         self._running: dict[str, _Running] = {}
         self._paused: dict[str, float] = {}
 
@@ -98,12 +101,33 @@ class Alertmanagers:
             self._reload(tenant, running)
         elif (state.running, state.address) != (running.digest, running.address):
             records.note_running(tenant, running.digest, running.address)
+        else:
+            self._copy_silences(tenant, running)
+
+    def _copy_silences(self, tenant: str, running: _Running) -> None:
+        """Copy Alertmanager's snapshot to the database, which backups include."""
+        path = self._silences_of(tenant)
+        if path.exists() and (modified_ns := path.stat().st_mtime_ns) != running.copied_ns:
+            records.save_silences(tenant, path.read_bytes())
+            running.copied_ns = modified_ns
+
+    def _restore_silences(self, tenant: str) -> None:
+        path = self._silences_of(tenant)
+        if not path.exists() and (snapshot := records.silences_of(tenant)):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            draft = path.with_suffix(".draft")
+            draft.write_bytes(snapshot)
+            draft.replace(path)
+
+    def _silences_of(self, tenant: str) -> Path:
+        return self._folder_of(tenant) / "data" / "silences"
 
     def _start(self, tenant: str) -> None:
         folder, config = self._folder_of(tenant), records.config_of(tenant)
         if config is None:
             return
-        write_config(config, folder / "config")
+        write_config(config, folder / "config", self._proxy_url)
+        self._restore_silences(tenant)
         # The secret prefix protects the API from other clients, especially from other tenants' webhooks.
         listen, prefix = _free_address(self._host), f"/{secrets.token_hex(16)}"
         options = {
@@ -128,7 +152,7 @@ class Alertmanagers:
         try:
             if config is None or request(running.address, "GET", "/-/ready").status != 200:
                 return
-            write_config(config, self._folder_of(tenant) / "config")
+            write_config(config, self._folder_of(tenant) / "config", self._proxy_url)
             running.log.reset()
             reply = request(running.address, "POST", "/-/reload")
         except UnavailableError:  # not listening yet

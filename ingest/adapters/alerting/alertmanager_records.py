@@ -74,3 +74,16 @@ def note_running(tenant: str, digest: str, address: str) -> None:
     """
     with database(UnavailableError):
         AlertmanagerRecord.objects.filter(tenant=tenant).update(running=digest, address=address)
+
+
+def silences_of(tenant: str) -> bytes:
+    """Return the copy of Alertmanager's snapshot of a tenant's silences. It is empty if there are none."""
+    with database(UnavailableError):
+        return bytes(AlertmanagerRecord.objects.filter(tenant=tenant).values_list("silences", flat=True).first() or b"")
+
+
+def save_silences(tenant: str, snapshot: bytes) -> None:
+    """Store a snapshot of a tenant's silences, if it has changed."""
+    if snapshot != silences_of(tenant):
+        with database(UnavailableError):
+            AlertmanagerRecord.objects.filter(tenant=tenant).update(silences=snapshot)

@@ -8,7 +8,7 @@ again.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -37,6 +37,10 @@ _STRING_MAPS: Final = frozenset(
 #: depth.
 _PAYLOADS: Final = frozenset({"payload", "details", "fields", "custom_fields", "metadata"})
 _MERGE_KEY: Final = "<<"
+#: The mappings that configure an HTTP client, and their fields that choose its proxy.
+_HTTP_CLIENTS: Final = ("http_config", "oauth2")
+_PROXY_FIELDS: Final = ("proxy_url", "proxy_from_environment", "no_proxy")
+_MAIL_SERVER_FIELDS: Final = ("smarthost", "smtp_smarthost")
 
 
 class InvalidConfigError(ValueError):
@@ -91,12 +95,14 @@ def parse_config(text: str) -> AlertmanagerConfig:
     return found
 
 
-def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
+def files_of(config: AlertmanagerConfig, proxy_url: str = "") -> Mapping[str, str]:
     """Return the files that Alertmanager loads, keyed by relative path. Raises InvalidConfigError.
 
     Go names a template after its file, so each template file retains its base name. Each template is placed in a
     separate folder, for two reasons. First, two templates may have the same base name. Second, the configuration can
     then list ``<folder>/*`` instead of the file name. Alertmanager would treat a listed file name as a glob pattern.
+
+    With ``proxy_url``, every HTTP client uses that proxy, whatever the configuration says.
     """
     sections = _document(config.alertmanager_config, "The configuration")
     if unknown := sections.keys() - _SECTIONS:
@@ -107,12 +113,77 @@ def files_of(config: AlertmanagerConfig) -> Mapping[str, str]:
         f"templates/{number}": template for number, template in enumerate(sorted(config.template_files.items()))
     }
     sections["templates"] = yaml.SequenceNode("tag:yaml.org,2002:seq", [_plain(f"{folder}/*") for folder in templates])
-    root = yaml.MappingNode("tag:yaml.org,2002:map", [(_plain(name), node) for name, node in sections.items()])
+    root = _mapping(sections)
     _reject_file_fields(root)
+    if proxy_url:
+        root = _with_proxy(root, proxy_url)
     return {
         **{f"{folder}/{_file_name(name)}": text for folder, (name, text) in templates.items()},
         CONFIG_FILE: yaml.serialize(root, Dumper=yaml.CBaseDumper, allow_unicode=True, width=MAX_BYTES),
     }
+
+
+def direct_connections(config: AlertmanagerConfig) -> tuple[bool, list[str]]:
+    """Return whether a configuration chooses a proxy, and its mail servers as ``host:port``.
+
+    The proxy of :func:`files_of` would replace the first, and not see the others. Raises InvalidConfigError.
+    """
+    root = _mapping(_document(config.alertmanager_config, "The configuration"))
+    _reject_file_fields(root)
+    fields = [(name, node.value) for name, node in _scalar_fields(root, ()) if not _is_empty(node)]
+    return any(name in _PROXY_FIELDS for name, _ in fields), [
+        text for name, text in fields if name in _MAIL_SERVER_FIELDS
+    ]
+
+
+def _scalar_fields(node: yaml.Node, path: tuple[str, ...]) -> Iterator[tuple[str, yaml.Node]]:
+    """Yield Alertmanager's own fields that have a scalar value, at any depth."""
+    if isinstance(node, yaml.SequenceNode):
+        for item in node.value:
+            yield from _scalar_fields(item, path)
+    elif isinstance(node, yaml.MappingNode):
+        for name, value in _merged_fields(node).items():
+            if isinstance(value, yaml.ScalarNode) and not _is_data(path, value):
+                yield name, value
+            yield from _scalar_fields(value, (*path, name))
+
+
+def _with_proxy(root: yaml.MappingNode, proxy_url: str) -> yaml.MappingNode:
+    """Return a copy in which each HTTP client has the proxy. An integration without a client uses the global one."""
+
+    def copied(node: yaml.Node, path: tuple[str, ...]) -> yaml.Node:
+        if isinstance(node, yaml.SequenceNode):
+            return yaml.SequenceNode(node.tag, [copied(item, path) for item in node.value])
+        if not isinstance(node, yaml.MappingNode) or _is_data(path, node):
+            return node
+        fields = {name: copied(value, (*path, name)) for name, value in _merged_fields(node).items()}
+        if path[-1] in _HTTP_CLIENTS:
+            fields = {name: value for name, value in fields.items() if name not in _PROXY_FIELDS}
+            fields["proxy_url"] = _plain(proxy_url)
+        return _mapping(fields)
+
+    sections = _merged_fields(root)
+    defaults = _merged_fields(sections.get("global"))
+    defaults["http_config"] = _mapping(_merged_fields(defaults.get("http_config")))
+    sections["global"] = _mapping(defaults)
+    return _mapping({name: copied(node, (name,)) for name, node in sections.items()})
+
+
+def _merged_fields(node: yaml.Node | None) -> dict[str, yaml.Node]:
+    """Return the fields of a mapping with its merge keys resolved. Any other node has none."""
+    merged: dict[str, yaml.Node] = {}
+    own: dict[str, yaml.Node] = {}
+    for key, value in node.value if isinstance(node, yaml.MappingNode) else ():
+        if _name(key) != _MERGE_KEY:
+            own[_name(key)] = value
+            continue
+        for source in value.value if isinstance(value, yaml.SequenceNode) else [value]:
+            merged = _merged_fields(source) | merged  # the first source wins
+    return merged | own
+
+
+def _mapping(fields: Mapping[str, yaml.Node]) -> yaml.MappingNode:
+    return yaml.MappingNode("tag:yaml.org,2002:map", [(_plain(name), node) for name, node in fields.items()])
 
 
 def _file_name(name: str) -> str:

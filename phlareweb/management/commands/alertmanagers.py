@@ -7,7 +7,7 @@ import signal
 import threading
 import time
 from argparse import ArgumentParser
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Any
 
 import structlog
@@ -15,6 +15,7 @@ from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
 from ingest.adapters.alerting.alertmanager_processes import Alertmanagers
+from ingest.adapters.alerting.egress_proxy import EgressProxy
 from ingest.adapters.alerting.receiver_records import ReceiverRecords
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
@@ -64,11 +65,14 @@ class Command(BaseCommand):
         ending = threading.Event()
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: ending.set())
-        running = Alertmanagers([*launcher(), program], folder, options["host"], settings.INGEST.site_url)
-        try:
+        with ExitStack() as cleanup:
+            blocklist = settings.INGEST.receiver_forbidden_networks
+            proxy_url = cleanup.enter_context(EgressProxy(blocklist)).url if blocklist else ""
+            running = Alertmanagers(
+                [*launcher(), program], folder, options["host"], settings.INGEST.site_url, proxy_url
+            )
+            cleanup.callback(running.stop)
             _supervise(running, ending)
-        finally:
-            running.stop()
 
 
 def _supervise(running: Alertmanagers, ending: threading.Event) -> None:

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import json
+import select
 import shutil
+import socket
+import sqlite3
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -26,6 +30,7 @@ pytestmark = [
     pytest.mark.skipif(PROGRAM is None, reason="no prometheus-alertmanager on this machine"),
 ]
 
+FORBIDDEN = "127.0.0.9"
 CONFIG, API = "/api/v1/alerts", "/alertmanager/api/v2"
 GROUP = b"{name: g, interval: 1s, query_offset: 0s, rules: [{alert: Hot, expr: heat > 1}]}"
 
@@ -36,6 +41,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         "PHLARE_ALERTMANAGER_PROGRAM": str(PROGRAM),
         "PHLARE_MULTITENANCY_ENABLED": "1",
         "PHLARE_NOTIFY_INCIDENTS": "1",
+        "PHLARE_RECEIVER_FORBIDDEN_NETWORKS": FORBIDDEN,  # so all notifications here go through the proxy
         "PHLARE_TICK_SECONDS": "1",
     }
     made = Cluster(tmp_path_factory.mktemp("alertmanagers") / "data", environment=settings)
@@ -288,6 +294,44 @@ def test_a_webhook_that_fails_is_shown_without_its_secret_until_it_recovers(clus
         chat.answers[:] = [ScriptedResponse(200)]
         wait_for(lambda: not message(), 120, "the failure is gone")
     tenant.call("DELETE", CONFIG)
+
+
+def test_a_configuration_cannot_reach_a_forbidden_network(cluster: Cluster) -> None:
+    tenant = Tenant(cluster, "curious")
+    for refused in (
+        config("webhook", url="http://127.0.0.1:1/", http_config={"proxy_url": f"http://{FORBIDDEN}:1"}),
+        config("email", smarthost=f"{FORBIDDEN}:25", to="a@example.com", **{"from": "b@example.com"}),
+    ):
+        status, body = tenant.load(refused)
+        assert (status, b"FORBIDDEN_NETWORKS" in body) == (400, True)
+    with socket.create_server((FORBIDDEN, 0)) as internal:
+        url = f"http://{FORBIDDEN}:{internal.getsockname()[1]}/"
+        assert tenant.load(config("webhook", url=url, http_config={"follow_redirects": True}))[0] == 201
+        assert tenant.call("POST", f"{API}/alerts", b'[{"labels": {"alertname": "A"}}]')[0] == 200
+        wait_for(lambda: "403" in str(tenant.get("/api/v1/receivers")), 60, "the notification is rejected")
+        assert select.select([internal], [], [], 0)[0] == []
+
+
+def test_silences_come_back_from_the_database_if_their_folder_is_lost(cluster: Cluster) -> None:
+    tenant, folder = Tenant(cluster, "restored"), cluster.data_dir / "alertmanager" / "tenants" / "restored"
+    assert tenant.load("{route: {receiver: none}, receivers: [{name: none}]}")[0] == 201
+    assert tenant.silence("Known")[0] == 200
+    [database] = cluster.data_dir.glob("*.sqlite3")
+
+    def is_copied() -> bool:
+        with closing(sqlite3.connect(database)) as connection:
+            rows = connection.execute("SELECT silences FROM ingest_alertmanagerrecord WHERE tenant = 'restored'")
+            return b"Known" in (rows.fetchone()[0] or b"")
+
+    wait_for(is_copied, 60, "the database has the silence")
+    [process] = [
+        one
+        for one in psutil.process_iter(["cmdline"])
+        if f"--storage.path={folder}/data" in (one.info["cmdline"] or ())
+    ]
+    process.kill()
+    shutil.rmtree(folder)
+    wait_for(lambda: "Known" in str(tenant.get(f"{API}/silences")), 60, "the new process has the silence")
 
 
 def test_a_configuration_that_is_too_costly_to_load_is_rejected(cluster: Cluster) -> None:

@@ -94,3 +94,24 @@ def test_a_request_need_not_have_templates(templates: str) -> None:
 def test_a_configuration_sent_without_its_wrapping_is_rejected_with_a_hint() -> None:
     with pytest.raises(InvalidConfigError, match="needs the field alertmanager_config"):
         parse_config("route: {receiver: a}")
+
+
+def test_every_http_client_gets_the_proxy_and_nothing_else_changes() -> None:
+    text = """
+    receivers:
+      - name: a
+        webhook_configs:
+          - &shared {url: "http://a", http_config: {<<: {proxy_url: "http://own"}, no_proxy: a, oauth2: {client_id: c}}}
+          - {<<: *shared, max_alerts: 3}
+        pagerduty_configs: [{details: {http_config: {as: data}}}]
+    """
+    written = yaml.safe_load(files_of(AlertmanagerConfig(text), "http://ours")[CONFIG_FILE])
+    client = {"proxy_url": "http://ours", "oauth2": {"client_id": "c", "proxy_url": "http://ours"}}
+    assert written["global"] == {"http_config": {"proxy_url": "http://ours"}}
+    assert written["receivers"] == [
+        {
+            "name": "a",
+            "webhook_configs": [{"url": "http://a", "http_config": client} | more for more in ({}, {"max_alerts": 3})],
+            "pagerduty_configs": [{"details": {"http_config": {"as": "data"}}}],
+        }
+    ]

@@ -8,6 +8,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from phlareweb.config import service_urls
 from phlareweb.config.env import Environment, Problem, ProblemId
+from phlareweb.config.service_urls import blocklist
 
 FILE = Path("/data/phlareweb.sqlite3")
 
@@ -147,3 +148,12 @@ def test_invalid_server_url_is_reported_by_variable_without_its_secret():
     assert service_urls.server(env, "PHLARE_DEBUGINFOD_URL") == ""
     assert [problem.variable for problem in env.problems] == list(env.variables)
     assert "sec" not in str(env.problems)
+
+
+@pytest.mark.parametrize(
+    ("value", "is_multitenant", "is_forbidden"), [("", False, False), ("", True, True), ("none", True, False)]
+)
+def test_private_networks_are_forbidden_by_default_with_several_tenants(
+    value: str, is_multitenant: bool, is_forbidden: bool
+) -> None:
+    assert blocklist(Environment({"NETWORKS": value}), "NETWORKS", is_multitenant).blocks("10.0.0.1") is is_forbidden
