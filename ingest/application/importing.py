@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from django.conf import settings
 from ulid import ULID
 
+from ingest.adapters.catalogue.deletion_records import metric_deletions_in
 from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.retention_preview import limits_in_force, limits_of_metrics
@@ -28,7 +29,8 @@ def importer(tenant: str, labels: Labels) -> Iterator[Importer]:
     An import that is killed leaves temporary files behind. These are removed first, unless another import is running.
     """
     limits = limits_in_force(tenant)
-    policy = ImportPolicy(limits, periods_of(limits_of_metrics(limits)), labels, time.time_ns())
+    deletions = metric_deletions_in(tenant, 0, 2**63 - 1)
+    policy = ImportPolicy(limits, periods_of(limits_of_metrics(limits)), labels, time.time_ns(), deletions)
     scratch = settings.INGEST.data_dir / "import"
     scratch.mkdir(parents=True, exist_ok=True)
     with (scratch / "lock").open("w") as lock:

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 import structlog
 from django.conf import settings
+from django.contrib.sessions.models import Session
 
 from ingest.access.types import AccessAction
 from ingest.adapters.catalogue import bucket_metadata, revocations
@@ -206,6 +207,7 @@ def accept(actor: Actor) -> RebuildResult:
 def finish_restore(only_database: bool) -> Pairing:
     """Make a restored and migrated database match the bucket, pair the two, and return the pairing."""
     RosterRecord.objects.all().delete()  # its ingesters uploaded their data for the backup, and may not exist any more
+    Session.objects.all().delete()  # their users may have signed out since
     rebuilt = recover_database()
     for note in rebuilt.left_out:
         log.warning("block_not_listed", block=note)

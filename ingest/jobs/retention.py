@@ -28,6 +28,7 @@ from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import StorageError
 from ingest.time_units import NS_PER_HOUR
 from ingest.wiring import processes
+from ingest.wiring.pages import get_adhoc_profiles
 from ingest.wiring.retention import get_metric_retention, get_retention, get_rollup_retention
 
 log = structlog.get_logger(__name__)
@@ -47,7 +48,7 @@ def retain() -> None:
         rollups = get_rollup_retention().round(round(ROLLUP_SECONDS * 1e9))
         metrics = get_metric_retention().round(round(ROLLUP_SECONDS * 1e9))
         _report([*done.problems, *rollups.problems, *metrics.problems, *_awaiting_rules(), *_list_expired()])
-        _clear_inboxes()
+        _clear_inboxes_and_files()
     except (RetentionDatabaseError, ClockSkewError) as error:
         log.error("retention_not_run", problem=str(error))
         if isinstance(error, ClockSkewError):  # the database has a health check of its own
@@ -72,11 +73,12 @@ def _list_expired() -> list[str]:
     return []
 
 
-def _clear_inboxes() -> None:
+def _clear_inboxes_and_files() -> None:
     try:
         with database(RetentionDatabaseError):
+            get_adhoc_profiles().delete_expired()
             clear_inboxes(unix_ms())
-    except UnavailableError as error:  # Redis has a health check of its own
+    except UnavailableError as error:  # Redis and the database have health checks of their own
         log.warning("inbox_not_cleared", problem=str(error))
 
 

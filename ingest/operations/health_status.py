@@ -121,6 +121,9 @@ def judge_without(
     Assumes that the ingesters in `read_only` become read-only, that those in `stopped` upload their data and leave the
     ring, and that those in `forgotten` are removed without uploading it.
     """
+    excused = faulty_subjects(facts)  # these failures last only if their cause does, which the prediction covers
+    failing = {subject: failures for subject, failures in facts.outcomes.failing.items() if subject not in excused}
+    facts = replace(facts, outcomes=replace(facts.outcomes, failing=failing))
     members = [member for member in facts.ring.instances if member.id not in {*stopped, *forgotten}]
     for name in forgotten:
         facts = replace(facts, roster=facts.roster.after_forgetting(name))

@@ -2,10 +2,14 @@
 
 A grant is one scope of a token, one scope of a user in a tenant, or one flag of a user. A grant that the bucket lists
 and the database no longer has was revoked, by whatever code. The bucket gets no secrets and no user names.
+
+A password is identified by a digest of its stored hash. That cannot confirm a guess, because the salt is missing.
 """
 
 from __future__ import annotations
 
+import hashlib
+import secrets
 from typing import Any, Final
 
 import msgspec
@@ -32,6 +36,9 @@ _USER_FLAGS: Final = ("is_active", "is_staff", "is_superuser")
 class Grants(msgspec.Struct, frozen=True):
     granted: frozenset[str] = frozenset()
     revoked: frozenset[str] = frozenset()
+    # Not among the grants, because a worker of an earlier release would take those that it does not know for revoked.
+    passwords: frozenset[str] = frozenset()
+    replaced_passwords: frozenset[str] = frozenset()
 
 
 _DECODER: Final = msgspec.json.Decoder(Grants)  # at import time: building a decoder is not thread-safe
@@ -47,7 +54,8 @@ def write_revocations(bucket: Bucket, pairing: Pairing) -> None:
     recorded = _read_grants(bucket)  # first, so that a concurrent new grant is not mistaken for a revoked one
     current = current_grants()
     revoked = (recorded.granted | recorded.revoked | current.revoked) - current.granted
-    grants = Grants(current.granted, revoked)
+    replaced = (recorded.passwords | recorded.replaced_passwords) - current.passwords
+    grants = Grants(current.granted, revoked, current.passwords, replaced)
     if grants != recorded:
         record_change(bucket)  # so that an older copy of the database is recovered at startup
     _replace(bucket, recorded, grants)
@@ -78,9 +86,13 @@ def recover_revocations(bucket: Bucket) -> None:
             _restrict_memberships(revived)
             _restrict_users(revived)
         log.warning("access_revoked_again", grants=len(revived), hint="The audit log lists the tokens and users.")
+    _disable_passwords(recorded.replaced_passwords)
     try:
         # Grants that are newer than this database were not revoked: a later backup may still be restored.
-        _replace(bucket, recorded, Grants(current_grants().granted, recorded.revoked))
+        current = current_grants()
+        _replace(
+            bucket, recorded, Grants(current.granted, recorded.revoked, current.passwords, recorded.replaced_passwords)
+        )
     except BucketError as error:
         log.warning("bucket_metadata_not_written", error=str(error))
 
@@ -119,6 +131,16 @@ def _restrict_users(revoked: frozenset[str]) -> None:
             record_access(_RECOVERY, AccessAction.CHANGE_USER, "", f"{user}: cleared {', '.join(flags)}")
 
 
+def _disable_passwords(replaced: frozenset[str]) -> None:
+    """Replace outdated passwords with random ones. Single sign-on could claim an account that has none."""
+    for user in get_user_model().objects.all():
+        if _password_id(user) in replaced:
+            user.set_password(secrets.token_urlsafe())
+            user.save(update_fields=["password"])
+            record_access(_RECOVERY, AccessAction.CHANGE_USER, "", f"{user}: disabled a password that was replaced")
+            log.warning("password_disabled", user=str(user), hint="Set a new one with `phlareweb changepassword`.")
+
+
 def current_grants() -> Grants:
     granted: set[str] = set()
     revoked: set[str] = set()
@@ -129,9 +151,16 @@ def current_grants() -> Grants:
             revoked.update(_token_grant(token, scope) for scope in Scope)
     for membership in Membership.objects.select_related("user"):
         granted.update(_membership_grants(membership))
-    for user in get_user_model().objects.all():
+    users = list(get_user_model().objects.all())
+    for user in users:
         granted.update(_user_grant(user, flag) for flag in _USER_FLAGS if getattr(user, flag))
-    return Grants(frozenset(granted), frozenset(revoked))
+    return Grants(frozenset(granted), frozenset(revoked), frozenset(filter(None, map(_password_id, users))))
+
+
+def _password_id(user: Any) -> str:
+    """Return an empty string for a user without a password."""
+    has_password = user.password and user.has_usable_password()
+    return hashlib.sha256(user.password.encode()).hexdigest()[:32] if has_password else ""
 
 
 def _token_grant(token: ApiToken, scope: Scope) -> str:

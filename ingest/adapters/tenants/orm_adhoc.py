@@ -60,12 +60,16 @@ class OrmAdHocProfiles:
         content: bytes = _ZSTD.decompress(bytes(row.content), row.plain_bytes, asbytes=True)
         return AdHocUpload(row.key, row.name, row.uploaded_at_ms), content
 
+    def delete_expired(self) -> None:
+        """Delete the expired uploads of all tenants."""
+        with database(UnavailableError):
+            AdHocProfile.objects.filter(uploaded_at_ms__lte=self._now_ms() - UPLOAD_RETENTION_MS).delete()
+
     def _unexpired(self, tenant: str) -> QuerySet:
         rows = AdHocProfile.objects.filter(tenant=tenant, uploaded_at_ms__gt=self._now_ms() - UPLOAD_RETENTION_MS)
         return rows.order_by("-uploaded_at_ms", "-key")
 
     def _evict(self, tenant: str) -> None:
-        AdHocProfile.objects.filter(uploaded_at_ms__lte=self._now_ms() - UPLOAD_RETENTION_MS).delete()
         stored_bytes = 0
         doomed = []
         rows = self._unexpired(tenant).values_list("id", "stored_bytes")

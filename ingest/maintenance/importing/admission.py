@@ -1,4 +1,4 @@
-"""Filters imported samples by the tenant's limits and retention periods."""
+"""Filters imported samples by the tenant's limits, retention periods and deletions."""
 
 from __future__ import annotations
 
@@ -7,17 +7,21 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ingest.metrics.histograms import Histograms
 from ingest.profiles.labels.labels import validate_metric_labels
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.profiles.retention_rules import Periods
+from ingest.profiles.stacks.columns import I64
 from ingest.promql.series import Labels, Series
 from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, left_of
+from ingest.storage.parts.deletions import Deletion, deleted_series
 from ingest.time_units import NS_PER_MS
 
 TOO_OLD: Final = "older than the tenant's retention period"
+DELETED: Final = "an earlier deletion covers them; import them with another label, or into another tenant"
 NO_TIME: Final = "before 1970 or in the future (timestamps in OpenMetrics are seconds)"
 #: Largest timestamp in milliseconds that fits int64 when converted to nanoseconds.
 _LAST_MS: Final = (2**63 - 1) // NS_PER_MS
@@ -31,6 +35,7 @@ class ImportPolicy:
     periods: Periods  #: retention periods for metrics
     labels: Labels  #: added to series that lack them, like Prometheus' ``external_labels``
     now_ns: int
+    deletions: tuple[Deletion, ...] = ()  #: of metrics
 
 
 class SampleAdmission:
@@ -57,6 +62,7 @@ class SampleAdmission:
         for reason, is_out in (
             (NO_TIME, (series.times_ms < 0) | (series.times_ms > newest_ms)),
             (TOO_OLD, series.times_ms < oldest_ms),
+            (DELETED, self._deleted(labels, counts, series.times_ms)),
         ):
             self.left_out[reason] += int((mask & is_out).sum())
             mask &= ~is_out
@@ -67,6 +73,13 @@ class SampleAdmission:
         if histograms is not None:
             return histograms_in_order(list(numbers), of_samples, series.times_ms[mask], histograms[mask])
         return Samples(list(numbers), *in_order(len(numbers), of_samples, series.times_ms[mask], series.values[mask]))
+
+    def _deleted(self, labels: list[Labels], counts: I64, times_ms: I64) -> NDArray[np.bool_]:
+        """Return a mask of the samples that queries would hide."""
+        mask = np.zeros(len(times_ms), np.bool_)
+        for deletion in deleted_series(self._policy.deletions, labels):
+            mask |= deletion.rows(np.repeat(np.arange(len(labels)), counts), times_ms.clip(0, _LAST_MS) * NS_PER_MS)
+        return mask
 
     def _with_extra_labels(self, labels: Labels) -> Labels:
         own = [pair for pair in labels if pair[1]]

@@ -24,7 +24,9 @@ def worker_profile(pool: str, workers: int, wall: ProcessProfile, residual: Samp
         samples[((str(workers), "", 0),), pool_labels] = [0, workers * (wall.end_ns - wall.start_ns)]
     for pairs, wall_ns in by_labels.items():
         if handler := _handler_name(pool, dict(pairs)):
-            samples.setdefault((((handler, "", 0),), pool_labels), [0, 0])[0] += wall_ns
+            # The frame names the route, so a deletion by route must find this sample too.
+            route = tuple(pair for pair in pairs if pair[0] == "route")
+            samples.setdefault((((handler, "", 0),), (*route, *pool_labels)), [0, 0])[0] += wall_ns
     return wall._replace(schema=WORKERS, samples=samples)
 
 

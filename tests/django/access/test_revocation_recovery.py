@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 from django.contrib.auth.models import User
+from django.contrib.sessions.models import Session
+from django.test import Client
 
 from ingest.access.types import Scope
 from ingest.adapters.tenants.token_records import load_tokens
@@ -92,3 +94,22 @@ def test_restoring_the_wrong_backup_first_revokes_nothing() -> None:
     restore_older()
     restore_newer()
     assert list(scopes()) == [token.prefix]
+
+
+def test_a_replaced_password_does_not_come_back() -> None:
+    changed, unchanged = (User.objects.create_user(name, password="first") for name in ("changed", "unchanged"))
+    restore = back_up()
+    changed.set_password("second")
+    changed.save()
+    installation.synchronize()
+    restore()
+    for user in (changed, unchanged):
+        user.refresh_from_db()
+    assert (changed.check_password("first"), unchanged.check_password("first")) == (False, True)
+    assert changed.has_usable_password(), "single sign-on must not be able to claim the account"
+
+
+def test_a_restore_ends_all_sessions() -> None:
+    Client().force_login(User.objects.create_user("ana"))
+    installation.finish_restore(only_database=True)
+    assert not Session.objects.exists()

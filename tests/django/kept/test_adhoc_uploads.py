@@ -82,11 +82,12 @@ def test_the_bytes_of_a_tenant_are_bounded(shelf: Shelf, monkeypatch: pytest.Mon
     assert shelf.names() == ["c", "b"]
 
 
-def test_expired_uploads_are_hidden_immediately_and_removed_by_the_next_upload(shelf: Shelf) -> None:
+def test_expired_uploads_are_hidden_immediately_and_removed_by_retention(shelf: Shelf) -> None:
     entry = shelf.uploads.add("t", "old", b"x")
     assert entry is not None
     shelf.now_ms += UPLOAD_RETENTION_MS
     assert shelf.names() == []
     assert shelf.uploads.get("t", entry.key) is None
     shelf.uploads.add("other", "new", b"x")
+    shelf.uploads.delete_expired()
     assert AdHocProfile.objects.count() == 1

@@ -19,6 +19,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.metrics.samples import labels_of, merged
+from ingest.storage.parts.deletions import Deletion
 
 DAY = 86_400
 MIDNIGHT = 19_700 * DAY
@@ -32,13 +33,14 @@ class Target:
     folder: Path
     limits: Limits = field(default_factory=Limits)
     labels: Labels = ()
+    deletions: tuple[Deletion, ...] = ()
     room: MemoryLimits = field(default_factory=MemoryLimits)
     blocks: list[Block] = field(default_factory=list)
 
     @property
     def importer(self) -> Importer:
         bucket = self.folder / "bucket"
-        policy = ImportPolicy(self.limits, periods_of(self.limits), self.labels, NOW * 10**9)
+        policy = ImportPolicy(self.limits, periods_of(self.limits), self.labels, NOW * 10**9, self.deletions)
 
         def publish(meta, prefix):
             self.blocks.append(Block.open(bucket / prefix / meta["ulid"]))

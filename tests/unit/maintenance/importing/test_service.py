@@ -12,11 +12,12 @@ import numpy as np
 import pytest
 from ulid import ULID
 
-from ingest.maintenance.importing.admission import NO_TIME, TOO_OLD
+from ingest.maintenance.importing.admission import DELETED, NO_TIME, TOO_OLD
 from ingest.maintenance.importing.source import UnreadableSourceError
 from ingest.maintenance.importing.staging import MemoryLimits
 from ingest.profiles.limits import Limits
 from ingest.promql.series import Labels
+from ingest.storage.parts.deletions import Deletion
 from ingest.time_units import NS_PER_DAY
 from tests.support.promql.tsdb import PROMTOOL, blocks_of
 from tests.support.storage.import_target import MIDNIGHT, NOW, Target, found
@@ -197,6 +198,12 @@ def test_samples_beyond_retention_and_limits_are_counted_and_left_out(target: Ta
     assert [("max_label_value_length" in reason, count) for reason, count in left_out.items()] == [(True, 1)]
     assert [value for points in target.stored().values() for _, value in points] == ["3.0", "2.0"]
     assert [block.meta.retention_rule for block in target.blocks] == ['{__name__="kept"}', ""]
+
+
+def test_samples_that_a_deletion_would_hide_are_counted_and_left_out(target: Target) -> None:
+    target.deletions = (Deletion('[["__name__", "=", "a"]]', 0, NOW * 10**9),)
+    receipt = target.text(f"a 1 {MIDNIGHT}\na 2 {NOW}\nb 3 {MIDNIGHT}")
+    assert (receipt.samples, receipt.left_out) == (2, {DELETED: 1})
 
 
 def test_import_in_many_runs_gives_day_blocks_and_hour_blocks_for_a_partial_day(target: Target, monkeypatch) -> None:
