@@ -131,7 +131,7 @@ SHAPES: dict[str, Callable[[int], str]] = {
     "brackets": lambda count: "(" * count + "x" + ")" * count,
     "signs": lambda count: "-" * count + "x",
     "matchers": lambda count: "x{" + ",".join(f'a{n}=~"b{n}.*"' for n in range(count)) + "}",
-    "subqueries": lambda count: "rate(" * (count // 5) + "x" * 100 + "[1m:])" * (count // 5),
+    "subqueries": lambda count: "rate(" * (count // 5) + "x" + "[1m:])" * (count // 5),
 }
 
 
@@ -139,7 +139,7 @@ SHAPES: dict[str, Callable[[int], str]] = {
 def test_ten_times_the_operators_take_at_most_twelve_times_the_calls(shape: str) -> None:
     def calls(count: int) -> int:
         events: list[str] = []
-        use_in_every_way(SHAPES[shape](1))  # loads the kernels
+        use_in_every_way(SHAPES[shape](5))  # loads the kernels
         sys.setprofile(lambda _frame, event, _argument: events.append(event))
         try:
             use_in_every_way(SHAPES[shape](count))
