@@ -12,6 +12,7 @@ from pathlib import Path
 import django
 from django.apps import apps
 from django.conf import Settings, settings
+from django.db import connections
 from django.urls import get_resolver
 from django.utils.module_loading import import_string
 from prometheus_client import REGISTRY
@@ -49,5 +50,9 @@ def assume_role() -> None:
     """Reload the settings in a forked process, so that it takes the role given by its environment."""
     module = reload(import_module(settings.SETTINGS_MODULE))
     settings._wrapped = Settings(module.__name__)
+    # Django has cached the fork server's database settings, in the handler and in each wrapper. None is connected.
+    for wrapper in connections.all(initialized_only=True):
+        del connections[wrapper.alias]
+    connections.settings = connections.configure_settings(settings.DATABASES)
     apps.get_app_config("phlareweb_agent").ready()
     list(REGISTRY.collect())  # creates this process's metric files up front
