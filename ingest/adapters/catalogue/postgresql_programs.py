@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
 from glob import glob
 from itertools import chain
 from pathlib import Path
@@ -16,12 +17,14 @@ from typing import Final
 from django.db import connection
 from psycopg.conninfo import make_conninfo
 
+from ingest.adapters.catalogue.dump_relay import relay
 from ingest.adapters.db.database import database, rows_of
 from ingest.maintenance.backup.errors import BackupError
 
 #: Where Debian and Red Hat install the programs of one major version.
 _VERSIONED_FOLDERS: Final = ("/usr/lib/postgresql/{major}/bin", "/usr/pgsql-{major}/bin")
 _SETTING: Final = re.compile(rb"SET (\w+) = ")
+_SESSION_CONFIG: Final = re.compile(rb"^(SELECT pg_catalog\.set_config\(.*)false\);")
 #: Marks the first object in a dump script. The session settings come before this marker.
 _FIRST_OBJECT: Final = b"-- Name: "
 
@@ -32,8 +35,29 @@ def dump(target: Path) -> None:
     A ``pg_dump`` of the server's own version is preferred, because any later client version can restore its dump.
     """
     folder = _client_folders("pg_dump")[0]
-    _run(folder / "pg_dump", _dbname(), "--format=custom", "--no-owner", "--no-privileges", f"--file={target}")
+    with _dump_source() as dbname:
+        _run(folder / "pg_dump", dbname, "--format=custom", "--no-owner", "--no-privileges", f"--file={target}")
     check_dump(target)
+
+
+@contextmanager
+def _dump_source() -> Iterator[str]:
+    """Yield the ``--dbname`` option for ``pg_dump``, which must never talk to a connection pooler itself."""
+    with database(BackupError):
+        [[server_pid]] = rows_of("SELECT pg_backend_pid()")
+        is_direct = server_pid == connection.connection.info.backend_pid  # a pooler announces a made-up process id
+    if is_direct:
+        yield _dbname()
+        return
+    try:
+        with database(BackupError), connection.wrap_database_errors:
+            connection.ensure_connection()
+            with relay(connection.connection) as conninfo:
+                yield f"--dbname={conninfo}"
+    except OSError as error:
+        raise BackupError(f"The socket for pg_dump cannot be created in the temporary folder: {error}") from error
+    finally:
+        connection.close()
 
 
 def check_dump(source: Path) -> None:
@@ -46,7 +70,8 @@ def restore(source: Path, tables: Collection[str]) -> None:
 
     A client that is newer than the server sets parameters that the server does not know, such as
     ``transaction_timeout``, which makes the restore fail. The dump is therefore converted to an SQL script first, and
-    the lines that set unknown parameters are removed.
+    the lines that set unknown parameters are removed. The others are limited to the transaction, because a pooler gives
+    the connection to another client afterwards.
     """
     with database(BackupError):
         known = {name.encode() for (name,) in rows_of("SELECT lower(name) FROM pg_settings")}
@@ -56,20 +81,20 @@ def restore(source: Path, tables: Collection[str]) -> None:
         original, script = Path(scratch, "original.sql"), Path(scratch, "script.sql")
         folder = write_script(source, original)
         with original.open("rb") as lines, script.open("wb") as output:
-            output.writelines(chain(drops, without_unknown_settings(lines, known)))
+            output.writelines(chain(drops, with_local_settings(lines, known)))
         options = ("--no-psqlrc", "--quiet", "--single-transaction", "--set=ON_ERROR_STOP=1")
         _run(folder / "psql", _dbname(), *options, f"--file={script}")
 
 
-def without_unknown_settings(lines: Iterable[bytes], known: Collection[bytes]) -> Iterator[bytes]:
-    """Yield the lines of an SQL script. Header lines that set a parameter are skipped unless the parameter is in
-    ``known``.
-    """
+def with_local_settings(lines: Iterable[bytes], known: Collection[bytes]) -> Iterator[bytes]:
+    """Yield the lines of an SQL script, whose header then sets only the ``known`` parameters, and only locally."""
     remaining = iter(lines)
     for line in remaining:
         setting = _SETTING.match(line)
-        if setting is None or setting[1].lower() in known:
-            yield line
+        if setting is None:
+            yield _SESSION_CONFIG.sub(rb"\1true);", line)
+        elif setting[1].lower() in known:
+            yield line.replace(b"SET", b"SET LOCAL", 1)
         if line.startswith(_FIRST_OBJECT):
             break
     yield from remaining

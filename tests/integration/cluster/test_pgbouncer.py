@@ -9,12 +9,14 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from http.cookiejar import CookieJar
 from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import HTTPCookieProcessor, build_opener
 from xml.etree import ElementTree
 
+import psycopg
 import pytest
 
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
@@ -91,6 +93,44 @@ def test_the_database_tests_pass_behind_pgbouncer(databases: Databases, tmp_path
 
 def test_a_forked_process_has_its_own_connections(databases: Databases, tmp_path: Path) -> None:
     assert run(["-c", FORK], databases.direct, tmp_path) == "apart\n"
+
+
+#: Dumps a table with awkward values, changes it, restores it, and prints whether it is as before.
+DUMP_AND_RESTORE = """
+import pathlib, sys, django
+django.setup()
+from ingest.adapters.catalogue import postgresql_programs
+from ingest.adapters.db.database import rows_of
+django.db.connection.cursor().execute(
+    "CREATE TABLE notes AS SELECT n, nullif(repeat('é' || chr(9), n), '') AS text FROM generate_series(0, 999) n"
+)
+before = rows_of("SELECT * FROM notes")
+for _ in range(2):
+    postgresql_programs.dump(pathlib.Path(sys.argv[1]))
+rows_of("DELETE FROM notes RETURNING 1")
+postgresql_programs.restore(pathlib.Path(sys.argv[1]), ["notes"])
+print(len(before), rows_of("SELECT * FROM notes") == before)
+"""
+
+
+def test_a_dump_and_a_restore_leave_no_settings_on_pooled_connections(databases: Databases, tmp_path: Path) -> None:
+    with psycopg.connect(databases.direct, autocommit=True) as direct:
+        direct.execute("CREATE DATABASE dumped")
+    url = databases.pooled.removesuffix("phlare") + "dumped"
+    settings = "SELECT current_setting('search_path'), current_setting('row_security')"
+
+    def settings_of_connections() -> set[object]:
+        with ExitStack() as stack:  # each open transaction holds another of the pooler's connections
+            clients = [stack.enter_context(psycopg.connect(url, prepare_threshold=None)) for _ in range(4)]
+            return {client.execute(settings).fetchone() for client in clients}
+
+    seen = defaults = settings_of_connections()
+    with ThreadPoolExecutor(1) as executor:
+        printed = executor.submit(run, ["-c", DUMP_AND_RESTORE, str(tmp_path / "dump")], url, tmp_path)
+        while not printed.done():
+            seen = seen | settings_of_connections()
+    assert seen | settings_of_connections() == defaults
+    assert printed.result() == "1000 True\n"
 
 
 def signed_in(cluster: Cluster) -> Sender:
