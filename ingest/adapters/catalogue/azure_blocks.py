@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import copy
+import io
 import os
 import threading
 from collections.abc import Callable, Iterator
@@ -10,6 +12,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from azure.core.exceptions import ResourceNotFoundError
+from azure.core.pipeline.transport import RequestsTransport
 from azure.storage.blob import BlobClient, ContainerClient, ExponentialRetry, StorageErrorCode
 from storages.backends.azure_storage import AzureStorage
 
@@ -30,6 +33,19 @@ PAGE_KEYS = 5000
 _RESPONSE_BYTES = 8 << 20
 
 
+class _StreamingTransport(RequestsTransport):
+    """Sends a body in small pieces, so that the timeout limits a stall and not the whole upload.
+
+    The client passes bytes, which urllib3 would send in one call that must end within the connection timeout.
+    """
+
+    def send(self, request: Any, **options: Any) -> Any:
+        if isinstance(request.data, bytes) and request.data:
+            request = copy.copy(request)  # a retry sends the original again
+            request.data = io.BytesIO(request.data)
+        return super().send(request, **options)
+
+
 class AzureBlocks(AzureStorage):
     """The block storage backend when ``PHLARE_AZURE_CONTAINER`` is set."""
 
@@ -48,8 +64,9 @@ class AzureBlocks(AzureStorage):
                 self._container = ContainerClient.from_connection_string(
                     self.connection_string,
                     self.azure_container,
-                    connection_timeout=CONNECT_TIMEOUT_SECONDS,
-                    read_timeout=READ_TIMEOUT_SECONDS,
+                    transport=_StreamingTransport(
+                        connection_timeout=CONNECT_TIMEOUT_SECONDS, read_timeout=READ_TIMEOUT_SECONDS
+                    ),
                     # By default, the first retry waits for 15 s.
                     retry_policy=ExponentialRetry(
                         initial_backoff=0, increment_base=1, retry_total=ATTEMPTS - 1, random_jitter_range=0
@@ -93,12 +110,12 @@ class AzureBucket(StorageBucket):
         return self._use_blob(key, lambda blob: blob.download_blob(start, size).readall())
 
     def download(self, key: str, target: Path) -> None:
-        def copy(blob: BlobClient) -> None:
+        def save(blob: BlobClient) -> None:
             stream = blob.download_blob()  # sends the first request, so a missing object creates no file
             with target.open("wb") as sink:
                 stream.readinto(sink)
 
-        self._use_blob(key, copy)
+        self._use_blob(key, save)
 
     def exists(self, key: str) -> bool:
         with suppress(ObjectNotFoundError):
