@@ -14,12 +14,13 @@ from typing import Any, Final
 from django.apps import apps
 from django.contrib.admin.models import LogEntry
 from django.db import OperationalError, connection, transaction
-from django.db.models import Q, QuerySet
+from django.db.models import Max, Q, QuerySet
 
 from ingest.access.types import AccessAction
 from ingest.adapters.catalogue.bucket_metadata import deletion_key, write_deletions
 from ingest.adapters.catalogue.identity_records import record_change
 from ingest.adapters.catalogue.retention_preview import database_now_ns
+from ingest.adapters.catalogue.tenant_tombstones import with_later_tombstones
 from ingest.adapters.tenants.tenant_records import SHARD_SIZE, delete_tenant
 from ingest.maintenance.compaction.plan import JobState
 from ingest.maintenance.retention.plan import BlockState
@@ -52,7 +53,7 @@ def count_stored(bucket: Bucket, tenant: str, tombstone: ProfileDeletion | None 
     counts = {str(rows.model._meta.verbose_name_plural): rows.count() for rows in _rows_of(tenant, tombstone)}
     counts["objects in the bucket"] = sum(1 for _ in bucket.list(f"{escape_component(tenant)}/"))
     if tombstone is not None:  # a worker may have copied one while it was being deleted
-        counts["copies of deletions"] = sum(1 for _ in _earlier_deletions(bucket, tombstone))
+        counts["copies of deletions"] = len(_earlier_deletions(bucket, tombstone))
     return {name: count for name, count in counts.items() if count}
 
 
@@ -84,7 +85,7 @@ def has_running_jobs(tenant: str) -> bool:
 
 
 def delete_data(bucket: Bucket, tombstone: ProfileDeletion) -> None:
-    """Delete a tenant's objects, and then the rows that describe them. Only the tombstone stays."""
+    """Delete a tenant's objects, and then the rows that describe them. Only tombstones stay."""
     folder = escape_component(tombstone.tenant)
     # Without its meta.json, the audit cannot add a block to the catalogue again.
     _delete_objects(bucket, (key for key in bucket.list(f"{folder}/") if key.endswith(f"/{META_FILE}")))
@@ -93,7 +94,7 @@ def delete_data(bucket: Bucket, tombstone: ProfileDeletion) -> None:
         bucket.clear_folder(folder)
     # Earlier deletions quote selectors. The bucket's copy of the tombstone must never be missing.
     write_deletions(bucket)
-    _delete_objects(bucket, _earlier_deletions(bucket, tombstone))
+    _delete_objects(bucket, iter(_earlier_deletions(bucket, tombstone)))
     with transaction.atomic():
         for rows in _rows_of(tombstone.tenant, tombstone):
             if rows.model in _CATALOGUE:
@@ -113,9 +114,12 @@ def erase_free_pages() -> None:
 
 def _rows_of(tenant: str, tombstone: ProfileDeletion | None = None) -> list[QuerySet[Any]]:
     """Return a tenant's rows in each table, except those that record its removal."""
+    # A tombstone that is created while the rows are being deleted must stay. The next round sees other new deletions.
+    newest_deletion = ProfileDeletion.objects.aggregate(newest=Max("pk", default=0))["newest"]
+    tombstones = with_later_tombstones(tombstone) if tombstone else []
     remaining = {
         AuditEntry: Q(action=AccessAction.REMOVE_TENANT),
-        ProfileDeletion: Q(pk__in=[tombstone.pk] if tombstone else []),
+        ProfileDeletion: Q(pk__in=[row.pk for row in tombstones]) | Q(pk__gt=newest_deletion),
         TenantChange: Q(setting=SHARD_SIZE),  # losing these would make every query read all ingesters for hours
     }
     own_models = apps.get_app_config("ingest").get_models()
@@ -130,9 +134,11 @@ def _rows_of(tenant: str, tombstone: ProfileDeletion | None = None) -> list[Quer
     ]
 
 
-def _earlier_deletions(bucket: Bucket, tombstone: ProfileDeletion) -> Iterator[str]:
-    keys = bucket.list(f"{DELETIONS_FOLDER}/{escape_component(tombstone.tenant)}/")
-    return (key for key in keys if key != deletion_key(tombstone))
+def _earlier_deletions(bucket: Bucket, tombstone: ProfileDeletion) -> list[str]:
+    # Listed before the rows are read, because a row is committed before its object is written.
+    keys = list(bucket.list(f"{DELETIONS_FOLDER}/{escape_component(tombstone.tenant)}/"))
+    retained = set(map(deletion_key, with_later_tombstones(tombstone)))
+    return [key for key in keys if key not in retained]
 
 
 def _delete_objects(bucket: Bucket, keys: Iterator[str]) -> None:

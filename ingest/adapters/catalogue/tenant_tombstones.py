@@ -32,6 +32,15 @@ def create_tombstone(tenant: str, actor: Actor) -> ProfileDeletion:
     return save_deletion(row, actor)
 
 
+def with_later_tombstones(tombstone: ProfileDeletion) -> list[ProfileDeletion]:
+    """Return a tombstone, and those of the tenant's removals that began after it. Raises django.db.DatabaseError.
+
+    A removal deletes all other deletions. So however removals overlap, the latest tombstone always stays.
+    """
+    others = ProfileDeletion.objects.filter(tenant=tombstone.tenant, selector=_EVERYTHING)
+    return [tombstone, *(row for row in others if (row.end_ns, row.pk) > (tombstone.end_ns, tombstone.pk))]
+
+
 def recently_removed() -> set[str]:
     """Return the tenants with a tombstone of the last day. Raises django.db.DatabaseError."""
     return {tombstone.tenant for tombstone in _recent_tombstones()}

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import permutations
 from pathlib import Path
 
 import pytest
 
+from ingest.adapters.catalogue.bucket_metadata import deletion_key
 from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
-from ingest.adapters.catalogue.tenant_purge import delete_data
+from ingest.adapters.catalogue.tenant_purge import count_stored, delete_data
 from ingest.adapters.catalogue.tenant_tombstones import TombstoneWatch, create_tombstone, recently_removed
 from ingest.application.tenant_removal import RemovalError, remove_tenant
-from ingest.models import BlockRecord, ProfileDeletion
+from ingest.models import AuditEntry, BlockRecord, ProfileDeletion
+from ingest.operations.identity import DELETIONS_FOLDER
 from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import parse_selector
 from ingest.storage.files.bucket import LocalBucket
@@ -66,6 +69,17 @@ def test_the_temporary_file_of_a_killed_upload_is_deleted_only_for_that_tenant(t
     delete_data(LocalBucket(tmp_path), create_tombstone("team", OPERATOR))
     assert not (tmp_path / "team").exists()
     assert (tmp_path / "team-2" / "block" / f".upload{TMP_SUFFIX}").exists()
+
+
+@pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
+def test_the_latest_tombstone_survives_overlapping_removals(order: tuple[int, ...], tmp_path: Path) -> None:
+    bucket, tombstones = LocalBucket(tmp_path), [create_tombstone("team", OPERATOR) for _ in order]
+    save_deletion(new_deletion("team", parse_selector('{user="ada"}'), 0, tombstones[-1].end_ns + 1), OPERATOR)
+    for index in order:
+        delete_data(bucket, tombstones[index])
+        assert count_stored(bucket, "team", tombstones[index]).keys() <= {AuditEntry._meta.verbose_name_plural}
+    assert list(ProfileDeletion.objects.all()) == tombstones[-1:]
+    assert list(bucket.list(f"{DELETIONS_FOLDER}/")) == [deletion_key(tombstones[-1])]
 
 
 def test_a_users_deletion_of_everything_is_no_removal() -> None:
