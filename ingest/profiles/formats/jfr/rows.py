@@ -27,6 +27,7 @@ def rows_of(starts: I64, ends: I64) -> I64:
 
 def distinct(keys: I64) -> tuple[I64, I64]:
     """Return the distinct keys in no particular order, and the index of each input key in that array."""
+    keys = np.require(keys, np.int64, ["C", "W"])  # any other layout would compile the kernel again
     bits = max(len(keys), 1).bit_length() + 1
     firsts, numbers = np.empty(len(keys), np.int64), np.empty(len(keys), np.int64)
     count = number_keys(keys, np.full(1 << bits, -1, np.int64), 64 - bits, firsts, numbers)

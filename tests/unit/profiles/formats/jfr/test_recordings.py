@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from ingest.profiles.formats.jfr import distinct_kernels
 from ingest.profiles.formats.jfr.generated_names import without_generated_parts
 from ingest.profiles.formats.jfr.labels_snapshot import read_labels
 from tests.support.formats.jfr.folding import Stack, Sums, convert, sums_of
@@ -89,3 +90,9 @@ def test_the_routes_that_the_program_named_have_only_their_own_work() -> None:
 
     assert "JavaApp.countTo" in functions["/fast"] - functions["/slow"]
     assert "JavaApp.fillPages" in functions["/slow"] - functions["/fast"]
+
+
+def test_no_recording_waits_for_the_compiler() -> None:
+    distinct_kernels.warm_up()
+    assert convert((Path(__file__).parent / "recordings" / "jdk.jfr.gz").read_bytes())
+    assert len(distinct_kernels.number_keys.signatures) == 1
