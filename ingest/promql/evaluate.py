@@ -47,7 +47,8 @@ from ingest.promql.series import (
 from ingest.promql.signatures import AGGREGATIONS
 from ingest.promql.syntax import bare, conditions, fixed_labels, metric_name
 from ingest.scheduling.account import reserve_memory
-from ingest.scheduling.cancellation import check_wanted
+from ingest.scheduling.cancellation import check_wanted, reading_while
+from ingest.scheduling.errors import QueryCancelledError
 from ingest.time_units import MS_PER_SECOND
 
 Value = Vector | Scalar | str
@@ -79,7 +80,7 @@ class Settings:
     lookback_ms: int = 300_000  #: how far back an instant selector looks for a sample
     subquery_step_ms: int = 60_000  #: default step of subqueries
     max_values: int = 20_000_000  #: limit for series times steps in one vector
-    max_seconds: float = 120.0  #: timeout for a query that is evaluated in parts; Prometheus' default
+    max_seconds: float = 120.0  #: timeout of a query; Prometheus' default
     #: Takes the start and the end of a window in Unix milliseconds, and raises an error if the window is too long.
     check_window: Callable[[int, int], object] = lambda _start_ms, _end_ms: None
 
@@ -139,7 +140,6 @@ class Evaluator:
         """Evaluate the query in batches of consecutive steps. The batch size adapts to the source's sample limit."""
         at, size, may_grow = 0, max(1, len(steps) // _FIRST_PARTS), True
         while at < len(steps):
-            self._check_time()
             try:
                 value = self._whole(expression, steps[at : at + size])
             except TooManySamplesError:
@@ -153,7 +153,11 @@ class Evaluator:
 
     def _whole(self, expression: Expression, steps: I64) -> Value:
         try:
-            return self._at(expression, steps)
+            with reading_while(lambda: self._seconds() <= self._until):
+                return self._at(expression, steps)
+        except QueryCancelledError:
+            self._check_time()  # a timeout has its own message
+            raise
         finally:
             self._held_values = 0
 
@@ -366,9 +370,8 @@ class Evaluator:
         selection = conditions(node), int(ends[0]) - length_ms, int(ends[-1])
         step_ms = int(ends[1] - ends[0]) if len(ends) > 1 else 0
         pages = [source.select(*selection)] if at_once else pages_of(source, *selection, step_ms, length_ms)
-        for number, series in enumerate(pages):
-            if number:
-                self._check_time()
+        for series in pages:
+            check_wanted()
             self._check_size(len(series.labels), len(ends))
             yield series
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from ingest.profiles.labels.selector import METRIC_NAME_LABEL, OPERATORS, Matcher, make_matcher
+from ingest.profiles.labels.selector import MAX_MATCHERS, METRIC_NAME_LABEL, OPERATORS, Matcher, make_matcher
 from ingest.profiles.reasons import Rejection
 from ingest.promql.nodes import (
     Aggregation,
@@ -41,7 +41,7 @@ MAX_CHARS: Final = 262_144
 #: This and the next limit keep the parser and the evaluator, which are recursive, below Python's recursion limit.
 MAX_OPERATORS: Final = 250
 MAX_NESTED_CALLS: Final = 50
-MAX_MATCHERS: Final = 250
+MAX_TOTAL_MATCHERS: Final = 250
 #: Limit for the arguments of a call, and for a list of label names. Each can cost time per series.
 MAX_LIST_ITEMS: Final = 1000
 #: Limit for durations and timestamps. Sums of them must fit 64 bits.
@@ -195,6 +195,8 @@ class _Parser:
                 while self._accept("or"):
                     alternatives.append([self._matcher()])
         matchers = [matcher for alternative in alternatives for matcher in alternative]
+        if max(map(len, alternatives)) > MAX_MATCHERS:
+            raise self._error(f"the selector has more than {MAX_MATCHERS} matchers", start)
         if name and any(matcher.name == METRIC_NAME_LABEL for matcher in matchers):
             raise self._error("the metric name is given twice", start)
         if not name and all(matcher.matches_empty for matcher in matchers):
@@ -202,7 +204,7 @@ class _Parser:
         return VectorSelector(name, tuple(map(tuple, alternatives)))
 
     def _matcher(self) -> Matcher:
-        self._count("matchers", MAX_MATCHERS)
+        self._count("matchers", MAX_TOTAL_MATCHERS)
         check_wanted()
         is_quoted, name = self._next.kind == "string", self._label()
         if is_quoted and self._next.keyword in (",", "}", "or"):

@@ -13,8 +13,8 @@ from ingest.api.rpc.errors import invalid, rejection_error
 from ingest.api.rpc.method import RpcCall
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
-from ingest.profiles.labels.selector import Matcher, parse_selector
-from ingest.profiles.reasons import Rejection
+from ingest.profiles.labels.selector import MAX_MATCHERS, Matcher, parse_selector
+from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.querier.types import Selection
 from ingest.text.regex import RegexBudget
@@ -56,6 +56,9 @@ def all_of(selectors: Iterable[str]) -> tuple[Matcher, ...]:
         if isinstance(parsed, Rejection):
             raise rejection_error(parsed)
         matchers.extend(parsed)
+        if len(matchers) > MAX_MATCHERS:
+            message = f"the selectors have more than {MAX_MATCHERS} matchers together"
+            raise rejection_error(Rejection(Reason.BAD_SELECTOR, message))
     return tuple(matchers)
 
 

@@ -96,6 +96,7 @@ def test_valid_syntax_before_an_error_is_not_marked(query: str) -> None:
         pytest.param("-" * 300 + "1", "250 operators", id="signs"),
         pytest.param("abs(" * 51 + "up" + ")" * 51, "more than 50 deep", id="calls"),
         pytest.param("up{" + 'a="b",' * 251 + "}", "250 matchers", id="matchers"),
+        pytest.param("up{" + 'a="b",' * 65 + "}", "64 matchers", id="matchers of a selector"),
         pytest.param("sum by (" + "a," * 1001 + ") (up)", "1000 items", id="labels"),
         pytest.param(" " * 262_144 + "up", "262144 characters", id="long"),
         pytest.param('"' + '\\"' * 30_000, "not closed", id="a string without its end"),
@@ -130,7 +131,7 @@ SHAPES: dict[str, Callable[[int], str]] = {
     "power": lambda count: "x" + " ^ x" * count,
     "brackets": lambda count: "(" * count + "x" + ")" * count,
     "signs": lambda count: "-" * count + "x",
-    "matchers": lambda count: "x{" + ",".join(f'a{n}=~"b{n}.*"' for n in range(count)) + "}",
+    "matchers": lambda count: "x{" + " or ".join(f'a{n}=~"b{n}.*"' for n in range(count)) + "}",
     "subqueries": lambda count: "rate(" * (count // 5) + "x" + "[1m:])" * (count // 5),
 }
 
