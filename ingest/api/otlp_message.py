@@ -7,6 +7,7 @@ multiply by the period. CPU nanoseconds are therefore written as samples with a 
 from __future__ import annotations
 
 from ingest.api.proto import otlp_pb2, profile_pb2
+from ingest.scheduling.cancellation import check_wanted
 
 SERVICE_NAME = "service.name"
 
@@ -68,6 +69,7 @@ def _write_dictionary(dictionary: otlp_pb2.ProfilesDictionary, source: profile_p
             target.lines.add(function_index=functions[line.function_id], line=line.line)
     dictionary.stack_table.add()
     for sample in source.sample:
+        check_wanted()
         dictionary.stack_table.add(location_indices=[locations[location_id] for location_id in sample.location_id])
 
 

@@ -15,6 +15,7 @@ import msgspec
 
 from ingest.profiles.comparison_side import Side
 from ingest.profiles.cost_filter import CostFilter
+from ingest.profiles.exports.stacks import reserve_export, too_large
 from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
@@ -23,7 +24,7 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SAMPLE_LABEL
 from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
 from ingest.profiles.labels.selector import matchers_to_json, selector_text
 from ingest.profiles.limits import Limits, strictest
-from ingest.profiles.pprof.encode import encode_pprof
+from ingest.profiles.pprof.encode import count_frames, encode_pprof
 from ingest.profiles.processes import process_label_names
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
@@ -86,6 +87,9 @@ from ingest.time_units import NS_PER_MS
 
 #: A metadata query without a range covers the last hour, as in Pyroscope.
 _DEFAULT_RANGE_MS = 3_600_000
+#: A pprof repeats the frames that stacks share, each as a varint.
+_PPROF_BYTES_PER_FRAME = 3
+_MAX_PPROF_FRAMES = 1 << 26
 
 
 @dataclass(frozen=True, slots=True)
@@ -296,8 +300,12 @@ class Querier:
         profile, gathered = self._merge(sel, by_name=False)
         if sel.profile_type is None or not profile.node_self.any():
             return QueryResult(b"", gathered.sources, gathered.rows)
+        profile = truncate_nodes(profile, max_nodes or 0)
+        if (frames := count_frames(profile)) > _MAX_PPROF_FRAMES:
+            raise QueryRejectedError(too_large(f"{frames} frames", f"{_MAX_PPROF_FRAMES}"))
+        reserve_export(_PPROF_BYTES_PER_FRAME * frames, 0)
         data = encode_pprof(
-            truncate_nodes(profile, max_nodes or 0),
+            profile,
             sel.profile_type,
             time_ns=sel.end_ms * NS_PER_MS,
             duration_ns=(sel.end_ms - sel.start_ms) * NS_PER_MS,

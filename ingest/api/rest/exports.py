@@ -32,6 +32,7 @@ from ingest.profiles.stacks.frame_options import EVERY_FRAME
 from ingest.profiles.stacks.namesakes import with_distinct_names
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
+from ingest.scheduling.account import reserve_memory
 from ingest.wiring import processes
 
 _BYTES = "application/octet-stream"
@@ -39,6 +40,8 @@ _ERRORS = {400: ErrorResponse, 503: ErrorResponse}
 
 #: Largest merged pprof that is converted to OTLP. The conversion loops over samples in Python.
 _OTLP_SOURCE_BYTES = 1 << 26
+#: One byte of the pprof can be a frame, which takes 8 and 4 bytes in the arrays of the two messages, and these double.
+_OTLP_MEMORY_PER_BYTE = 32
 
 #: Media types of exports. The binary type comes first, because generated clients use the first media type for every
 #: format.
@@ -107,6 +110,7 @@ class ExportView(ApiView):
                 return _with(merged, gzip.compress(merged.value, compresslevel=1, mtime=0))
             if len(merged.value) > _OTLP_SOURCE_BYTES:
                 raise RequestRejectedError(too_large(f"{len(merged.value)} bytes", f"{_OTLP_SOURCE_BYTES}"))
+            reserve_memory(_OTLP_MEMORY_PER_BYTE * len(merged.value))
             return _with(merged, otlp_request(merged.value, _service_name(selection)))
         bound = {ExportInput.WHOLE: nodes or None, ExportInput.DRAWN: nodes}.get(exporter.reads)
         stacks = querier.merge_by_name(selection, bound)

@@ -7,19 +7,24 @@ Stacks that are equal after these changes are merged. All other names are writte
 
 from __future__ import annotations
 
-import unicodedata
+import io
+import re
+from itertools import pairwise
 
 import numpy as np
 
 from ingest.profiles.exports.stack_kernels import spelled_size
-from ingest.profiles.exports.stacks import MAX_BYTES, too_large
+from ingest.profiles.exports.stacks import MAX_BYTES, reserve_export, too_large
 from ingest.profiles.flamegraph.flamegraph_kernels import folded_lines
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.projection import by_name, function_names
+from ingest.scheduling.cancellation import check_wanted
 
 #: The placeholder for a function without a name.
 UNKNOWN = "[unknown]"
+#: Control characters, and the separators of lines and paragraphs.
+_CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 
 def collapsed_text(profile: StackProfile) -> bytes | Rejection:
@@ -34,20 +39,25 @@ def collapsed_text(profile: StackProfile) -> bytes | Rejection:
     size = int(spelled_size(symbols.node_parent, symbols.node_location, values, sizes))
     if size > MAX_BYTES:
         return too_large(f"{size} bytes", f"{MAX_BYTES}")
+    reserve_export(size, int(np.count_nonzero(values)))
     offsets = np.zeros(len(names) + 1, np.int64)
     np.cumsum([len(name) for name in names], out=offsets[1:])
     content = np.frombuffer(b"".join(names), np.uint8).copy()
     nodes, line_offsets, text = folded_lines(symbols.node_parent, symbols.node_location, values, offsets, content)
-    whole = text.tobytes()
-    bounds = line_offsets.tolist()
     sums: dict[bytes, int] = {}
-    for start, end, value in zip(bounds, bounds[1:], values[nodes].tolist(), strict=False):
-        stack = whole[start:end] or UNKNOWN.encode()
-        sums[stack] = sums.get(stack, 0) + value
-    return b"".join(b"%s %d\n" % line for line in sorted(sums.items()))
+    with memoryview(text) as whole:
+        for (start, end), value in zip(pairwise(line_offsets.tolist()), values[nodes].tolist(), strict=True):
+            check_wanted()
+            stack = bytes(whole[start:end]) or UNKNOWN.encode()
+            sums[stack] = sums.get(stack, 0) + value
+    del text  # so that at most two copies exist at once
+    output = io.BytesIO()
+    for stack in sorted(sums):
+        check_wanted()
+        output.write(b"%s %d\n" % (stack, sums[stack]))
+    return output.getvalue()
 
 
 def frame_name(name: str) -> str:
     """Sanitize a function name for use in a collapsed stack."""
-    clean = "".join(" " if unicodedata.category(char) in ("Cc", "Zl", "Zp") else char for char in name)
-    return clean.replace(";", ":").strip() or UNKNOWN
+    return _CONTROL.sub(" ", name).replace(";", ":").strip() or UNKNOWN

@@ -10,7 +10,10 @@ import re
 from ingest.profiles.exports.caption import Caption
 from ingest.profiles.exports.colours import colour
 from ingest.profiles.exports.frames import FrameBox, frames
+from ingest.profiles.exports.stacks import reserve_export, too_large
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
+from ingest.profiles.reasons import Rejection
+from ingest.scheduling.cancellation import check_wanted
 from ingest.text.units import quantity, share
 
 _WIDTH = 1200
@@ -20,22 +23,29 @@ _ROW = 18
 _CHARACTER = 6.7  #: width of a character of the font, in pixels
 #: Frames narrower than this many pixels would be invisible, and are omitted.
 _MIN_WIDTH = 0.3
+#: Size of a frame's markup without its name.
+_BOX_BYTES = 200
+_MAX_BYTES = 1 << 26
+#: One character beyond ASCII, such as the ellipsis, widens all characters of a Python string.
+_BYTES_PER_CHARACTER = 4
 
 #: Characters that XML 1.0 does not allow, even escaped.
 _FORBIDDEN = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
-def flame_svg(graph: FlameGraph, caption: Caption) -> str:
-    """Return the SVG document. All text from the profile is escaped."""
+def flame_svg(graph: FlameGraph, caption: Caption) -> str | Rejection:
+    """Return the SVG document, or a ``query_limit`` rejection if it would be too large. All text is escaped."""
     unit = caption.profile_type.sample_unit
     height = _HEADER + _ROW * len(graph.levels) + _MARGIN
     inner = _WIDTH - 2 * _MARGIN
     whole = graph.total
-    boxes = "".join(
-        _box(frame, inner / whole, whole, unit)
-        for frame in frames(graph)
-        if whole and frame.total * inner / whole >= _MIN_WIDTH
-    )
+    visible = [frame for frame in frames(graph) if whole and frame.total * inner / whole >= _MIN_WIDTH]
+    name_bytes = {name: len(_text(name).encode()) for name in {frame.name for frame in visible}}
+    size_bytes = sum(_BOX_BYTES + name_bytes[frame.name] for frame in visible)
+    if size_bytes > _MAX_BYTES:
+        return too_large(f"{size_bytes} bytes", f"{_MAX_BYTES}")
+    reserve_export(_BYTES_PER_CHARACTER * size_bytes, len(visible))
+    boxes = "".join(_box(frame, inner / whole, whole, unit) for frame in visible)
     subtitle = f"{caption.time_range}, {quantity(whole, unit) if whole else 'no data'}"
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{_WIDTH}" height="{height}" '
@@ -49,6 +59,7 @@ def flame_svg(graph: FlameGraph, caption: Caption) -> str:
 
 
 def _box(frame: FrameBox, scale: float, whole: int, unit: str) -> str:
+    check_wanted()
     x, y, width = _MARGIN + frame.start * scale, _HEADER + _ROW * frame.depth, frame.total * scale
     sums = f"{quantity(frame.total, unit)} ({share(frame.total, whole)}), self {quantity(frame.own, unit)}"
     label = _cut(frame.name, width - 6, _CHARACTER)

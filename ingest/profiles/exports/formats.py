@@ -56,6 +56,10 @@ class Exporter:
     encode: Callable[[StackProfile, Caption, int], bytes | Rejection] | None = None
 
 
+def _encoded(document: str | Rejection) -> bytes | Rejection:
+    return document if isinstance(document, Rejection) else document.encode()
+
+
 EXPORTERS: dict[ExportFormat, Exporter] = {
     ExportFormat.PPROF: Exporter("application/octet-stream", "pb.gz", ExportInput.LOCATIONS),
     ExportFormat.OTLP: Exporter("application/x-protobuf", "otlp.pb", ExportInput.LOCATIONS),
@@ -90,7 +94,7 @@ EXPORTERS: dict[ExportFormat, Exporter] = {
         "image/svg+xml",
         "svg",
         ExportInput.DRAWN,
-        lambda profile, caption, _nodes: flame_svg(build_flamegraph(profile, 0), caption).encode(),
+        lambda profile, caption, _nodes: _encoded(flame_svg(build_flamegraph(profile, 0), caption)),
     ),
     ExportFormat.HTML: Exporter(
         "text/html; charset=utf-8",

@@ -11,6 +11,7 @@ from ingest.profiles.exports.caption import Caption
 from ingest.profiles.exports.stacks import spell
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import StackProfile
+from ingest.scheduling.cancellation import check_wanted
 
 SCHEMA = "https://www.speedscope.app/file-format-schema.json"
 EXPORTER = "phlareweb"
@@ -28,8 +29,10 @@ def speedscope_json(profile: StackProfile, caption: Caption) -> bytes | Rejectio
     if isinstance(stacks, Rejection):
         return stacks
     unit = caption.profile_type.sample_unit
-    frames = stacks.frames.tolist()
-    bounds = stacks.offsets.tolist()
+    samples = []
+    for start, end in pairwise(stacks.offsets.tolist()):  # one by one, because a Python int per frame takes 40 bytes
+        check_wanted()
+        samples.append(msgspec.Raw(msgspec.json.encode(stacks.frames[start:end].tolist())))
     weights = stacks.values.tolist()
     document: dict[str, Any] = {
         "$schema": SCHEMA,
@@ -44,7 +47,7 @@ def speedscope_json(profile: StackProfile, caption: Caption) -> bytes | Rejectio
                 "unit": unit if unit in _UNITS else "none",
                 "startValue": 0,
                 "endValue": sum(weights),
-                "samples": [frames[start:end] for start, end in pairwise(bounds)],
+                "samples": samples,
                 "weights": weights,
             }
         ],

@@ -34,6 +34,13 @@ def encode_pprof(
     )
 
 
+def count_frames(profile: StackProfile) -> int:
+    """Return the number of frames in all samples that :func:`encode_pprof` would write."""
+    return int(
+        kernels.reference_count(np.flatnonzero(profile.node_self).astype(np.uint32), profile.symbols.node_parent)
+    )
+
+
 def _encode(
     symbols: Symbols,
     sample_types: tuple[SampleType, ...],
@@ -79,7 +86,7 @@ def _encode(
     position = kernels.write_strings(out, position, offsets, data)
     if period.any():
         position = kernels.write_records(out, position, _PERIOD_TYPE, period)
-    return out[:position].tobytes() + scalar_fields(*scalars)
+    return b"".join((out[:position].data, scalar_fields(*scalars)))
 
 
 def with_type_strings(

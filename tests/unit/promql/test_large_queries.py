@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import tracemalloc
-from collections.abc import Hashable
 from dataclasses import dataclass
 from itertools import count
 
@@ -16,10 +14,9 @@ from ingest.promql import range_functions
 from ingest.promql.evaluate import Evaluator, Range, Settings
 from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, Series
-from ingest.scheduling.account import QueryAccount
 from ingest.scheduling.cancellation import reading_while
 from ingest.scheduling.errors import QueryCancelledError
-from ingest.scheduling.memory_pool import MemoryPool
+from tests.support.querying.recording_pool import allocated_and_reserved_bytes
 
 MINUTE_MS = 60_000
 #: One for each kernel that works in batches.
@@ -90,6 +87,13 @@ def test_a_cancelled_query_ends_within_its_kernel(text: str, monkeypatch: pytest
         evaluator.evaluate(parse(text))
 
 
+def test_the_timeout_ends_a_query_within_its_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
+    use_small_batches(monkeypatch)
+    evaluator = Evaluator(UNEVEN, UNEVEN.every_minute, Settings(max_seconds=20), count().__next__)
+    with pytest.raises(QueryError, match="longer than 20 seconds"):
+        evaluator.evaluate(parse("avg_over_time(vector(1)[9m:1s])"))
+
+
 def test_a_cancelled_query_does_not_format_its_result() -> None:
     value = Evaluator(UNEVEN, UNEVEN.every_minute).evaluate(parse("x"))
     with pytest.raises(QueryCancelledError), reading_while(lambda: False):
@@ -117,23 +121,10 @@ def test_operands_that_are_done_with_do_not_count_towards_the_limit() -> None:
     Evaluator(UNEVEN, UNEVEN.every_minute, Settings(max_values=40 * 31)).evaluate(parse("x" + " + x" * 20))
 
 
-class RecordingPool(MemoryPool):
-    largest_bytes = 0
-
-    def reserve(self, query: Hashable, size_bytes: int) -> None:
-        self.largest_bytes = max(self.largest_bytes, size_bytes)
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("text", ["x / 3", "sum(rate(x[9m]))"])
 def test_a_large_query_reserves_about_the_memory_that_it_allocates(text: str) -> None:
-    source, pool = Source(series=400, minutes=1_000, share=0.3), RecordingPool(0)
+    source = Source(series=400, minutes=1_000, share=0.3)
     UNEVEN.response(text)  # loads the kernels
-    tracemalloc.start()
-    try:
-        with QueryAccount("", pool):
-            source.response(text)
-        _, peak_bytes = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert peak_bytes < pool.largest_bytes < 2 * peak_bytes
+    allocated_bytes, reserved_bytes = allocated_and_reserved_bytes(lambda: source.response(text))
+    assert allocated_bytes < reserved_bytes < 2 * allocated_bytes

@@ -16,13 +16,17 @@ from hypothesis import strategies as st
 from ingest.profiles.exports import collapsed as collapsed_module
 from ingest.profiles.exports import stacks as stacks_module
 from ingest.profiles.exports.collapsed import collapsed_text, frame_name
+from ingest.profiles.exports.formats import EXPORTERS, ExportFormat
 from ingest.profiles.exports.parquet import stacks_parquet
 from ingest.profiles.exports.speedscope import speedscope_json
 from ingest.profiles.exports.top_table import top_csv, top_diff
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import StackProfile, empty_stack_profile
+from ingest.scheduling.cancellation import reading_while
+from ingest.scheduling.errors import QueryCancelledError
 from tests.support.profiles.export_cases import CAPTION, HOSTILE, STACKS
 from tests.support.profiles.stack_model import build_profile, named_sums, plain, stacks
+from tests.support.querying.recording_pool import allocated_and_reserved_bytes
 
 Sums = dict[tuple[str, ...], int]
 
@@ -175,3 +179,42 @@ def test_top_diff_ranks_by_change_in_share_and_includes_callers() -> None:
         [(plain("main", "a"), 550), (plain("main", "price", "parse"), 250), (plain("main", "b"), 200)]
     )
     assert [one.name for one in top_diff(left, right)] == ["parse", "price", "b", "a", "main"]
+
+
+def below_one_trunk(depth: int, name_chars: int) -> StackProfile:
+    """Return 1000 stacks that differ only in their leaf, so that an export is much larger than the tree."""
+    trunk = [f"f{level}".ljust(name_chars, "é") for level in range(depth)]
+    return build_profile([(plain(*trunk, f"leaf{leaf}"), 1) for leaf in range(1000)])
+
+
+def with_repeated_name(name_chars: int, depth: int) -> StackProfile:
+    return build_profile([(plain(*["<" * name_chars] * depth), 1)])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("chosen", "make_profile"),
+    [
+        (ExportFormat.COLLAPSED, lambda: below_one_trunk(100, 60)),
+        (ExportFormat.SPEEDSCOPE, lambda: below_one_trunk(800, 5)),
+        (ExportFormat.PARQUET, lambda: below_one_trunk(800, 5)),
+        (ExportFormat.SVG, lambda: with_repeated_name(5000, 200)),
+    ],
+)
+def test_an_export_that_outgrows_its_tree_reserves_its_memory(chosen, make_profile) -> None:
+    encode, profile = EXPORTERS[chosen].encode, make_profile()
+    encode(build_profile(STACKS), CAPTION, 0)  # loads the kernels
+    allocated_bytes, reserved_bytes = allocated_and_reserved_bytes(lambda: encode(profile, CAPTION, 0))
+    assert allocated_bytes < reserved_bytes < 4 * allocated_bytes
+
+
+def test_an_svg_that_repeats_a_long_name_too_often_is_rejected() -> None:
+    rejected = EXPORTERS[ExportFormat.SVG].encode(with_repeated_name(20_000, 1000), CAPTION, 0)
+    assert isinstance(rejected, Rejection)
+    assert rejected.reason is Reason.QUERY_LIMIT
+
+
+@pytest.mark.parametrize("chosen", [ExportFormat.COLLAPSED, ExportFormat.SPEEDSCOPE, ExportFormat.SVG])
+def test_a_cancelled_export_is_not_built(chosen) -> None:
+    with pytest.raises(QueryCancelledError), reading_while(lambda: False):
+        EXPORTERS[chosen].encode(build_profile(STACKS), CAPTION, 0)
