@@ -39,6 +39,7 @@ MODULES = (
     "large_tenant",
     "end_to_end",
     "overload",
+    "worst_cases",
     "readers",
     "redises",
     "backup",
