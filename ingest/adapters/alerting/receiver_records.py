@@ -146,10 +146,13 @@ class ReceiverRecords:
     def restore(self, digest: str, state: ReceiverState) -> None:
         """Store a receiver's earlier state, unless a delivery has been recorded in the meantime."""
         key = RECEIVER_PREFIX + digest
-        fields = {name: getattr(state, name) for name in ("told_ms", *_FAILING) if getattr(state, name)}
+        fields: dict[Any, Any] = {name: getattr(state, name) for name in ("told_ms", *_FAILING) if getattr(state, name)}
         with _redis():
             if fields and not self._client.exists(key):
-                self._client.pipeline().hset(key, mapping=fields).expire(key, STATE_TTL_SECONDS).execute()
+                pipeline = self._client.pipeline(transaction=True)
+                pipeline.hset(key, mapping=fields)
+                pipeline.expire(key, STATE_TTL_SECONDS)
+                pipeline.execute()
 
     def list_receivers(self) -> Sequence[tuple[ReceiverInfo, ReceiverState]] | None:
         """Return all receivers with their states, or None if no worker has announced them yet."""
