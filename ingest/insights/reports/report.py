@@ -138,7 +138,7 @@ class Reporter:
         period, services = report.period, report.services
         explainer, failures = Explainer(self.querier, self.comparer, self.repositories), list[str]()
         least = min(MIN_CORES, _PART_OF_ALL * report.cores)
-        candidates = [candidate for usage in services for candidate in self._candidates(usage, period, least)]
+        candidates = [candidate for usage in services for candidate in self._candidates(usage, requested, least)]
         candidates.sort(key=lambda candidate: -abs(candidate.rise))
         events: list[Event] = []
         for candidate in candidates[:MAX_COMPARED]:
@@ -159,7 +159,7 @@ class Reporter:
                     found = explainer.with_lines(event.explanation)
                     events[at] = replace(event, explanation=explainer.with_graphs(found) if at < MAX_DRAWN else found)
         if service and services:
-            whole_period = self._selection(services[0], period.from_ms, period.until_ms)
+            whole_period = self._selection(services[0], period.from_ms, requested.until_ms)
             with _noting(failures):
                 report = replace(report, graph=explainer.graph(whole_period))
             if self.call_costs is not None:
@@ -193,9 +193,10 @@ class Reporter:
             return None
         return Event(candidate, Explanation(*verdict.sides(candidate.left, candidate.right), verdict.comparison))
 
-    def _candidates(self, usage: Usage, period: Period, least_cores: float) -> Iterator[Candidate]:
+    def _candidates(self, usage: Usage, requested: Period, least_cores: float) -> Iterator[Candidate]:
+        period = usage.period
         releases = usage.releases(period.from_ms)
-        yield from (self._of_release(usage, period, release) for release in releases)
+        yield from (self._of_release(usage, requested, release) for release in releases)
         if (baseline := usage.baseline) is None:
             return
         rise = usage.cores - baseline.cores
@@ -209,16 +210,18 @@ class Reporter:
             )
             yield Candidate(usage, None, left, right, average(usage.line[first : first + steps]), rise)
 
-    def _of_release(self, usage: Usage, period: Period, release: Release) -> Candidate:
+    def _of_release(self, usage: Usage, requested: Period, release: Release) -> Candidate:
         """Return a :class:`Candidate` that compares a release with the previous release.
 
         The range for the new release is its first day, or its whole lifetime if that is shorter. The baseline range
         starts before the release by the same length of time, and by at least one hour.
         """
+        period = usage.period
         first = period.step_of(release.first_seen_ms)
         line = usage.by_release[release.value][first : first + max(1, _SIDE_MS // period.step_ms)]
         steps = int(np.flatnonzero(np.isfinite(line))[-1]) + 1
-        until_ms = period.time_of(first + steps)
+        # A script's run is counted when it ends, which may be after the last CPU profile of the period.
+        until_ms = period.time_of(first + steps) if first + steps < period.steps else requested.until_ms
         from_ms = max(1, release.first_seen_ms - max(MS_PER_HOUR, steps * period.step_ms))
         left, right = (
             self._selection(usage, start_ms, until_ms, Matcher(self.release_label, "=", value))

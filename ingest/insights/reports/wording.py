@@ -13,7 +13,12 @@ from ingest.text.units import counted
 from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 
 #: (minimum duration, unit length, unit name) for formatting durations.
-_UNITS: Final = ((2 * MS_PER_DAY, MS_PER_DAY, "day"), (2 * MS_PER_HOUR, MS_PER_HOUR, "hour"), (0, 60_000, "minute"))
+_UNITS: Final = (
+    (2 * MS_PER_DAY, MS_PER_DAY, "day"),
+    (2 * MS_PER_HOUR, MS_PER_HOUR, "hour"),
+    (120_000, 60_000, "minute"),
+    (0, 1000, "second"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +94,7 @@ def change(now: float, before: float) -> str:
 
 
 def length(length_ms: int) -> str:
-    """Format a duration in days, hours or minutes."""
+    """Format a duration in days, hours, minutes or seconds."""
     size, noun = next((size, noun) for least, size, noun in _UNITS if length_ms >= least)
     return counted(round(length_ms / size), noun)
 

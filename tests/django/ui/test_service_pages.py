@@ -138,7 +138,7 @@ def test_the_slowest_and_the_failed_calls_have_their_own_lines(page: GetPage) ->
     assert "mean of 15 recorded calls" in slow
     assert line_rows(slow)[0].endswith("views.py:14 waiting 700 ms All calls: 40 ms +660 ms")
     # The recorded calls have samples but no counts, so the absence of a statement says nothing.
-    assert f"{STATEMENT} not counted was 25× in 60 ms" in text_of(slow)
+    assert f"{STATEMENT} not counted · All calls: 25× in 60 ms" in text_of(slow)
     failed = page("/endpoint", **BOOKS, show="failed")
     assert open_row(failed).startswith(f"{ERROR} views.py:14 in books 90 calls 10.0 %")
     assert "None of these calls was recorded with its stacks" in failed

@@ -46,6 +46,7 @@ WITHOUT_FIGURES: Mapping[str, Sequence[str]] = {
             "/aside",
             "/accounts/login/",
             "/accounts/logout/",
+            "/accounts/password/",
         ),
     ),
     "It sends or shows the user's own files and programs.": ("phlare run", "phlare attach", "phlare push", "/upload"),

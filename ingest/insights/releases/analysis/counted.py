@@ -204,7 +204,11 @@ def _moved_work(
 def _with_verdict(comparison: Comparison, causes: Sequence[FunctionChange], cpu_signs: set[int]) -> Comparison:
     """Make ``causes`` the only causes, and derive the verdict from them and from the handlers that changed."""
     code_signs = cpu_signs | {int(np.sign(cause.code_points)) for cause in causes}
-    signs = code_signs | {1 if change.is_worse else -1 for change in comparison.handlers or ()}
+    # A handler counts as its own row says. What it saves beside that, such as CPU time by failing early, is no gain.
+    worse = {change.handler for change in comparison.handlers or () if change.is_worse}
+    separate = (cause for cause in causes if not (cause.cost and worse and worse.issuperset(cause.cost.handlers)))
+    signs = {int(np.sign(cause.code_points)) for cause in separate}
+    signs |= {1 if change.is_worse else -1 for change in comparison.handlers or ()}
     verdict = verdict_of(1 in signs, -1 in signs) if signs else _verdict_without_causes(comparison)
     named = {cause.function for cause in causes}
     is_rename = verdict is ComparisonVerdict.CHANGED and not signs

@@ -88,13 +88,29 @@ def test_what_only_the_newer_profiler_measures_is_unknown_in_the_baseline_and_no
     assert (cart["query_change"], cart["outgoing_call_change"], cart["left"]["outgoing_calls"]) == ("grew", None, None)
 
 
+@pytest.mark.parametrize(
+    ("cart", "search", "verdict"),
+    [
+        pytest.param({"cpu_ms": 9, "wait_ms": 200}, {}, "slower", id="waits longer and computes less"),
+        pytest.param({"cpu_ms": 9, "queries": 9}, {"cpu_ms": 60}, "slower", id="two worse routes"),
+        pytest.param({"cpu_ms": 9}, {"cpu_ms": 60}, "changed", id="a better and a worse route"),
+        pytest.param({"cpu_ms": 9}, {}, "faster", id="only a better route"),
+    ],
+)
+def test_the_verdict_follows_from_those_on_the_routes(cart: dict, search: dict, verdict: str) -> None:
+    comparison, _ = compared(released([replace(CART, **cart), replace(SEARCH, **search), MAIL]))
+    trends = {change.is_worse for change in comparison.handlers or ()}
+    assert comparison.verdict == verdict
+    assert trends == {"slower": {True}, "changed": {True, False}, "faster": {False}}[verdict]
+
+
 def test_a_faster_task_that_waits_longer_in_its_queue_is_not_just_faster() -> None:
     before = [CART, SEARCH, replace(MAIL, queue_ms=50)]
 
     comparison, text = compared(released([CART, SEARCH, replace(MAIL, cpu_ms=17, queue_ms=10_000)], before))
 
     (mail,) = map(handler_document, comparison.handlers or ())
-    assert (comparison.verdict, mail["queue_time_change"], mail["right"]["queue_ns"]) == ("changed", "grew", 1e10)
+    assert (comparison.verdict, mail["queue_time_change"], mail["right"]["queue_ns"]) == ("slower", "grew", 1e10)
     assert "waits 10 s in its queue per run, was 50 ms" in text
 
 

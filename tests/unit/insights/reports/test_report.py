@@ -241,3 +241,4 @@ def test_releases_that_ran_briefly_are_reported(gap_seconds: int, hours: int) ->
     report = reporter.report("shop", Period.of(NOW_MS - hours * MS_PER_HOUR, NOW_MS))
     releases = sorted((event.of.release.before, event.of.release.value) for event in report.events)
     assert releases == [("1.0", "1.1"), ("1.1", "1.2")]
+    assert " 0 minutes" not in written(report).warnings[0]
