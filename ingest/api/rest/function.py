@@ -181,7 +181,8 @@ class FunctionsView(ApiView):
 
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
-    return Selection(tenants, query["matchers"], query["profile_type"], *query["range_ms"], query["choice"])
+    start_ms, end_ms = query["range_ms"]
+    return Selection(tenants, query["matchers"], query["profile_type"], start_ms, end_ms, query["choice"])
 
 
 @dataclass(frozen=True, slots=True)

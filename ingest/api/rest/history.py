@@ -115,13 +115,15 @@ class HistoryView(ApiView):
         The values remain available for months after the underlying profiles have expired.
         """
         query = self.read_query(HistoryQueryShape)
+        start_ms, end_ms = query["range_ms"]
         found = processes.get_history().of(
             HistoryQuery(
                 self.tenants(),
                 query["function"],
                 query["matchers"],
                 query["profile_type"],
-                *query["range_ms"],
+                start_ms,
+                end_ms,
                 query["step"],
                 shapes.comma_separated(query["group_by"]),
             )

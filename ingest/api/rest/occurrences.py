@@ -61,6 +61,7 @@ class OccurrencesView(ApiView):
     def get(self, request: Request) -> HttpResponse:
         """List the services and releases in which a function ran, even if their profiles have expired."""
         query = self.read_query(OccurrencesQueryShape)
+        start_ms, end_ms = query["range_ms"]
         result = occurrences(
             processes.get_history(),
             OccurrenceQuery(
@@ -69,7 +70,8 @@ class OccurrencesView(ApiView):
                 query["prefix"],
                 query["matchers"],
                 query["profile_type"],
-                *query["range_ms"],
+                start_ms,
+                end_ms,
             ),
         )
         document = {

@@ -30,8 +30,8 @@ _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 
 def _selection(tenants: tuple[str, ...], query: dict[str, Any]) -> Selection:
     choice, frames = query.get("choice", EVERY_SAMPLE), query.get("frame_choice", EVERY_FRAME)
-    rows = query["matchers"], query["profile_type"], *query["range_ms"]
-    return Selection(tenants, *rows, choice, frames=frames)
+    start_ms, end_ms = query["range_ms"]
+    return Selection(tenants, query["matchers"], query["profile_type"], start_ms, end_ms, choice, frames=frames)
 
 
 def _truncation(entries: Sized, limit: int) -> dict[str, bool]:
