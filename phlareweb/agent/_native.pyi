@@ -160,19 +160,16 @@ def hook_exit() -> bool:
 def hook_kills(kill: object, killpg: object, on_kill: Callable[[int], None], /) -> None:
     """Call ``on_kill`` before these built-in functions send SIGKILL, with the pid or the negated process group."""
 
+def hook_sys_exit(sys_exit: object, callback: Callable[[object], None], /) -> None:
+    """Pass the argument of this built-in function to ``callback`` before it raises."""
+
 def send_exit_status(connection: int, timeout_ms: int, /) -> None:
     """When the process exits, send its status as one byte and wait for a response. Takes over the descriptor."""
 
 def yield_signal(number: int, /) -> None:
     """Move the timers to another signal if they use this one."""
 
-def hook_locks(
-    lock: type,
-    rlock: type,
-    ignored_globals: tuple[dict[str, Any], dict[str, Any]],
-    creation_site: Callable[[], int] | None,
-    /,
-) -> bool:
+def hook_locks(lock: type, rlock: type, ignored_globals: tuple[dict[str, Any], dict[str, Any]], /) -> bool:
     """Time these lock types, except for calls from the given module namespaces; return whether that works."""
 
 def observe_queries(
@@ -184,7 +181,8 @@ def observe_queries(
 ) -> bool:
     """After each call of a C method, pass its object, first argument, duration, weight and exception to ``observer``.
 
-    Calls are not observed while the context variable ``timing`` has the ``Timing`` of a query.
+    Calls are not observed while the context variable ``timing`` has the ``Timing`` of a query. Of the methods
+    whose names begin with ``fetch``, only calls that use a millisecond of CPU time are.
     """
 
 def hook_allocators() -> bool:

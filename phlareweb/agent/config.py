@@ -33,13 +33,6 @@ class Start(StrEnum):
     AT_ONCE = "at-once"  #: when Django is set up; for scripts and custom loops
 
 
-class LockLabel(StrEnum):
-    """Which line the label ``lock`` names."""
-
-    OPERATION = "operation"  #: the line that acquires or releases the lock
-    CREATION = "creation"  #: the line that created the lock, as in 0.7.0
-
-
 @dataclass(frozen=True, slots=True)
 class AgentConfig:
     """The profiler's settings. An empty ``url`` disables profiling."""
@@ -64,7 +57,6 @@ class AgentConfig:
     free_text: bool = True  #: send strings that the program builds at run time
     queue_time: bool = True  #: measure the time in queues, and stamp tasks for it
     packages: tuple[str, ...] = ()  #: installed packages that are the application's own code
-    lock_label: LockLabel = LockLabel.OPERATION
     detected_release: str = ""  #: from the variables of other tools, if the user has configured none
     checkout: Checkout | None = None  #: gives the release if no variable does
     is_url_discovered: bool = False  #: no URL is configured, so ``url`` is used only while this user listens there
@@ -120,7 +112,6 @@ def agent_config(env: Variables, application: str, folder: str = "") -> AgentCon
         free_text=free_text,
         queue_time=env.env_bool("PHLARE_AGENT_QUEUE_TIME", True),
         packages=_packages(env),
-        lock_label=LockLabel(env.env_choice("PHLARE_AGENT_LOCK_LABEL", LockLabel.OPERATION, list(LockLabel))),
         sample_rate_hz=env.env_int(
             "PHLARE_AGENT_SAMPLE_RATE",
             DEFAULT_SAMPLE_RATE_HZ,

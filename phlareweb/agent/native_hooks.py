@@ -12,11 +12,10 @@ from typing import Any
 
 from phlareweb.agent import _native
 from phlareweb.agent.calls import now_ns
-from phlareweb.agent.config import AgentConfig, LockLabel
+from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.import_hooks import ImportHooks
-from phlareweb.agent.lock_sites import creation_site
 from phlareweb.agent.wrapping import Scope, wrap
 
 #: Of the two ids of ``sys.monitoring`` that are not reserved for a kind of tool, the one that is tried last.
@@ -26,7 +25,7 @@ _MONITORING_TOOL = 4
 def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
     """Install all hooks. They stay installed, also in forks, and do nothing while the extension is not recording."""
     _hook_signals()
-    _hook_locks(config.lock_label)
+    _hook_locks()
     _hook_exceptions()
     import_hooks.register("sqlalchemy.ext.asyncio", _hook_sqlalchemy_greenlets)
     import_hooks.register("asgiref.current_thread_executor", _hook_async_to_sync)
@@ -49,12 +48,10 @@ def _hook_signals() -> None:
     wrap(_signal, "signal", before=yield_signal)
 
 
-def _hook_locks(label: LockLabel) -> None:
+def _hook_locks() -> None:
     # Conditions, events and queues wait on locks by design, and imports are not the program's contention.
     ignored = (vars(threading), vars(sys.modules["_frozen_importlib"]))
-    if not _native.hook_locks(
-        _thread.LockType, _thread.RLock, ignored, creation_site if label is LockLabel.CREATION else None
-    ):
+    if not _native.hook_locks(_thread.LockType, _thread.RLock, ignored):
         report_once("locks are not profiled: this build of Python does not allow it")
 
 

@@ -110,6 +110,7 @@ class NativeRecorder(Recorder):
             self._import_hooks.register(spans.MODULE, lambda _module: _native.expect_spans())
             install_hooks(self._config, self._import_hooks)
             _native.hook_kills(posix.kill, posix.killpg, self._channel.report_kill)
+            _native.hook_sys_exit(sys.exit, self._channel.note_exit_call)
             if _native.hook_exit():
                 self.send_exit_status = _native.send_exit_status
         self._watches_asyncio = False

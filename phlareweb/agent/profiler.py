@@ -258,6 +258,7 @@ class ProcessProfiler:
             with suppress(BaseException):
                 if self.is_running and isinstance(status, int):
                     recorder.prepare_hard_exit()
+                    self._channel.note_exit_call(status)
                     self._exit(status & 0xFF)
 
         def add_thread(_result: None, thread: threading.Thread) -> None:

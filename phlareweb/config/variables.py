@@ -27,6 +27,7 @@ MAX_SECRET_FILE_BYTES = 64 * 1024
 
 #: What replaces each setting that the preceding release still had.
 REMOVED_SETTINGS = {
+    "PHLARE_AGENT_LOCK_LABEL": "The label lock names the line that uses the lock.",
     "PHLARE_AGENT_NAMING": "Set PHLARE_AGENT_APPLICATION to the name that the service has had.",
     "PHLARE_COMPARE_METHOD": "Pass --method to phlare compare.",
     "PHLARE_CONFIRM_EMPTY_RULES": "Pass --yes to phlareweb rules load.",

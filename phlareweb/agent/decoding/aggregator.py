@@ -290,7 +290,7 @@ class EventAggregator:
         for event in samples:
             if event.stack:
                 _, file, line = event.stack[0]
-                lock = self._definitions[event.reference] or f"{file.rpartition('/')[2]}:{line}"
+                lock = f"{file.rpartition('/')[2]}:{line}"
                 profile = self._profiles[schemas.LOCK_WAITS if event.kind == events.LOCK_WAIT else schemas.LOCK_HOLDS]
                 add_sample(profile, self._labeller.key(event, (("lock", lock),)), event.value, event.weight)
 

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack, closing, suppress
 from functools import cache
+from types import FrameType
 from typing import Any
 
 from phlareweb.agent.config import AgentConfig, Clock
@@ -19,9 +20,10 @@ from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.program_name import is_server, is_test_run, run_name
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
-from phlareweb.agent.errors import is_own_error, suppress_own
+from phlareweb.agent.errors import is_own_error, is_own_frame, suppress_own
 from phlareweb.agent.release import checkout_of_fork
 from phlareweb.agent.schemas import CELLS
+from phlareweb.agent.stacks import stack_of
 
 #: A message that exceeds the socket's buffer waits at most this long for the uploader to read it.
 _SEND_SECONDS = 1.0
@@ -104,6 +106,7 @@ class Channel:
         self._origin_pid = os.getpid()
         self._uploader = _uploader()
         self._next_spawn = 0.0
+        self._exit_call: tuple[int, Stack] = 0, ()
         self._checkout, self._checkout_pid = config.checkout, self._origin_pid
         self._has_budget = config.has_budget and not is_test_run(sys.orig_argv)
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
@@ -174,6 +177,16 @@ class Channel:
         """
         if target < 0 or (target != _getpid() and _has_memory(target)):
             self._request(self._message(Request.NOTHING, kill_target=target), 0)
+
+    def note_exit_call(self, argument: Any) -> None:
+        """Note the line that calls ``sys.exit`` or ``os._exit`` in a run. At the end, its frames are gone."""
+        # Python prints any other object, and exits with 1.
+        status = int.__and__(argument, 0xFF) if issubclass(type(argument), int) else int(argument is not None)
+        if status and self.may_be_run:
+            frame: FrameType | None = sys._getframe()
+            while frame is not None and is_own_frame(frame):
+                frame = frame.f_back
+            self._exit_call = status, tuple([(str(name), str(file), line) for name, file, line in stack_of(frame)])
 
     def close(self, status: int | None = None, exception: Stack = ()) -> None:
         """Notify the uploader that this process is exiting. ``Ending`` describes the arguments.
@@ -258,6 +271,7 @@ class Channel:
             is_server=self.server_pid == _getpid(),
             pool=self._pools.get(_getpid()),
             profiler=config.description,
+            exit_call=self._exit_call if request is Request.EXIT else (0, ()),
             checkout=None if self._checkout is None else self._checkout[:],
         )._replace(**fields)
 

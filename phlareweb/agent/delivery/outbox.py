@@ -229,7 +229,10 @@ class Outbox:
         elif not (ending.is_death(True, calls) or process.is_stopping):
             self.add_stop(process)
         if process.run is not None and process.is_run:
-            last_stack = () if ending.is_announced else likely_cause(ending, calls, last)[0]
+            called_status, exit_stack = process.message.exit_call
+            last_stack = exit_stack if called_status == ending.status else ()
+            if not ending.is_announced:
+                last_stack = likely_cause(ending, calls, last)[0]
             events |= process.run.profiles(ending, last_stack, now_ns)
         self._add_stamped(process, _profiles(events, now_ns, now_ns))
 

@@ -110,6 +110,10 @@ class ProcessMessage(NamedTuple):
     #: With ``Request.EXIT``: see ``Ending``. The status may be ``STATUS_FOLLOWS``.
     exit_status: int | None = None
     exception: Stack = ()
+    exit_call: tuple[int, Stack] = (
+        0,
+        (),
+    )  #: the status and stack of the last failing ``sys.exit``, which may be caught
     #: With ``STATUS_FOLLOWS``: its ``smaps_rollup`` and ``status`` from before the interpreter frees its objects.
     last_memory: tuple[bytes, bytes] | None = None
     is_server: bool = False  #: the process is meant to serve calls, although it may not have yet

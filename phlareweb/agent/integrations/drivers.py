@@ -105,6 +105,12 @@ def _hook_compiled_type(
             outcome = None if dialect == "sqlite" else query_outcome(cursor, error)
             profiler.count_query(now_ns() - weight * duration_ns, operation, None, outcome)
 
+    _observe_methods(profiler, owner, names, observe)
+
+
+def _observe_methods(
+    profiler: ProcessProfiler, owner: type, names: tuple[str, ...], observe: Callable[..., None]
+) -> None:
     def hook() -> None:
         native = sys.modules.get("phlareweb.agent._native")
         if native and not all(native.observe_queries(owner, name, observe, current_timing) for name in names):
@@ -117,6 +123,12 @@ def _hook_sqlite(profiler: ProcessProfiler, statements: StatementCache | None, s
     _hook_compiled_type(profiler, statements, "sqlite", sqlite3.Cursor, ("execute", "executemany", "executescript"))
     # These two bypass the cursor's methods.
     _hook_compiled_type(profiler, statements, "sqlite", sqlite3.Connection, ("execute", "executemany"))
+
+    def observe_fetch(_cursor: object, _size: object, duration_ns: int, *_rest: object) -> None:
+        """SQLite runs a query only up to its first row, and does the rest while the rows are fetched."""
+        profiler.count_query(now_ns() - duration_ns, (SQL, None, 0, 0))
+
+    _observe_methods(profiler, sqlite3.Cursor, ("fetchall", "fetchmany"), observe_fetch)
 
 
 def _hook_psycopg2(profiler: ProcessProfiler, statements: StatementCache | None, psycopg2: Any) -> None:

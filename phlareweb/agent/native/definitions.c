@@ -26,7 +26,6 @@ static struct descriptions {
 } tables[OBJECT_KINDS] = {
     [OBJECT_LABELS] = {13, NULL},
     [OBJECT_TEMPLATE] = {17, NULL},
-    [OBJECT_LOCK] = {16, NULL},
 };
 
 bool definitions_open(void) {

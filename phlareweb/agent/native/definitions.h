@@ -3,7 +3,7 @@
 #include "system.h"
 
 /* `native_ids.ObjectKind` has the same values. */
-enum object_kind { OBJECT_LABELS, OBJECT_TEMPLATE, OBJECT_LOCK, OBJECT_KINDS };
+enum object_kind { OBJECT_LABELS, OBJECT_TEMPLATE, OBJECT_KINDS };
 
 /* The following need the GIL. An id is never 0, except on failure. */
 bool definitions_open(void);

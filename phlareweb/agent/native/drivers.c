@@ -1,4 +1,4 @@
-/* Times the `execute` methods of compiled database drivers. Their types are immutable, and stay as they are: only the
+/* Times the query methods of compiled database drivers. Their types are immutable, and stay as they are: only the
  * C function behind a method is replaced. Everything here runs with the GIL.
  */
 #include "drivers.h"
@@ -10,14 +10,18 @@
  * for all of them. The stride is prime, so that it does not fall into step with a loop. */
 enum { MAX_EXACT_PER_SECOND = 10000, STRIDE = 61 };
 
+/* A fetch that takes less CPU time has mostly converted rows, which is no time in the database for any driver. */
+#define MIN_FETCH_CPU_NS MILLISECOND
+
 /* Fits every calling convention: unused arguments are passed on untouched. */
 typedef PyObject *(*method)(PyObject *, void *, void *, void *);
 
 static struct hook {
     method original;
     int flags;
+    bool is_fetch;
     PyObject *observer;
-} hooks[7];
+} hooks[9];
 
 static size_t hook_count;
 /* `current_timing` of `operations.py`, and the name of its value's attribute. */
@@ -50,10 +54,14 @@ static bool is_counted_by_orm(void) {
 static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, void *b, void *c) {
     if (!is_recording || !is_in_profiled_interpreter() || is_counted_by_orm()) return hook->original(cursor, a, b, c);
     int64_t start_ns = read_clock(CLOCK_MONOTONIC);
-    int weight = weight_at(start_ns);
+    int64_t cpu_start_ns = hook->is_fetch ? read_clock(CLOCK_THREAD_CPUTIME_ID) : 0;
+    int weight = hook->is_fetch ? 1 : weight_at(start_ns);
     PyObject *result = hook->original(cursor, a, b, c), *type, *error, *traceback;
     long long duration_ns = read_clock(CLOCK_MONOTONIC) - start_ns;
     if (!weight) return result;
+    if (hook->is_fetch &&
+        (duration_ns < MIN_FETCH_CPU_NS || read_clock(CLOCK_THREAD_CPUTIME_ID) - cpu_start_ns < MIN_FETCH_CPU_NS))
+        return result;
     /* The handler of a timeout would otherwise run in the observer, and the slow query would not be counted. */
     if (result && PyErr_CheckSignals() < 0) Py_CLEAR(result);
     PyErr_Fetch(&type, &error, &traceback);
@@ -84,7 +92,10 @@ HOOK(3)
 HOOK(4)
 HOOK(5)
 HOOK(6)
-static const method replacements[] = {execute_0, execute_1, execute_2, execute_3, execute_4, execute_5, execute_6};
+HOOK(7)
+HOOK(8)
+static const method replacements[] = {execute_0, execute_1, execute_2, execute_3, execute_4,
+                                      execute_5, execute_6, execute_7, execute_8};
 
 bool observe_queries(PyObject *type, const char *name, PyObject *observer, PyObject *variable) {
     if (!is_recording) return true; /* the fallback runs instead */
@@ -98,6 +109,6 @@ bool observe_queries(PyObject *type, const char *name, PyObject *observer, PyObj
         if ((void (*)(void))entry->ml_meth == (void (*)(void))replacements[index]) return true;
     if (hook_count == sizeof hooks / sizeof *hooks) return false;
     struct hook *hook = &hooks[hook_count];
-    *hook = (struct hook){NULL, entry->ml_flags, Py_NewRef(observer)};
+    *hook = (struct hook){NULL, entry->ml_flags, strncmp(name, "fetch", strlen("fetch")) == 0, Py_NewRef(observer)};
     return replace_method(type, name, replacements[hook_count++], &hook->original);
 }

@@ -160,8 +160,8 @@ enum { BUILTIN_DEFINITION = 16 }; /* the offset of PyCFunctionObject.m_ml */
 
 typedef PyObject *(*fast_function)(PyObject *module, PyObject *const *arguments, Py_ssize_t count);
 
-static fast_function original_kill, original_killpg;
-static PyObject *on_kill;
+static fast_function original_kill, original_killpg, original_sys_exit;
+static PyObject *on_kill, *on_sys_exit;
 
 /* `sign` is -1 for a process group, as in kill(2). Returns false if the program's exception has arrived meanwhile. */
 static bool announce_kill(PyObject *const *arguments, Py_ssize_t count, int sign) {
@@ -182,6 +182,14 @@ static PyObject *observe_killpg(PyObject *module, PyObject *const *arguments, Py
     return announce_kill(arguments, count, -1) ? original_killpg(module, arguments, count) : NULL;
 }
 
+static PyObject *observe_sys_exit(PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
+    if (is_recording && count == 1 && is_in_profiled_interpreter()) {
+        Py_XDECREF(PyObject_CallFunctionObjArgs(on_sys_exit, arguments[0], NULL));
+        if (!ignore_error()) return NULL;
+    }
+    return original_sys_exit(module, arguments, count);
+}
+
 /* The function stays the same object, so references that the program already has are covered too. */
 static void replace_function(PyObject *function, fast_function hook, fast_function *original) {
     if (*original || !PyCFunction_Check(function) || PyCFunction_GetFlags(function) != METH_FASTCALL) return;
@@ -194,4 +202,9 @@ void hook_kills(PyObject *kill, PyObject *killpg, PyObject *callback) {
     on_kill = Py_NewRef(callback);
     replace_function(kill, observe_kill, &original_kill);
     replace_function(killpg, observe_killpg, &original_killpg);
+}
+
+void hook_sys_exit(PyObject *sys_exit, PyObject *callback) {
+    on_sys_exit = Py_NewRef(callback);
+    replace_function(sys_exit, observe_sys_exit, &original_sys_exit);
 }

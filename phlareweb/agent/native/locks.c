@@ -7,14 +7,12 @@
 #include "locks.h"
 
 #include "counted.h"
-#include "definitions.h"
 #include "paths.h"
 
 /* An acquisition that takes less time did not wait. */
 #define MIN_WAIT_NS (10 * MICROSECOND)
 #define HOLD_SLOTS 1024
 #define IGNORED_MODULES 2
-#define TYPE_ALLOC 304 /* the offset of PyTypeObject.tp_alloc */
 
 /* Methods have different calling conventions, but all take at most four word-sized arguments in registers. */
 typedef PyObject *(*method)(PyObject *self, void *, void *, void *);
@@ -27,16 +25,13 @@ static struct hold {
     int depth;
 } holds[HOLD_SLOTS];
 static struct budget wait_budget = {.free = 8}, hold_budget = {.free = 1};
-static PyObject *creation_site;
 static PyObject *ignored_globals[IGNORED_MODULES]; /* the namespaces of modules whose locks are not timed */
 
-static void record_duration(enum event_kind kind, struct budget *budget, PyObject *lock, int64_t duration_ns) {
+static void record_duration(enum event_kind kind, struct budget *budget, int64_t duration_ns) {
     double weight = sample_weight(budget, duration_ns);
     if (!weight) return;
     log_lock();
-    uint32_t site = creation_site ? log_definition(description_of(OBJECT_LOCK, (uintptr_t)lock)) : 0;
-    struct event *event = log_weighted(kind, duration_ns, weight);
-    if (event) event->reference = site;
+    log_weighted(kind, duration_ns, weight);
     log_unlock();
 }
 
@@ -60,7 +55,7 @@ static PyObject *release(enum operation operation, method original, PyObject *lo
     int64_t held_ns = read_clock(CLOCK_MONOTONIC) - hold->since;
     hold->lock = NULL;
     PyObject *result = original(lock, a, b, c);
-    if (result) record_duration(EVENT_LOCK_HOLD, &hold_budget, lock, held_ns);
+    if (result) record_duration(EVENT_LOCK_HOLD, &hold_budget, held_ns);
     return result;
 }
 
@@ -82,7 +77,7 @@ static PyObject *acquire(enum operation operation, method original, PyObject *lo
         hold->depth++;
     else if (result == Py_True)
         *hold = (struct hold){lock, end, 1};
-    if (end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &wait_budget, lock, end - start);
+    if (end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &wait_budget, end - start);
     return result;
 }
 
@@ -101,27 +96,11 @@ HOOK(rlock_release, release, RELEASE)
 HOOK(rlock_exit, release, RELEASE)
 HOOK(rlock_release_save, release, RELEASE_ALL)
 
-static PyObject *allocate_lock(PyTypeObject *type, Py_ssize_t items) {
-    PyObject *site = is_in_profiled_interpreter() ? PyObject_CallNoArgs(creation_site) : NULL;
-    PyObject *lock = ignore_error() ? PyType_GenericAlloc(type, items) : NULL;
-    if (lock) describe(OBJECT_LOCK, lock, site ? (uint32_t)PyLong_AsUnsignedLongMask(site) : 0);
-    Py_XDECREF(site);
-    return lock;
-}
-
-static bool hook_creation(PyObject *type) {
-    allocfunc hook = allocate_lock;
-    return word_at(type, TYPE_ALLOC) == (uintptr_t)PyType_GenericAlloc &&
-           write_memory((char *)type + TYPE_ALLOC, &hook, sizeof hook);
-}
-
-bool hook_locks(PyObject *lock, PyObject *rlock, PyObject *ignored, PyObject *site) {
+bool hook_locks(PyObject *lock, PyObject *rlock, PyObject *ignored) {
 #define REPLACE(type, name, suffix) replace_method(type, name, hook_##type##_##suffix, &original_##type##_##suffix)
     if (PyTuple_Size(ignored) != IGNORED_MODULES) return false;
     for (int index = 0; index < IGNORED_MODULES; index++)
         ignored_globals[index] = Py_NewRef(PyTuple_GetItem(ignored, index));
-    creation_site = site == Py_None ? NULL : Py_NewRef(site);
-    if (creation_site && !(hook_creation(lock) && hook_creation(rlock))) return false;
     return REPLACE(lock, "release", release) && REPLACE(lock, "__exit__", exit) && REPLACE(lock, "acquire", acquire) &&
            REPLACE(lock, "__enter__", enter) && REPLACE(rlock, "release", release) &&
            REPLACE(rlock, "__exit__", exit) && REPLACE(rlock, "_release_save", release_save) &&

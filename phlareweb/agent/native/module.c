@@ -350,6 +350,13 @@ FUNCTION(hook_kills) {
     return Py_NewRef(Py_None);
 }
 
+FUNCTION(hook_sys_exit) {
+    PyObject *sys_exit, *callback;
+    if (!PyArg_ParseTuple(arguments, "OO", &sys_exit, &callback)) return NULL;
+    hook_sys_exit(sys_exit, callback);
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(send_exit_status) {
     int connection, timeout_ms;
     if (!PyArg_ParseTuple(arguments, "ii", &connection, &timeout_ms)) return NULL;
@@ -367,11 +374,10 @@ FUNCTION(yield_signal) {
 }
 
 FUNCTION(hook_locks) {
-    PyObject *lock, *rlock, *ignored, *site;
-    if (!PyArg_ParseTuple(arguments, "O!O!O!O", &PyType_Type, &lock, &PyType_Type, &rlock, &PyTuple_Type, &ignored,
-                          &site))
+    PyObject *lock, *rlock, *ignored;
+    if (!PyArg_ParseTuple(arguments, "O!O!O!", &PyType_Type, &lock, &PyType_Type, &rlock, &PyTuple_Type, &ignored))
         return NULL;
-    return PyBool_FromLong(hook_locks(lock, rlock, ignored, site));
+    return PyBool_FromLong(hook_locks(lock, rlock, ignored));
 }
 
 FUNCTION(observe_queries) {
@@ -453,6 +459,7 @@ static PyMethodDef methods[] = {
     METHOD(hook_fatal_signals, METH_NOARGS),
     METHOD(hook_exit, METH_NOARGS),
     METHOD(hook_kills, METH_VARARGS),
+    METHOD(hook_sys_exit, METH_VARARGS),
     METHOD(send_exit_status, METH_VARARGS),
     METHOD(yield_signal, METH_O),
     METHOD(hook_locks, METH_VARARGS),

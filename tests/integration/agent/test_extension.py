@@ -179,13 +179,13 @@ def test_a_growing_string_counts_once_and_rapid_allocations_are_estimated(receiv
 
 
 @pytest.mark.parametrize("python", ["", "3.14"])
-def test_locks_can_be_named_after_their_creation(receiver: ProfileReceiver, profile: Profile, python: str) -> None:
-    profile("recorded.py", "locks", python=python, PHLARE_AGENT_LOCK_LABEL="creation")
-    wait_for(lambda: len(receiver.select("hold", "locks")) == 2, 30, "both holds arrive")
+def test_a_lock_is_named_after_the_line_that_uses_it(receiver: ProfileReceiver, profile: Profile, python: str) -> None:
+    profile("recorded.py", "locks", python=python)
+    wait_for(lambda: receiver.total("hold", "locks") >= 2 * 0.02e9, 30, "both holds arrive")
 
-    line = (PROGRAMS / "recorded.py").read_text("utf-8").splitlines().index("    guard = threading.Lock()") + 1
+    line = (PROGRAMS / "recorded.py").read_text("utf-8").splitlines().index("    with guard, Query.cache_lock:") + 1
     names = {one.labels["lock"] for one in receiver.select("hold", "locks")}
-    assert names == {f"recorded.py:{line}:guard", f"recorded.py:{line + 1}:cache_lock"}
+    assert names == {f"recorded.py:{line}"}
 
 
 def test_a_killed_process_loses_neither_calls_nor_samples(receiver: ProfileReceiver, profile: Profile) -> None:

@@ -243,6 +243,21 @@ def test_a_failed_statement_is_cut_at_its_first_value(receiver: ProfileReceiver)
     assert by_leaf(receiver, "queries") == {"SELECT ? ...": 2}
 
 
+def test_the_search_that_sqlite_does_while_rows_are_fetched_is_sql_time(receiver: ProfileReceiver) -> None:
+    code = """
+import sqlite3, time
+numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000000) SELECT i FROM n WHERE i < 4"
+connection, began_ns = sqlite3.connect(""), time.monotonic_ns()
+connection.execute(numbers).fetchall()
+print(time.monotonic_ns() - began_ns)
+"""
+    done = receiver.profile([sys.executable, "-c", code])
+    wait_for_total(receiver, "queries", 1)
+
+    assert receiver.total("queries") == 1
+    assert receiver.total("duration", __name__="sql") == pytest.approx(int(done.stdout), rel=0.2)
+
+
 def test_sqlite_is_counted_through_its_own_types_and_a_tight_loop_loses_no_events(receiver: ProfileReceiver) -> None:
     loops = 400_000
 
