@@ -109,10 +109,13 @@ def test_each_run_arrives_exactly_once(cluster: Cluster, tmp_path: Path) -> None
                 kills += kill_uploaders()
     # As if every uploader had been killed between the server's response and the deletion of the file.
     shutil.copytree(copies, spool_folder(), dirs_exist_ok=True)
-    run_job(cluster, JOBS)
-    wait_for(lambda: not uploaders(), 120, "the last uploader has ended")
+    runs = JOBS
+    while os.listdir(spool_folder()):  # an uploader sends only for a limited time after its program's exit
+        assert runs < JOBS + 10, "the spool does not become empty"
+        run_job(cluster, runs)
+        runs += 1
+        wait_for(lambda: not uploaders(), 120, "the uploader has ended")
 
-    print(f"{JOBS + 1} runs, {len(os.listdir(copies))} spooled requests, {kills} uploaders killed")
-    assert os.listdir(spool_folder()) == []
-    assert stored_runs(cluster) == Counter(f"exit status {number}" for number in range(JOBS + 1))
-    assert stored_total(cluster) == JOBS + 1
+    print(f"{runs} runs, {len(os.listdir(copies))} spooled requests, {kills} uploaders killed")
+    assert stored_runs(cluster) == Counter(f"exit status {number}" for number in range(runs))
+    assert stored_total(cluster) == runs
