@@ -116,7 +116,7 @@ class Releases:
         """
         if sel.end_ms - sel.start_ms > _BY_HOUR_MS and (summed := self._from_sums(sel, label)) is not None:
             return summed
-        step_ms = max(_MIN_STEP_MS, (sel.end_ms - sel.start_ms) // _STEPS)
+        step_ms = max(_MIN_STEP_MS, (sel.until_ms - sel.start_ms) // _STEPS)
         seen: dict[tuple[str, str], set[int]] = defaultdict(set)
         result = self._collect_steps(sel, label, step_ms, seen)
         return QueryResult(releases_in(seen, _QUIET_STEPS * step_ms), result.sources, result.profiles)
@@ -159,7 +159,7 @@ class Releases:
             with suppress(QueryRejectedError):  # the gap is outside the tenant's query limits
                 results.append(self._collect_steps(_within(sel, span), label, MS_PER_HOUR, seen))
         sources, profiles = together([result.sources for result in results]), sum(result.profiles for result in results)
-        quiet_ms = max(MS_PER_HOUR, (sel.end_ms - sel.start_ms) // _STEPS) * _QUIET_STEPS
+        quiet_ms = max(MS_PER_HOUR, (sel.until_ms - sel.start_ms) // _STEPS) * _QUIET_STEPS
         return QueryResult(releases_in(seen, quiet_ms), sources, profiles)
 
     def _collect_steps(

@@ -119,3 +119,8 @@ def test_long_range_reads_profiles_only_where_rollups_are_missing(sources):
 )
 def test_releases_of_a_long_range_come_from_profiles_without_usable_rollups(sources, matchers, sums):
     assert Releases(sources.querier(), sums).of(selection(720, *matchers), "version").profiles == 59
+
+
+def test_a_release_is_found_although_its_predecessor_ran_only_at_the_start_of_the_range() -> None:
+    seen = {("shop", "1.0"): [0, 30], ("shop", "1.1"): range(60, 3600, 30)}
+    assert releases_in(seen, quiet_ms=180) == (Release("shop", "1.1", 60, "1.0"),)
