@@ -142,7 +142,7 @@ def between_vectors(
                     raise QueryError(
                         "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)"
                     )
-    check_size(sum(len(rows) * len(ones.get(key, ())) for key, rows in others.items()), len(has_both))
+    check_size(sum(len(rows) * len(ones.get(key, ())) for key, rows in others.items()), left.present.shape[1])
     pairs = [(row, match) for key, rows in others.items() for match in ones.get(key, ()) for row in rows]
     if not pairs:
         return empty_vector(left.present.shape[1])

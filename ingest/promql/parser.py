@@ -236,8 +236,10 @@ class _Parser:
                 target = replace(target, at=self._fixed_time())
             else:
                 target = replace(target, offset_ms=self._sign() * self._milliseconds("a duration"))
-            is_matrix = isinstance(node, MatrixSelector)
-            node = MatrixSelector(target, node.range_ms) if is_matrix and isinstance(target, VectorSelector) else target
+            if isinstance(node, MatrixSelector) and isinstance(target, VectorSelector):
+                node = replace(node, selector=target)
+            else:
+                node = target
         return node
 
     def _range(self, node: Expression, start: int, *, has_modifiers: bool) -> MatrixSelector | Subquery:

@@ -105,7 +105,7 @@ class ResultsCache:
         key = tenant, query, when.step_ms, when.start_ms % when.step_ms
         cached = self._cache.get(key)
         expression = None if cached else parse(query)
-        back_ms = cached.reach_ms if cached else expression and _reach_ms(expression)
+        back_ms = cached.reach_ms if cached else _reach_ms(expression or parse(query))
         state = known = None
         if back_ms is not None:
             state = self._states(tenant, when.start_ms - back_ms, when.end_ms, cached.state.mark if cached else 0)

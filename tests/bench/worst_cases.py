@@ -99,6 +99,7 @@ def _promql_texts(patterns: _Patterns) -> Iterator[Case]:
 def _promql_results(now_ms: int) -> Iterator[Case]:
     window = f"sin(vector(time()))[{_scaled(4 * 24)}h:20ms]"
     yield _form("one window", f"{_PROMETHEUS}/query", {"query": f"quantile_over_time(0.5, {window})"})
+    yield _form("raw samples", f"{_PROMETHEUS}/query", {"query": window})
     when = {"start": now_ms / 1000 - STEPS / 4, "end": now_ms / 1000, "step": 0.25}
     for name, query, copies in (
         ("one series", f"quantile_over_time(0.5, vector(time())[{_scaled(24)}h:10s])", 1),
@@ -106,6 +107,7 @@ def _promql_results(now_ms: int) -> Iterator[Case]:
         ("waiting operands", "sum(x" + " + (x" * 20 + ")" * 21, 1),
         ("sorted members", "quantile(0.5, x * time())", 1),
         ("a large result", "x / 3", 1),
+        ("long numbers", "x * 1e300", 1),
         ("six large results", 'x{pod=~"pod-[1-3].*"} / 3', 6),
     ):
         yield _form(name, f"{_PROMETHEUS}/query_range", {"query": query, **when}, copies)

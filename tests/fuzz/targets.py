@@ -36,6 +36,7 @@ from tests.fuzz.mutations import go_seeds
 from tests.fuzz.mutations import seeds as pprof_seeds
 from tests.fuzz.otlp_targets import otlp_targets
 from tests.fuzz.recording_targets import recording_targets
+from tests.fuzz.rule_targets import rule_targets
 from tests.fuzz.target import Target
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES
 from tests.support.storage.pushes import Group, Sample, plain, push, samples
@@ -133,6 +134,7 @@ def targets() -> Iterator[dict[str, Target]]:
             **format_targets(),
             **recording_targets(),
             **metric_targets(),
+            **rule_targets(),
             **otlp_targets(),
         }
 

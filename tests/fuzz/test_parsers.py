@@ -18,6 +18,7 @@ INPUTS = {
     **dict.fromkeys(("tree", "flamebearer", "form", "remote write 2.0", "gRPC frame"), 1500),
     **dict.fromkeys(("rules", "groups", "trie", "speedscope", "file", "upload", "jfr"), 400),
     **dict.fromkeys(("OTLP", "OTLP 1.9", "OTLP JSON", "OTLP metrics", "remote write"), 400),
+    **dict.fromkeys(("PromQL", "template", "rule file"), 1500),
     **dict.fromkeys(("lines", "log", "block", "jfr labels"), 100),
 }
 

@@ -17,21 +17,41 @@ from ingest.api.http.json_responses import json_response
 from ingest.metrics.histograms import COUNT, SUM, Histograms, offsets_of
 from ingest.promql.aggregate import number_text
 from ingest.promql.evaluate import Range, Value
-from ingest.promql.series import F64, Flags, Labels, QuerySyntaxError, Series, Vector
+from ingest.promql.series import F64, Flags, Labels, QueryError, QuerySyntaxError, Series, Vector
 from ingest.scheduling.account import reserve_memory
 from ingest.scheduling.cancellation import check_wanted
 from ingest.time_units import MS_PER_SECOND
 
 _TEXTS = pa.large_binary()
-#: Peak memory per point of a range query's response: its value, and about 35 bytes of text in up to three copies.
-_BYTES_PER_POINT = 120
-#: Peak memory per raw sample of an instant query's response, whose texts are all formatted at once.
-_BYTES_PER_SAMPLE = 250
+#: Limit for the text of a result's float points. One number can have 300 digits, so their count does not bound it.
+_MAX_POINTS_BYTES = 256 << 20
+#: The text is in memory as lines, as the whole response, and as its compressed form or the web server's copy.
+_COPIES = 3
+#: Text of a typical point.
+_BYTES_PER_POINT = 40
 #: Points that are formatted at once. Each is a Python object meanwhile, and the GIL is not released.
 _POINTS_PER_BATCH = 50_000
 
 #: The float points or histogram points of one series, already encoded as JSON.
 _Line = msgspec.Raw | None
+
+
+class _ResultSize:
+    """Reserves the memory for a result's text, and enforces its limit. Raises QueryError and QueryCancelledError."""
+
+    def __init__(self, points: int, values_bytes: int) -> None:
+        self._values_bytes = values_bytes
+        self._text_bytes = 0
+        reserve_memory(values_bytes + _COPIES * min(_BYTES_PER_POINT * points, _MAX_POINTS_BYTES))
+
+    def add(self, text_bytes: int) -> None:
+        check_wanted()
+        self._text_bytes += text_bytes
+        if self._text_bytes > _MAX_POINTS_BYTES:
+            raise QueryError(
+                f"the result is larger than {_MAX_POINTS_BYTES >> 20} MiB; choose fewer series or a longer step"
+            )
+        reserve_memory(self._values_bytes + _COPIES * self._text_bytes)
 
 
 def success(data: Any, *, warnings: Sequence[str] = (), infos: Sequence[str] = ()) -> HttpResponse:
@@ -78,7 +98,6 @@ def instant(value: Value | Series, time_ms: int, *, are_ordered: bool = False) -
     if isinstance(value, np.ndarray):
         return {"resultType": "scalar", "result": [time, number_text(value[0])]}
     if isinstance(value, Series):
-        reserve_memory(_BYTES_PER_SAMPLE * len(value.times_ms))
         return _matrix(value.labels, _lines(value.floats()), _histogram_lines(value))
     rows = np.flatnonzero(value.present[:, 0]).tolist()
     if not are_ordered:
@@ -101,13 +120,14 @@ def over_time(value: Value, when: Range) -> dict[str, Any]:
     if isinstance(value, np.ndarray):
         value = Vector([()], value[None, :], np.ones((1, len(times)), np.bool_))
     floats = value.floats()
-    reserve_memory(_BYTES_PER_POINT * int(np.count_nonzero(value.present)))
+    size = _ResultSize(int(np.count_nonzero(value.present)), value.values.nbytes + value.present.nbytes)
     lines: list[_Line] = []
     series_per_batch = max(1, _POINTS_PER_BATCH // len(times))
     for first in range(0, len(floats.labels), series_per_batch):
-        check_wanted()
         rows = slice(first, first + series_per_batch)
-        lines += _lines_at_steps(floats.values[rows], floats.present[rows], times, whole_line)
+        batch = _lines_at_steps(floats.values[rows], floats.present[rows], times, whole_line)
+        size.add(sum(map(len, filter(None, batch))))
+        lines += batch
     if value.histograms is None:
         return _matrix(value.labels, lines, [None] * len(lines))
     cells = value.is_histogram
@@ -126,7 +146,7 @@ def _lines_at_steps(values: F64, present: Flags, times: list[bytes], whole_line:
         if count == len(times):
             lines.append(msgspec.Raw(whole_line % tuple(own)))
         else:
-            lines.append(_pairs(compress(times, present[row].tolist()), own) if count else None)
+            lines.append(msgspec.Raw(b"[%b]" % _pairs(compress(times, present[row].tolist()), own)) if count else None)
         first += count
     return lines
 
@@ -149,9 +169,19 @@ def _matrix(labels: Sequence[Labels], floats: Sequence[_Line], histograms: Seque
 
 
 def _lines(series: Series) -> list[_Line]:
-    times, numbers = _encode_numbers(series.times_ms / MS_PER_SECOND).split(b","), _number_texts(series.values)
-    bounds = pairwise(series.offsets.tolist())
-    return [_pairs(times[first:last], numbers[first:last]) if first < last else None for first, last in bounds]
+    """Encode raw samples in batches, which may begin and end within a series."""
+    size = _ResultSize(len(series.times_ms), series.times_ms.nbytes + series.values.nbytes)
+    pieces: list[list[bytes]] = [[] for _ in series.labels]
+    for start in range(0, len(series.times_ms), _POINTS_PER_BATCH):
+        batch = slice(start, start + _POINTS_PER_BATCH)
+        times = _encode_numbers(series.times_ms[batch] / MS_PER_SECOND).split(b",")
+        numbers = _number_texts(series.values[batch])
+        bounds = np.clip(series.offsets - start, 0, len(times))
+        for row in np.flatnonzero(np.diff(bounds)).tolist():
+            own = slice(bounds[row], bounds[row + 1])
+            pieces[row].append(_pairs(times[own], numbers[own]))
+            size.add(len(pieces[row][-1]))
+    return [msgspec.Raw(b"[%b]" % b",".join(own)) if own else None for own in pieces]
 
 
 def _histogram_lines(series: Series) -> list[_Line]:
@@ -209,12 +239,12 @@ def exemplars(series: Labels, found: Sequence[tuple[int, float, Mapping[str, str
     return {"seriesLabels": dict(series), "exemplars": shown}
 
 
-def _pairs(times: Iterable[bytes], numbers: Iterable[bytes]) -> msgspec.Raw:
-    """Join timestamps and values into raw JSON text.
+def _pairs(times: Iterable[bytes], numbers: Iterable[bytes]) -> bytes:
+    """Join timestamps and values into the items of a JSON list.
 
     A response may have a million points, so this function avoids creating a Python object for each point.
     """
-    return msgspec.Raw(b"[[" + b'"],['.join(map(b',"'.join, zip(times, numbers, strict=True))) + b'"]]')
+    return b"[" + b'"],['.join(map(b',"'.join, zip(times, numbers, strict=True))) + b'"]'
 
 
 def _number_texts(values: F64) -> list[bytes]:

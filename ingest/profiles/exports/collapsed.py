@@ -45,7 +45,7 @@ def collapsed_text(profile: StackProfile) -> bytes | Rejection:
     content = np.frombuffer(b"".join(names), np.uint8).copy()
     nodes, line_offsets, text = folded_lines(symbols.node_parent, symbols.node_location, values, offsets, content)
     sums: dict[bytes, int] = {}
-    with memoryview(text) as whole:
+    with text.data as whole:
         for (start, end), value in zip(pairwise(line_offsets.tolist()), values[nodes].tolist(), strict=True):
             check_wanted()
             stack = bytes(whole[start:end]) or UNKNOWN.encode()

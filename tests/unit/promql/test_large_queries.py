@@ -94,6 +94,26 @@ def test_the_timeout_ends_a_query_within_its_kernel(monkeypatch: pytest.MonkeyPa
         evaluator.evaluate(parse("avg_over_time(vector(1)[9m:1s])"))
 
 
+def test_batches_do_not_change_raw_samples(monkeypatch: pytest.MonkeyPatch) -> None:
+    use_small_batches(monkeypatch)
+    samples = UNEVEN.select()
+    result = msgspec.json.decode(msgspec.json.encode(responses.instant(samples, 0)))["result"]
+    points = [(round(1000 * time), float(value)) for one in result for time, value in one["values"]]
+    rows = sorted(range(UNEVEN.series), key=str)
+    indexes = [index for row in rows for index in range(samples.offsets[row], samples.offsets[row + 1])]
+    assert points == [(samples.times_ms[index], samples.values[index]) for index in indexes]
+    assert [len(one["values"]) for one in result] == np.diff(samples.offsets)[rows].tolist()
+
+
+def test_the_limit_of_a_result_counts_its_digits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(responses, "_MAX_POINTS_BYTES", 50_000)
+    assert UNEVEN.response("x")
+    with pytest.raises(QueryError, match="result is larger"):
+        UNEVEN.response("x * 1e300")
+    with pytest.raises(QueryError, match="result is larger"):
+        responses.instant(Evaluator(UNEVEN, UNEVEN.every_minute).samples(parse("(x * 1e300)[1h:]")), 0)
+
+
 def test_a_cancelled_query_does_not_format_its_result() -> None:
     value = Evaluator(UNEVEN, UNEVEN.every_minute).evaluate(parse("x"))
     with pytest.raises(QueryCancelledError), reading_while(lambda: False):
