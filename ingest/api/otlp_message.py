@@ -6,6 +6,7 @@ multiply by the period. CPU nanoseconds are therefore written as samples with a 
 
 from __future__ import annotations
 
+from ingest.api.pprof_message import decode_pprof_message
 from ingest.api.proto import otlp_pb2, profile_pb2
 from ingest.scheduling.cancellation import check_wanted
 
@@ -17,7 +18,7 @@ def otlp_request(pprof: bytes, service_name: str) -> bytes:
 
     A non-empty ``service_name`` is set as a resource attribute.
     """
-    source = profile_pb2.Profile.FromString(pprof)
+    source = decode_pprof_message(pprof)
     request = otlp_pb2.ExportProfilesServiceRequest()
     resource = request.resource_profiles.add()
     if service_name:

@@ -13,9 +13,12 @@ from collections.abc import Hashable
 from typing import Final
 
 from ingest.scheduling.cancellation import check_wanted
+from ingest.scheduling.heap import trim_heap
 
 #: A query may use this much without a reservation, so that small queries never wait for large ones.
 UNRESERVED_BYTES: Final = 16 << 20
+#: The heap is trimmed after a reservation of this size, which is rare enough for the milliseconds that it takes.
+_TRIM_AFTER_BYTES: Final = 128 << 20
 #: Interval at which a waiting query checks whether it was cancelled.
 _CANCEL_POLL_SECONDS: Final = 0.25
 
@@ -47,6 +50,8 @@ class MemoryPool:
 
     def release(self, query: Hashable) -> None:
         """End the query's reservation, if it has one."""
+        if self._reserved_bytes.get(query, 0) >= _TRIM_AFTER_BYTES:
+            trim_heap()
         with self._released:
             if self._reserved_bytes.pop(query, None) is not None:
                 self._released.notify_all()

@@ -24,10 +24,10 @@ _MIN_MEMORY_BYTES: Final = 512 << 10
 _MAX_MEMORY_BYTES: Final = 8 << 20
 
 _UNICODE_CLASS_COST: Final = 1200
-#: The cost of a dot or a negated class, which matches UTF-8 sequences of every length.
+#: The cost of a dot, which matches UTF-8 sequences of every length.
 _ANY_CHARACTER_COST: Final = 8
-#: The cost of ``\W``, which has many ranges if case is ignored.
-_NEGATED_ESCAPE_COST: Final = 24
+#: The cost of a negated class such as ``\W``, which has many ranges if case is ignored.
+_NEGATED_CLASS_COST: Final = 24
 #: The time is quadratic in the optional parts. The square of their number is divided by this.
 _OPTIONAL_PAIRS_PER_COST: Final = 300
 #: RE2 rejects larger counts.
@@ -133,11 +133,11 @@ def _atom_size(kind: str | None, text: str) -> _Size:
     if kind == "class":
         # A range beyond ASCII can contain all letters that have another case.
         large_parts = text.count("\\p") + text.count("\\P") + len(_WIDE_RANGE.findall(text))
-        return _Size(len(text) + _ANY_CHARACTER_COST * text.startswith("[^") + _UNICODE_CLASS_COST * large_parts)
+        return _Size(len(text) + _NEGATED_CLASS_COST * text.startswith("[^") + _UNICODE_CLASS_COST * large_parts)
     if kind == "unicode_class":
         return _Size(_UNICODE_CLASS_COST)
     if kind == "any":
-        return _Size(_ANY_CHARACTER_COST if text == "." else _NEGATED_ESCAPE_COST)
+        return _Size(_ANY_CHARACTER_COST if text == "." else _NEGATED_CLASS_COST)
     return _Size(1)
 
 

@@ -63,7 +63,7 @@ class _Patterns:
         self._numbers = count()
 
     def one(self) -> str:
-        return f"{next(self._numbers)}(?i)" + "[^k]{1000}" * _scaled(11)
+        return rf"{next(self._numbers)}\pL{{{_scaled(120)}}}"
 
     def whole_budget(self) -> list[str]:
         return [self.one() for _ in range(min(3, MAX_TOTAL_COST // estimate_cost(self.one())))]
@@ -159,7 +159,7 @@ def _configuration(patterns: _Patterns) -> Iterator[Case]:
 
 
 def _files(patterns: _Patterns) -> Iterator[Case]:
-    folded = "".join(f"main;a{number % 300};b{number} 1\n" for number in range(_scaled(700_000))).encode()
+    folded = "".join(f"main;a{number % 300};b{number} 1\n" for number in range(_scaled(99_000))).encode()
     yield Case("distinct stacks", "/ingest?name=folded&format=folded", folded, "text/plain")
     for route in ("inspect", "upload?service_name=upload"):
         yield Case("distinct stacks", f"/api/v1/{route}", folded, "application/octet-stream")

@@ -12,11 +12,13 @@ from typing import Any
 import msgspec
 from google.protobuf import json_format
 
-from ingest.api.proto import profile_pb2, querier_pb2, types_pb2
+from ingest.api.pprof_message import decode_pprof_message
+from ingest.api.proto import querier_pb2, types_pb2
 from ingest.profiles.flamegraph.diff import FlameGraphDiff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import TimeSeries
+from ingest.scheduling.cancellation import check_wanted
 
 #: Field numbers of SelectMergeStacktracesResponse.pprof, PprofProfile.profile and SeriesResponse.labels_set.
 _PPROF_FIELD, _PROFILE_FIELD, _LABELS_SET_FIELD = 5, 1, 2
@@ -76,8 +78,13 @@ class PprofBody:
         return self.encoded
 
     def json(self) -> bytes:
-        """Return canonical JSON."""
-        return msgspec.json.encode(json_format.MessageToDict(profile_pb2.Profile.FromString(self.encoded)))
+        """Return canonical JSON. Raises QueryRejectedError if the profile is too large, and QueryCancelledError."""
+        profile, samples = decode_pprof_message(self.encoded), []
+        for sample in profile.sample:  # one by one, because each frame becomes a Python string
+            check_wanted()
+            samples.append(msgspec.Raw(msgspec.json.encode(json_format.MessageToDict(sample))))
+        profile.ClearField("sample")
+        return msgspec.json.encode(json_format.MessageToDict(profile) | ({"sample": samples} if samples else {}))
 
 
 @dataclass(frozen=True, slots=True)

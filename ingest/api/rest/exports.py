@@ -17,14 +17,13 @@ from rest_framework.request import Request
 
 from ingest.api.http.compression import compress
 from ingest.api.http.json_responses import about_values
-from ingest.api.http.rejections import RequestRejectedError, raise_if_rejected
+from ingest.api.http.rejections import raise_if_rejected
 from ingest.api.otlp_message import otlp_request
 from ingest.api.rest import export_serializers as shapes
 from ingest.api.rest.serializers import ErrorResponse, FramesQuery, ProfileQuery, SampleQuery
 from ingest.api.rest.view import ApiView
 from ingest.profiles.exports.caption import Caption
 from ingest.profiles.exports.formats import EXPORTERS, Exporter, ExportFormat, ExportInput, file_name
-from ingest.profiles.exports.stacks import too_large
 from ingest.profiles.exports.top_table import top_diff
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.sample_filter import EVERY_SAMPLE
@@ -32,16 +31,10 @@ from ingest.profiles.stacks.frame_options import EVERY_FRAME
 from ingest.profiles.stacks.namesakes import with_distinct_names
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
-from ingest.scheduling.account import reserve_memory
 from ingest.wiring import processes
 
 _BYTES = "application/octet-stream"
 _ERRORS = {400: ErrorResponse, 503: ErrorResponse}
-
-#: Largest merged pprof that is converted to OTLP. The conversion loops over samples in Python.
-_OTLP_SOURCE_BYTES = 1 << 26
-#: One byte of the pprof can be a frame, which takes 8 and 4 bytes in the arrays of the two messages, and these double.
-_OTLP_MEMORY_PER_BYTE = 32
 
 #: Media types of exports. The binary type comes first, because generated clients use the first media type for every
 #: format.
@@ -108,9 +101,6 @@ class ExportView(ApiView):
             merged = querier.merge_profile(selection, nodes or None)
             if chosen is ExportFormat.PPROF:
                 return _with(merged, gzip.compress(merged.value, compresslevel=1, mtime=0))
-            if len(merged.value) > _OTLP_SOURCE_BYTES:
-                raise RequestRejectedError(too_large(f"{len(merged.value)} bytes", f"{_OTLP_SOURCE_BYTES}"))
-            reserve_memory(_OTLP_MEMORY_PER_BYTE * len(merged.value))
             return _with(merged, otlp_request(merged.value, _service_name(selection)))
         bound = {ExportInput.WHOLE: nodes or None, ExportInput.DRAWN: nodes}.get(exporter.reads)
         stacks = querier.merge_by_name(selection, bound)
