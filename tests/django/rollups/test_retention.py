@@ -52,6 +52,16 @@ def test_a_rollup_is_visible_with_its_block_or_within_its_own_period(scene: Scen
         assert forecast.kept.blocks + forecast.to_unmark.blocks == len(visible)
 
 
+def test_a_hidden_rollup_is_not_deleted_before_its_block(scene: Scene) -> None:
+    Tenant.objects.create(name=TENANT, compactor_blocks_retention_period=timedelta(days=1))
+    scene.upload([profile(0)], owners="a")
+    scene.compact()
+    scene.retain_once()
+    scene.now_ns += NS_PER_DAY
+    scene.retain_once(with_blocks=False)
+    assert ulids(RollupRecord, BlockState.MARKED) == ulids(BlockRecord, BlockState.MARKED) != set()
+
+
 def test_by_default_nothing_of_expired_profiles_stays_in_the_bucket(scene: Scene) -> None:
     Tenant.objects.create(name=TENANT, compactor_blocks_retention_period=timedelta(days=30))
     scene.upload([profile(0)])
