@@ -128,10 +128,10 @@ def _lives(pid: int, command: tuple[str, ...], owner: int | None, stop: threadin
             return
         others = processes.running(command, owner)
         click.echo(f"Process {pid} has ended; waiting until it is started again", err=True)
-        while not (found := processes.running(command, owner) - others):
+        while not (new_pids := processes.running(command, owner) - others):
             if stop.wait(_PAUSE_SECONDS):
                 return
-        pid = min(found)
+        pid = min(new_pids)
         click.echo(f"Profiling process {pid}", err=True)
 
 

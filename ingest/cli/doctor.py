@@ -90,16 +90,16 @@ def doctor(context: Context, flush: bool, admin_token: str) -> None:
 
     The profile is stored for the service phlare-doctor; nothing else is left behind.
     """
-    found = []
+    results = []
     server = context.server(timeout_seconds=UPLOAD_SECONDS + 10)
     token = (admin_token or local_servers.admin_token(server.url)) if flush else ""
     for finding in examine(server, token):
-        found.append(finding)
+        results.append(finding)
         if not context.as_json:
             _show(finding)
     if context.as_json:
-        print_json({"healthy": _is_healthy(found), "findings": [asdict(finding) for finding in found]})
-    if not _is_healthy(found):
+        print_json({"healthy": _is_healthy(results), "findings": [asdict(finding) for finding in results]})
+    if not _is_healthy(results):
         raise SystemExit(1)
 
 
@@ -379,13 +379,13 @@ def profiler_costs(server: Server) -> Iterator[CheckResult]:
 
 def unseen_forks() -> Iterator[CheckResult]:
     """Yield a warning for each local program whose agent does not profile its forked children."""
-    for found in forks.without_sampler(forks.profiled_processes()):
+    for unsampled in forks.without_sampler(forks.profiled_processes()):
         yield CheckResult(
             "this machine",
             CheckStatus.WARNING,
-            f"{found.program}: process {found.parent} is profiled, and {counted(found.count, 'fork')} of it that used "
-            f"{found.cpu_ns / 1e9:.0f} s of CPU time are not",
-            f"{IN_EACH_FORK} `phlare attach {found.parent} --children` shows all of them now.",
+            f"{unsampled.program}: process {unsampled.parent} is profiled, and {counted(unsampled.count, 'fork')} of it that used "
+            f"{unsampled.cpu_ns / 1e9:.0f} s of CPU time are not",
+            f"{IN_EACH_FORK} `phlare attach {unsampled.parent} --children` shows all of them now.",
         )
 
 

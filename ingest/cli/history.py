@@ -86,8 +86,8 @@ def where(context: Context, function: str, prefix: bool, service: str, start: st
     if context.as_json:
         print_json(result)
         return
-    found = result["occurrences"]
-    names = list(dict.fromkeys(name for series in found for name in series["labels"]))
+    occurrences = result["occurrences"]
+    names = list(dict.fromkeys(name for series in occurrences for name in series["labels"]))
     rows = [
         [
             *([series["function"]] if prefix else []),
@@ -96,7 +96,7 @@ def where(context: Context, function: str, prefix: bool, service: str, start: st
             _format_time(series["until_ms"], by_hour=True),
             str(series["profiles"]),
         ]
-        for series in found
+        for series in occurrences
     ]
     head = [*(["function"] if prefix else []), *map(printable, names), "first (UTC)", "last (UTC)", "profiles"]
     click.echo(

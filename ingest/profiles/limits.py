@@ -188,6 +188,6 @@ def strictest(limits: Sequence[Limits]) -> Limits:
         if isinstance(getattr(limits[0], limit_field.name), int)
     }
     smallest: dict[str, Any] = {
-        name: min((number for number in found if number > 0), default=0) for name, found in numbers.items()
+        name: min((number for number in candidates if number > 0), default=0) for name, candidates in numbers.items()
     }
     return replace(limits[0], **smallest)

@@ -63,7 +63,7 @@ def _merge_by_type(
     converted: Iterable[ConvertedProfile], limits: Limits, now_ns: int
 ) -> tuple[UploadedProfile, ...] | Rejection:
     """Merge the converted profiles of a file by sample type."""
-    found: dict[tuple[SampleType, SampleType], list[StackProfile]] = {}
+    profiles_by_type: dict[tuple[SampleType, SampleType], list[StackProfile]] = {}
     for profile in converted:
         prepared = prepare_profile(profile.pprof, _PLACEHOLDER_NAME, _LABELS, limits, now_ns)
         if isinstance(prepared, Rejection):
@@ -72,10 +72,12 @@ def _merge_by_type(
             for kind, values in zip(group.sample_types, group.sample_values, strict=True):
                 node_self = np.zeros(prepared.symbols.node_count, np.int64)
                 np.add.at(node_self, group.sample_node, values)
-                found.setdefault((kind, group.period_type), []).append(StackProfile(prepared.symbols, node_self))
-    if not found:
+                profiles_by_type.setdefault((kind, group.period_type), []).append(
+                    StackProfile(prepared.symbols, node_self)
+                )
+    if not profiles_by_type:
         return Rejection(Reason.EMPTY_PROFILE, "The file has no samples with a non-zero value.")
     return tuple(
         UploadedProfile(ProfileType("", kind.name, kind.unit, period.name, period.unit), merge_profiles(profiles))
-        for (kind, period), profiles in found.items()
+        for (kind, period), profiles in profiles_by_type.items()
     )

@@ -89,8 +89,8 @@ def parse_percentage(text: str) -> float | None:
     Values of 1000 or more are invalid, so the point in ``1.125`` is always a decimal point.
     """
     ways = readings(trimmed(text)) if len(text) <= _MAX_CHARS else ()
-    found = (float(plain) for plain in ways if _NUMBER.fullmatch(plain))
-    return next((points for points in found if points < 1000), None)
+    numbers = (float(plain) for plain in ways if _NUMBER.fullmatch(plain))
+    return next((points for points in numbers if points < 1000), None)
 
 
 def parse_price(text: str) -> float | None:
@@ -240,10 +240,10 @@ def _months_or_minutes(text: str) -> tuple[str, ...]:
 
 def _days(text: str) -> tuple[str, ...]:
     """Convert a date such as 01/02/2027 or 31.1.27 to ISO format. Return one result per possible interpretation."""
-    found = _OTHER_DATE.fullmatch(text)
-    if found is None:
+    match = _OTHER_DATE.fullmatch(text)
+    if match is None:
         return ()
-    first, second, third, rest = found[1], found[3], found[4], found[5]
+    first, second, third, rest = match[1], match[3], match[4], match[5]
     orders = ((first, second, third),) if len(first) == 4 else ((third, second, first), (third, first, second))
     return tuple(
         dict.fromkeys(

@@ -99,12 +99,12 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
         changes.
         """
         seen: Counter[str] = Counter()
-        found = []
+        keys = []
         for rule in self.rules:
             key = msgspec.json.encode([rule.is_alert, rule.name, self.labels_of(rule)]).decode()
-            found.append(f"{key}{seen[key] or ''}")
+            keys.append(f"{key}{seen[key] or ''}")
             seen[key] += 1
-        return found
+        return keys
 
 
 @lru_cache(10_000)
@@ -232,16 +232,16 @@ def _fields(node: yaml.Node, known: Iterable[str], what: str) -> dict[str, yaml.
     """Return the non-null fields of a mapping, rejecting unknown and duplicate keys."""
     if not isinstance(node, yaml.MappingNode):
         raise _fault(node, f"{what} must be an object with {', '.join(sorted(known))}")
-    found: dict[str, yaml.Node] = {}
+    nodes_by_name: dict[str, yaml.Node] = {}
     for key, value in node.value:
         name = _text(key)
         if name not in known:
             raise _fault(key, f"{name[:100]!r} is not a field of {what}; choose from {', '.join(sorted(known))}")
-        if name in found:
+        if name in nodes_by_name:
             raise _fault(key, f"{name} occurs twice")
         if value.tag != _NULL:
-            found[name] = value
-    return found
+            nodes_by_name[name] = value
+    return nodes_by_name
 
 
 def _items(node: yaml.Node | None, name: str) -> Sequence[yaml.Node]:
@@ -300,20 +300,20 @@ def _texts(node: yaml.Node | None, with_templates: bool = False) -> Texts:
         return ()
     if not isinstance(node, yaml.MappingNode):
         raise _fault(node, "the value must be a mapping of names to strings")
-    found = {}
+    texts = {}
     for key, value in node.value:
         name = _text(key)
         if not _LABEL.fullmatch(name) or name == "__name__":
             raise _fault(key, f"{name[:100]!r} is not a valid label or annotation name")
-        found[name] = "" if value.tag == _NULL else _text(value)
-        if len(found[name]) > _MAX_TEXT:
+        texts[name] = "" if value.tag == _NULL else _text(value)
+        if len(texts[name]) > _MAX_TEXT:
             raise _fault(value, f"{name} has more than {_MAX_TEXT} characters")
         if with_templates:
             try:
-                compile_template(found[name])
+                compile_template(texts[name])
             except TemplateSyntaxError as error:
                 raise _fault(value, f"{name}: {error}") from error
-    return tuple(sorted(found.items()))
+    return tuple(sorted(texts.items()))
 
 
 # ------------------------------------------------------------------------------------------------------------ writing
@@ -321,16 +321,16 @@ def _texts(node: yaml.Node | None, with_templates: bool = False) -> Texts:
 
 def group_document(group: Group) -> dict[str, Any]:
     """Return a group as a dictionary in the rule file format."""
-    found: dict[str, Any] = {"name": group.name}
+    document: dict[str, Any] = {"name": group.name}
     if group.interval_ms:
-        found["interval"] = duration_text(group.interval_ms)
+        document["interval"] = duration_text(group.interval_ms)
     if group.offset_ms is not None:
-        found["query_offset"] = duration_text(group.offset_ms)
+        document["query_offset"] = duration_text(group.offset_ms)
     if group.limit:
-        found["limit"] = group.limit
+        document["limit"] = group.limit
     if group.labels:
-        found["labels"] = dict(group.labels)
-    return {**found, "rules": [_rule_document(rule) for rule in group.rules]}
+        document["labels"] = dict(group.labels)
+    return {**document, "rules": [_rule_document(rule) for rule in group.rules]}
 
 
 def _rule_document(rule: Rule) -> dict[str, Any]:

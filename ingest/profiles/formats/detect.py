@@ -157,7 +157,7 @@ def _detect_json(data: bytes) -> FileFormat:
             keys = _decode_shape(bytes(raw), _Keys)
     if SCHEMA.encode() in bytes(keys.schema):
         return FileFormat.SPEEDSCOPE
-    for found, file_format in (
+    for is_present, file_format in (
         (keys.frame_records, FileFormat.PYINSTRUMENT),
         (keys.events and keys.functions, FileFormat.MEMRAY_JSON),
         (keys.trace_events, FileFormat.CHROME_TRACE),
@@ -165,7 +165,7 @@ def _detect_json(data: bytes) -> FileFormat:
         (keys.head, FileFormat.HEAPPROFILE),
         (keys.threads and keys.shared, FileFormat.GECKO),
     ):
-        if found:
+        if is_present:
             return file_format
     if keys.threads and keys.meta:
         return _detect_gecko(bytes(keys.meta))
