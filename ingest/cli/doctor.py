@@ -379,13 +379,13 @@ def profiler_costs(server: Server) -> Iterator[CheckResult]:
 
 def unseen_forks() -> Iterator[CheckResult]:
     """Yield a warning for each local program whose agent does not profile its forked children."""
-    for unsampled in forks.without_sampler(forks.profiled_processes()):
+    for group in forks.without_sampler(forks.profiled_processes()):
         yield CheckResult(
             "this machine",
             CheckStatus.WARNING,
-            f"{unsampled.program}: process {unsampled.parent} is profiled, and {counted(unsampled.count, 'fork')} of it that used "
-            f"{unsampled.cpu_ns / 1e9:.0f} s of CPU time are not",
-            f"{IN_EACH_FORK} `phlare attach {unsampled.parent} --children` shows all of them now.",
+            f"{group.program}: process {group.parent} is profiled, and {counted(group.count, 'fork')} of it that used "
+            f"{group.cpu_ns / 1e9:.0f} s of CPU time are not",
+            f"{IN_EACH_FORK} `phlare attach {group.parent} --children` shows all of them now.",
         )
 
 

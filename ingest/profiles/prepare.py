@@ -267,14 +267,14 @@ def _series_of_sets(
     spare_chars = _MAX_KNOWN_CHARS - _characters(series_labels)
     for sample_labels in label_sets:
         series_of = _known_series if _characters(sample_labels) <= spare_chars else stored_series
-        found = series_of(tenant, series_labels, sample_labels, is_gauge, limits)
+        set_series = series_of(tenant, series_labels, sample_labels, is_gauge, limits)
         group = -1
-        if found is None:
+        if set_series is None:
             dropped += 1
-        elif isinstance(found, Rejection):
-            rejected.append(found)
-        elif (group := group_of_labels.setdefault(found.labels, len(series))) == len(series):
-            series.append(found)
+        elif isinstance(set_series, Rejection):
+            rejected.append(set_series)
+        elif (group := group_of_labels.setdefault(set_series.labels, len(series))) == len(series):
+            series.append(set_series)
         group_of_set.append(group)
     return series, group_of_set, tuple(rejected), dropped
 

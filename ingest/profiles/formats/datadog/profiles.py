@@ -14,6 +14,7 @@ from itertools import pairwise
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ingest.profiles.formats.datadog.sample_types import CPU, LOCK_FAMILIES, Family, meaning_of
 from ingest.profiles.formats.datadog.upload import DatadogUpload
@@ -90,7 +91,7 @@ def convert_file(data: bytes, name: str, upload: DatadogUpload) -> list[tuple[Fa
 
 
 def _scaled(values: I64, factor: float) -> I64:
-    scaled = np.rint(values * factor)
+    scaled: NDArray[np.float64] = np.rint(values * factor)
     if np.abs(scaled).max(initial=0) >= float(1 << 63):
         raise malformed("malformed profile: the values are too large to be scaled")
     return scaled.astype(np.int64)
