@@ -115,4 +115,4 @@ def test_no_name_is_executed_in_the_html_or_svg_export(page: Page, tmp_path: Pat
     expect(page.locator("#told")).to_contain_text("1 ns")
     show(page, tmp_path, "hostile.svg", flame_svg(graph, CAPTION))
     assert page.evaluate("document.querySelectorAll('script, [onload]').length") == 0
-    assert page.evaluate("document.querySelectorAll('g').length") == len(HOSTILE) + 2
+    assert page.evaluate("document.querySelectorAll('svg svg svg').length") == len(HOSTILE) + 2

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 import numpy as np
 
 from ingest.insights.service_stats.usage import Steps
 from ingest.profiles.exports.colours import colour
-from ingest.profiles.exports.frames import frames
+from ingest.profiles.exports.flame_svg import ROW_PIXELS, frame_svg
+from ingest.profiles.exports.frames import FrameBox, frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.text.units import share
 
-ROW_PIXELS: Final = 18
 #: Minimum fraction of the total width for a frame to be drawn, and to be labelled.
 _MIN_DRAWN, _MIN_NAMED = 0.004, 0.04
 _MAX_ROWS: Final = 24
@@ -26,32 +26,33 @@ _BARS: Final = "▁▂▃▄▅▆▇█"
 _MAX_BARS: Final = 14
 
 
-class Box(NamedTuple):
-    """One frame of a flame graph picture."""
-
-    name: str
-    share: str
-    x: str
-    y: int
-    width: str
-    is_named: bool
-    mark: str  #: ``grew``, ``shrank``, or empty
-    fill: str  #: colour; empty in graphs with marks, where unmarked frames are grey
-
-
 @dataclass(frozen=True, slots=True)
 class FlameGraphPicture:
     """A flame graph with the root on top."""
 
     caption: str
-    boxes: Sequence[Box]
+    frames: Sequence[FrameBox]  #: their depths count from the first row that is drawn
+    total: int
+    marks: Mapping[str, str]  #: ``grew`` or ``shrank`` by function. If there are any, the other frames are grey.
     rows_above: int  #: number of rows cropped at the top
     rows_below: int
 
     @property
     def height(self) -> int:
         """The height in pixels."""
-        return max((box.y for box in self.boxes), default=0) + ROW_PIXELS
+        return ROW_PIXELS * (max((frame.depth for frame in self.frames), default=0) + 1)
+
+    @property
+    def svg(self) -> str:
+        """The frames as SVG elements, with all text escaped."""
+        return "".join(map(self._element, self.frames))
+
+    def _element(self, frame: FrameBox) -> str:
+        is_root = not frame.depth and not self.rows_above
+        mark = "same" if is_root else self.marks.get(frame.name, "same")
+        tooltip = f"{frame.name}: {share(frame.total, self.total)}"
+        label = frame.name if frame.total >= _MIN_NAMED * self.total else ""
+        return frame_svg(frame, self.total, tooltip, label, "" if self.marks else colour(frame.name), f"box-{mark}")
 
 
 def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> FlameGraphPicture:
@@ -65,21 +66,13 @@ def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Cal
     trunk = max((frame.depth for frame in drawn if frame.total >= (1 - _MIN_NAMED) * graph.total), default=0)
     wanted = trunk if widest is None else widest.depth + _ROWS_BELOW + 1 - _MAX_ROWS
     first = max(0, min(wanted, rows - _MAX_ROWS))
-    boxes = [
-        Box(
-            shown(frame.name),
-            share(frame.total, graph.total),
-            _percent(frame.start / graph.total),
-            ROW_PIXELS * (frame.depth - first),
-            _percent(frame.total / graph.total),
-            frame.total >= _MIN_NAMED * graph.total,
-            marks.get(frame.name, "") if frame.depth else "",
-            "" if marks else colour(frame.name),
-        )
+    visible = [
+        replace(frame, name=shown(frame.name), depth=frame.depth - first)
         for frame in drawn
         if first <= frame.depth < first + _MAX_ROWS
     ]
-    return FlameGraphPicture(caption, boxes, first, max(0, rows - first - _MAX_ROWS))
+    shown_marks = {shown(name): mark for name, mark in marks.items()}
+    return FlameGraphPicture(caption, visible, graph.total, shown_marks, first, max(0, rows - first - _MAX_ROWS))
 
 
 class Tick(NamedTuple):

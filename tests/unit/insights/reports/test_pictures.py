@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import xml.etree.ElementTree as ET
+
 import numpy as np
 import pytest
 
@@ -15,9 +17,16 @@ def test_deep_graph_is_drawn_around_the_cause(depth: int) -> None:
     stack = tuple(f"f{number}" for number in range(100))
     graph = naive_flamegraph([Row("a", (), 0, {stack: 90, ("idle",): 10}, b"")])
     picture = flames(graph, "after", {f"f{depth}": "grew"}, str)
-    assert [(box.name, box.share) for box in picture.boxes if box.mark] == [(f"f{depth}", "90.0 %")]
-    rows = len({box.y for box in picture.boxes})
+    boxes = ET.fromstring(f"<svg>{picture.svg}</svg>")
+    assert [box.findtext("title") for box in boxes if box.get("class") == "box-grew"] == [f"f{depth}: 90.0 %"]
+    rows = len({box.get("y") for box in boxes})
     assert (rows, picture.rows_above + rows + picture.rows_below) == (24, 101)
+
+
+def test_a_name_stays_text_in_the_embedded_svg() -> None:
+    name = '</title><script>alert("&")</script>'
+    picture = flames(naive_flamegraph([Row("a", (), 0, {(name,): 1}, b"")]), "all", {}, str)
+    assert [box.findtext("text") for box in ET.fromstring(f"<svg>{picture.svg}</svg>")] == ["total", name]
 
 
 def test_a_chart_begins_at_zero_and_has_nothing_where_there_are_no_profiles() -> None:

@@ -43,7 +43,10 @@ def test_a_slower_release_has_its_time_cause_line_and_cost() -> None:
         "slower",
         "This release replaced 1.4 at about Wed 2024-01-03 10:00 UTC.",
     )
-    assert [[box.name for box in one.boxes if box.mark] for one in change.flames] == [[], ["load_tax_rate"]]
+    assert [[frame.name for frame in one.frames if frame.name in one.marks] for one in change.flames] == [
+        [],
+        ["load_tax_rate"],
+    ]
     # 4 cores for 168 hours and 2 more for 110.
     assert [(one.title, one.value) for one in document.figures[:3]] == [
         ("Cores", "5.31"), ("Core hours", "892"), ("Cost", "44.60"),

@@ -29,15 +29,11 @@ def graph_of(source: list) -> FlameGraph:
 
 
 def drawn(svg: str) -> list[tuple[str, float, float]]:
-    """Return (tooltip, x, width) of each frame."""
-    root = ET.fromstring(svg)
-    found = []
-    for group in root.iter(f"{SVG}g"):
-        title, rect = group.find(f"{SVG}title"), group.find(f"{SVG}rect")
-        assert title is not None
-        assert rect is not None
-        found.append((title.text or "", float(rect.get("x", "")), float(rect.get("width", ""))))
-    return found
+    """Return (tooltip, x, width) of each frame, in percent of the graph's width."""
+    return [
+        (box.findtext(f"{SVG}title", ""), float(box.attrib["x"][:-1]), float(box.attrib["width"][:-1]))
+        for box in ET.fromstring(svg).iterfind(f"{SVG}svg/{SVG}svg")
+    ]
 
 
 def data_of(page: str) -> dict:
@@ -53,7 +49,7 @@ def test_small_flame_graph_matches_the_expected_output() -> None:
 def test_a_frame_has_its_place_its_width_and_its_tooltip() -> None:
     found = drawn(flame_svg(graph_of([(plain("main", "b"), 1), (plain("main", "a"), 2), (plain("main"), 1)]), CAPTION))
     assert [(title.split("\n")[0], x, width) for title, x, width in found] == [
-        ("total", 10.0, 1179.5), ("main", 10.0, 1179.5), ("a", 305.0, 589.5), ("b", 895.0, 294.5)
+        ("total", 0, 100), ("main", 0, 100), ("a", 25, 50), ("b", 75, 25)
     ]  # fmt: skip
     assert found[2][0] == "a\n2 ns (50.0 %), self 2 ns"
 
@@ -72,7 +68,7 @@ def test_name_cannot_inject_svg_elements(name: str, query: str) -> None:
     graph = graph_of([(plain(name), 1)])
     caption = type(CAPTION)(query, CAPTION.profile_type, 0, 2**62)
     root = ET.fromstring(flame_svg(graph, caption))
-    assert {one.tag for one in root.iter()} <= {f"{SVG}{tag}" for tag in ("svg", "g", "rect", "text", "title")}
+    assert {one.tag for one in root.iter()} <= {f"{SVG}{tag}" for tag in ("svg", "rect", "text", "title")}
     assert data_of(flame_page(graph, caption))["names"][-1] == name
 
 
