@@ -67,7 +67,7 @@ def state(cluster: Cluster, pair: Pair) -> dict[str, str]:
     parameters = {}
     for side, name in (("left", pair.left), ("right", pair.right)):
         service = f"{side}-of-{re.sub('[^a-z0-9]+', '-', pair.left)}"
-        query = urlencode({"service_name": service, "time": "now"})
+        query = urlencode({"service_name": service, "time": "now", "__delta__": "false"})
         status, body, _ = cluster.request("POST", f"/api/v1/upload?{query}", (RECORDINGS / name).read_bytes())
         assert status == 200, body
         parameters |= {f"{side}_query": f'{{service_name="{service}"}}'}

@@ -61,7 +61,7 @@ def cluster(corpus_dir: Path, reader: dict[str, Any], tmp_path_factory: pytest.T
     try:
         made.start()
         for file in sorted(FILES, key=lambda file: reader[file]["time_nanos"] or ALL_TIME["until"] * 1_000_000):
-            path = f"/api/v1/profiles?{urlencode({'service_name': file})}"
+            path = f"/api/v1/profiles?{urlencode({'service_name': file, '__delta__': 'false'})}"
             status, body, _ = made.request("POST", path, folders[file].read_bytes())
             assert status == 200, body
         wait_for(are_all_read, 60, "every file is a service")

@@ -72,7 +72,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 def rest(cluster: Cluster, path: Path, service: str, time_ns: int) -> int:
-    query = urlencode({"__name__": "corpus", "service_name": service, "endpoint": "rest"})
+    query = urlencode({"__name__": "corpus", "service_name": service, "endpoint": "rest", "__delta__": "false"})
     return cluster.request("POST", f"/api/v1/profiles?{query}", path.read_bytes())[0]
 
 
@@ -91,7 +91,7 @@ def ingest(cluster: Cluster, path: Path, service: str, time_ns: int, **query: st
     if time_ns:
         # Smaller numbers are not treated as timestamps, although some profilers write them.
         query["from"] = str(max(time_ns // 10**9, 10**9))
-    query = {"name": f"{service}{{endpoint=ingest}}", "format": "pprof", **query}
+    query = {"name": f"{service}{{endpoint=ingest,__delta__=false}}", "format": "pprof", **query}
     return cluster.request("POST", f"/ingest?{urlencode(query)}", path.read_bytes())[0]
 
 

@@ -218,7 +218,7 @@ def test_upload_matches_go_tool_pprof(desk: Desk, file: str, prefix: str, unit: 
         setattr(profile, field, len(profile.string_table))
         profile.string_table.append(expression)
     path.write_bytes(profile.SerializeToString())
-    desk.upload(file)
+    desk.upload(file, __delta__="false")  # the only profile of its process
     options = ("-top", "-nodefraction=0", "-symbolize=none", f"-unit={unit}", f"-sample_index={prefix.split(':')[1]}")
     text = desk.run(go, "tool", "pprof", *options, file)
     rows = re.findall(
