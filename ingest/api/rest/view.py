@@ -63,6 +63,8 @@ class ApiView(APIView):
         with query_context(request):
             response = super().dispatch(request, *args, **kwargs)
             observe_request(request.method or "", route, response.status_code, time.perf_counter() - started, scope)
+        # The view is part of a reference cycle, and would keep a large response alive until a garbage collection.
+        del self.response
         # A rejected request may have failed before all of its parameters were read.
         if self.request.unread and response.status_code < 400:
             response["Phlare-Unread-Parameters"] = unread_header(self.request.unread)

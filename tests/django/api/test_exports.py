@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import gc
 import gzip
 import io
 import json
 import re
+import weakref
 
 import pyarrow.parquet as pq
 import pytest
@@ -212,3 +214,16 @@ def test_a_file_carries_its_query_filters_and_absolute_range(filled: Site, form:
         text = response.content.decode()
         assert re.search(r"web\W+ span=0+ab", text)
         assert re.search(r'UTC to .* UTC|"from":\d{13}', text)
+
+
+def test_a_response_is_freed_without_the_garbage_collector(filled: Site) -> None:
+    request = export(filled, "collapsed").wsgi_request
+    gc.disable()
+    try:
+        response = request.resolver_match.func(request)
+        assert response.status_code == 200
+        reference = weakref.ref(response)
+        del response
+        assert reference() is None
+    finally:
+        gc.enable()
