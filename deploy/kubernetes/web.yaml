@@ -38,7 +38,7 @@ spec:
           # Delays SIGTERM, because requests still arrive while the endpoint is removed from the load balancer.
           lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-          resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2Gi}}
+          resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2560Mi}}
 ---
 apiVersion: v1
 kind: Service
