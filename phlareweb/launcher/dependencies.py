@@ -28,7 +28,7 @@ from pathlib import Path
 from phlareweb.host.user_folders import user_cache_folder
 
 #: The dependencies of ``phlare`` and their minimum versions. The ``client`` extra installs these.
-CLIENT_MINIMUMS = {"click": "8.2", "protobuf": "7.35.1", "py-spy": "0.4.4", "tqdm": "4.66", "urllib3": "2.0"}
+CLIENT_MINIMUMS = {"click": "8.2", "protobuf": "7.35.1", "py-spy": "0.4.4", "tqdm": "4.66", "urllib3": "2.6.3"}
 #: An environment counts as dedicated to the server if it has only these tools and the server's packages.
 _TOOLS = frozenset({"packaging", "phlareweb", "pip", "setuptools", "uv", "wheel"})
 #: This file makes the original environment's packages importable in the private environment. The private environment's

@@ -87,7 +87,9 @@ def test_nothing_is_installed_if_all_dependencies_are_present(packages: Path, re
     assert ensure(server_needs(requirements)) == ""
 
 
-@pytest.mark.parametrize(("version", "is_enough"), [("1.26.20", False), ("2.0.7", True), ("3.0", True)])
+@pytest.mark.parametrize(
+    ("version", "is_enough"), [("1.26.20", False), ("2.6.2", False), ("2.6.3", True), ("3.0", True)]
+)
 def test_the_client_accepts_any_recent_version(
     packages: Path, requirements: Path, version: str, is_enough: bool
 ) -> None:
