@@ -207,7 +207,8 @@ def test_a_session_needs_the_csrf_token_for_anything_but_a_plain_read(site: Site
     page = client.get("/").content.decode()
     token = page.partition('name="csrfmiddlewaretoken" value="')[2].partition('"')[0]
     assert status(client, "POST", PUSH, **{"X-CSRFToken": token}) == 200
-    assert site.distributor.pushes[0][1][0].profiles == (pprof(),)
+    (pushed,) = site.distributor.pushes[0][1][0].profiles
+    assert pushed.startswith(pprof()), "the server only appends a timestamp"
 
 
 def test_a_csrf_token_in_a_header_leaves_the_body_unread(site: Site) -> None:
@@ -215,7 +216,8 @@ def test_a_csrf_token_in_a_header_leaves_the_body_unread(site: Site) -> None:
     token = client.get("/").content.decode().partition('name="csrfmiddlewaretoken" value="')[2].partition('"')[0]
     # The CSRF check would consume a form body, but the view needs the raw bytes.
     client.post(PUSH, pprof(), content_type="application/x-www-form-urlencoded", headers={"X-CSRFToken": token})
-    assert site.distributor.pushes[0][1][0].profiles == (pprof(),)
+    (pushed,) = site.distributor.pushes[0][1][0].profiles
+    assert pushed.startswith(pprof()), "the server only appends a timestamp"
 
 
 def test_roles_granted_in_the_admin_are_audited(site: Site) -> None:

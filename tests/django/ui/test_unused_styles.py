@@ -37,7 +37,9 @@ def used_words() -> set[str]:
 def composed() -> set[str]:
     """Return the prefixes of composed names, such as ``status-`` in ``status-${verdict}``."""
     files = [*SCRIPTS, *(ROOT / "templates").rglob("*.html")]
-    return {start for path in files for start in re.findall(r"\b([a-z]+-)(?:\$\{|\{\{)", path.read_text("utf-8"))}
+    starts = {start for path in files for start in re.findall(r"\b([a-z]+-)(?:\$\{|\{\{)", path.read_text("utf-8"))}
+    pictures = (ROOT / "ingest/insights/reports/pictures.py").read_text("utf-8")  # it writes the reports' SVG
+    return starts | set(re.findall(r'f"([a-z]+-)\{', pictures))
 
 
 @pytest.mark.parametrize("sheet", SHEETS, ids=lambda path: path.name)

@@ -16,7 +16,7 @@ START_MS = 20_000 * DAY_MS
 END_MS = START_MS + 2 * HOUR_MS - 1
 #: By then, both hours are due for compaction and for sums.
 NOW_MS = START_MS + 12 * HOUR_MS
-EVERYTHING = {"query": CPU + "{}", "from": START_MS, "until": END_MS}
+EVERYTHING = {"query": CPU + "{}", "from": START_MS, "until": END_MS + 1}
 
 
 class Ledger:

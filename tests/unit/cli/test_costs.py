@@ -6,7 +6,13 @@ import pytest
 
 from tests.support.clients.history_command import DAY_MS, run
 
-WHOLE = {"from_ms": 20_000 * DAY_MS, "until_ms": 20_001 * DAY_MS, "cores": 7, "service_count": 2}
+WHOLE = {
+    "from_ms": 20_000 * DAY_MS,
+    "until_ms": 20_001 * DAY_MS,
+    "cores": 7,
+    "service_count": 2,
+    "is_lower_bound": False,
+}
 RESPONSE = {
     **WHOLE,
     "services": [{"service": "shop\x1b", "self_cores": 2, "total_cores": 3, "self_per_month": 58.4, "services": 1}],

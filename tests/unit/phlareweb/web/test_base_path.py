@@ -78,7 +78,7 @@ for path in ("/profiles/explore", "/explore", "/profiles/static/phlare/main.js",
 
 
 def test_every_link_of_a_page_is_below_the_path(tmp_path: Path) -> None:
-    variables = {"PHLARE_BASE_PATH": "/profiles/", "PHLARE_DATA_DIR": str(tmp_path)}
+    variables = {"PHLARE_BASE_PATH": "/profiles/", "PHLARE_DATA_DIR": str(tmp_path), "PHLARE_ACCESS_ENABLED": "0"}
     result = launcher.run(["-c", SCRIPT], {**launcher.clean_environment(), **variables})
     assert result.returncode == 0, result.stderr
     pages, files = result.stdout.splitlines()[:2], result.stdout.splitlines()[2:]
