@@ -93,7 +93,7 @@ def test_the_gauge_is_consistent_over_connect_promql_and_mcp(query_api: Any, now
 
 def test_the_gauge_is_consistent_in_the_cli(query_api: Any, phlare: Run, tmp_path: Path) -> None:
     top = phlare("top", SELECTOR, "--type", TYPE).stdout
-    assert top.startswith("143.1 MiB in use on average, from 8 profiles, 2 functions\n")
+    assert top.startswith("143 MiB in use on average, from 8 profiles, 2 functions\n")
     ended = phlare("export", SELECTOR, "--type", TYPE, "--output", str(tmp_path / "exported"))
     assert ended.returncode == 0, ended.stderr
     exported = profile_pb2.Profile.FromString(gzip.decompress((tmp_path / "exported").read_bytes()))

@@ -14,7 +14,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 @pytest.mark.slow
 def test_the_other_tenants_are_uploaded_and_backed_up(tmp_path: Path) -> None:
-    settings, backup = {"PHLARE_MULTITENANCY_ENABLED": "1"}, tmp_path / "backup"
+    settings = {"PHLARE_MULTITENANCY_ENABLED": "1", "PHLARE_ACCESS_ENABLED": "0"}  # so that health names tenants
+    backup = tmp_path / "backup"
     cluster = Cluster(tmp_path / "data", arguments=("--ingesters=1",), environment=settings)
 
     def push() -> None:

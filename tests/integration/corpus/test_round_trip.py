@@ -256,7 +256,8 @@ def test_speedscope_files_keep_their_totals(cluster: Cluster, corpus_dir: Path) 
     for file, profiles in expected.items():
         path = corpus_dir / "speedscope" / f"{file}.speedscope.json"
         service = f"speedscope-{file}"
-        assert ingest(cluster, path, service, 0, format="speedscope") == 200
+        name = f"{service}.cpu" if file == "simple" else service  # that file has no unit
+        assert ingest(cluster, path, name, 0, format="speedscope") == 200
         for name, (kind, stacks, factor) in profiles.items():
             graph = call(
                 cluster,

@@ -26,7 +26,7 @@ _EMPTYING: dict[str, Callable[[Any], object]] = {
     "_lru_cache_wrapper": lambda cache: cache.cache_info().maxsize is None or cache.cache_clear(),
     "SeriesCache": lambda cache: cache.__init__(),  # MAX_SERIES entries
     "SeriesLimiter": lambda cache: cache._forget(),  # MAX_CACHED series
-    "OpenBlocks": lambda cache: cache.__init__(cache._max_bytes),  # MAX_READ_MEMORY_BYTES
+    "OpenBlocks": lambda cache: cache.__init__(cache._blocks.max_bytes),  # MAX_READ_MEMORY_BYTES
 }
 _CENSUS, _TASKS = b"c", b"t"
 _old_caches: list[Any] = []
