@@ -17,6 +17,7 @@ from ingest.api.access.middleware import Audience, audience
 from ingest.api.http.json_responses import json_response
 from ingest.api.rest.schema import SECURITY_SCHEMES
 from ingest.inbox.types import PushStatus
+from ingest.operations.health_status import HealthState
 from ring.core.availability import Coverage
 
 _SETTINGS = {
@@ -29,6 +30,7 @@ _SETTINGS = {
     "ENUM_NAME_OVERRIDES": {
         "PushVerdictEnum": [verdict.value for verdict in PushStatus],
         "ExtentEnum": [extent.value for extent in Coverage],
+        "VerdictAnswerStateEnum": [state.value for state in HealthState],
     },
 }
 

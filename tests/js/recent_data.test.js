@@ -18,7 +18,10 @@ function serve(...points) {
     const { pathname, searchParams } = new URL(url, 'http://here');
     if (pathname === '/api/v1/series')
       return Response.json({ series: points.map(([name, type]) => ({ service_name: name, __profile_type__: type })) });
-    const lines = points.filter(([, type]) => type === searchParams.get('profile_type'));
+    // A listing may name services without profiles in the range. A timeline has only points after its start.
+    const lines = points.filter(
+      ([, type, timestamp]) => type === searchParams.get('profile_type') && timestamp > RANGE.from,
+    );
     return Response.json({
       series: lines.map(([name, , timestamp, value]) => ({
         labels: { service_name: name },

@@ -61,7 +61,7 @@ def test_a_split_gives_each_millisecond_to_one_side_and_neither_side_is_empty(ti
         "left_query": '{service_name="web"}',
         "left_from": "now-2h",
         "left_until": str(at),
-        "right_from": str(at + 1),
+        "right_from": str(at),
         "right_until": "now",
     }
 
