@@ -185,6 +185,7 @@ def test_a_token_is_created_copied_and_revoked_after_confirmation(page: Page) ->
 
 
 def test_a_double_click_or_a_reload_creates_no_second_token(page: Page) -> None:
+    signed_in(page)
     page.goto("/admin/ingest/apitoken/add/?name=once&tenant=anonymous&can_push=1")
     page.get_by_role("button", name="Save", exact=True).dblclick()
     token = page.locator("#token").inner_text()
@@ -196,7 +197,7 @@ def test_a_double_click_or_a_reload_creates_no_second_token(page: Page) -> None:
 
 def test_the_effective_limits_fit_a_laptop(page: Page, pages: dict[str, str]) -> None:
     page.set_viewport_size({"width": 1280, "height": 800})
-    page.goto(pages["tenant"])
+    signed_in(page).goto(pages["tenant"])
     assert page.get_by_role("region", name="Effective limits").evaluate("box => box.scrollWidth <= box.clientWidth")
 
 

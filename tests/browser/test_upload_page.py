@@ -88,7 +88,7 @@ def test_notes_and_truncation_are_shown_with_the_file(page: Page, tmp_path: Path
     page.goto("/upload")
     bring(page, tmp_path / "trace.json")
     expect(page.locator("#file-list .notice.warn")).to_contain_text("lost the earliest calls")
-    expect(page.locator("#file-list")).to_contain_text("1 truncated stacks")
+    expect(page.locator("#file-list")).to_contain_text("5 truncated stacks")  # those beyond 1 000 frames
     picture(page, "upload-notes", whole=False)
 
 

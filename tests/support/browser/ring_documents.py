@@ -40,7 +40,7 @@ def ring_document(
     document = ring_status(snapshot, NOW_MS, "ingesters", 7, stale_seconds, roster=roster).as_json()
     missing = {Service.REDIS: NOW_MS - round(1000 * stale_seconds)} if stale_seconds else {}
     verdict = judge(HealthFacts(snapshot, NOW_MS, snapshot.rules.heartbeat_timeout_ms, away=missing, roster=roster))
-    document |= {"verdict": verdict.as_json(), "problems": verdict.problems}
+    document |= {"verdict": verdict.as_json(), "problems": verdict.problems, "shut_down": []}
     tokens = {one.id: list(one.tokens) for one in snapshot.instances}
     for number, row in enumerate(document["instances"]):
         status = {**SERVING, **(said or {}).get(row["id"], {})} if row["healthy"] else {}
