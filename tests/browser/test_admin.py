@@ -184,6 +184,7 @@ def test_a_token_is_created_copied_and_revoked_after_confirmation(page: Page) ->
     expect(page.get_by_role("row", name="agents of team-a")).to_contain_text("revoked")
 
 
+@pytest.mark.usefixtures("pages")  # it creates the account
 def test_a_double_click_or_a_reload_creates_no_second_token(page: Page) -> None:
     signed_in(page)
     page.goto("/admin/ingest/apitoken/add/?name=once&tenant=anonymous&can_push=1")
