@@ -18,6 +18,7 @@ from contextlib import suppress
 from typing import NoReturn
 
 from ingest.cli.init_process import fork_program
+from ingest.cli.python_command import shebang_of, with_interpreter
 from ingest.text.token_text import clean_token, header_problem
 from phlareweb.agent import injected
 from phlareweb.agent.delivery import protocol
@@ -42,8 +43,11 @@ def run(arguments: Sequence[str]) -> NoReturn:
     parser = _parser()
     options = parser.parse_args(arguments)
     command = options.command[1:] if options.command[:1] == ["--"] else options.command
-    if not command:
+    if options.module is not None:
+        command = ["-m", *options.module, *options.command]
+    if command in ([], ["-m"]):
         parser.error("COMMAND is missing")
+    command = with_interpreter(command)
     service = options.service or _default_service(command)
     try:
         url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL")
@@ -55,7 +59,7 @@ def run(arguments: Sequence[str]) -> NoReturn:
         sys.exit(f"Error: {command[0]}: No such file or directory")
     ends_container = os.getpid() == 1
     init = fork_program() if options.init or ends_container else None
-    if flag := isolating_flag(command, _shebang(executable)):
+    if flag := isolating_flag(command, shebang_of(executable)):
         _warn(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
     else:
         settings[protocol.PROJECT_VARIABLE] = project_folder(command, os.path.abspath(os.curdir))
@@ -115,6 +119,12 @@ def _parser() -> argparse.ArgumentParser:
     add("--token", help="API token, if access control is on (PHLARE_TOKEN).")
     add("--tenant", help="Tenant id, if multi-tenancy is on (PHLARE_TENANT).")
     add("--json", action="store_true", help=argparse.SUPPRESS)  # every command accepts it; the output is the program's
+    add(
+        "-m",
+        dest="module",
+        nargs=argparse.REMAINDER,
+        help="Run a module with its arguments, like python -m. COMMAND may also be a .py file.",
+    )
     add("command", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
     return parser
 
@@ -185,13 +195,6 @@ def _writable_path(output: str) -> str:
 def _find_executable(name: str) -> str | None:
     candidates = [name] if os.sep in name else [os.path.join(folder, name) for folder in os.get_exec_path()]
     return next((path for path in candidates if os.path.isfile(path)), None)
-
-
-def _shebang(path: str) -> list[str]:
-    with suppress(OSError), open(path, "rb") as file:
-        if file.read(2) == b"#!":
-            return os.fsdecode(file.readline(256)).split()
-    return []
 
 
 def _start_profiling(settings: dict[str, str], run_options: dict[str, object]) -> str:

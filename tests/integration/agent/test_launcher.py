@@ -126,6 +126,16 @@ def test_the_command_and_the_program_import_nothing_heavy(receiver: ProfileRecei
     assert not names & {"asyncio", "click", "google.protobuf", "http.client", "logging", "ssl", "urllib3"}
 
 
+@pytest.mark.parametrize("command", [["{folder}/job.py"], ["-m", "job"], ["--", "-m", "job"]])
+def test_a_script_or_module_needs_no_interpreter(receiver: ProfileReceiver, tmp_path: Path, command: list[str]) -> None:
+    (tmp_path / "job.py").write_text("import sys\nprint(sys.argv[1:], 'phlareweb.agent' in sys.modules)\n")
+    words = [*phlare_run(receiver.url)[:-1], *(word.format(folder=tmp_path) for word in command)]
+
+    finished = run([*words, "--url", "--", "-m"], PYTHONPATH=f"{ROOT}:{tmp_path}", PATH=os.path.dirname(PYTHON))
+
+    assert finished.stdout == "['--url', '--', '-m'] True\n"
+
+
 def test_a_rejected_token_gives_one_line_without_link_or_secret() -> None:
     with serving(ScriptedResponse(401, {"message": "The token is \x1b[2Jrevoked."})) as server:
         url = server.url.replace("//", "//ann:hunter2@")
