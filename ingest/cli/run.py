@@ -33,8 +33,9 @@ from phlareweb.agent.delivery.validation import format_labels, is_server_url, pa
 
 SUMMARY = "Run a Python program and profile it, including its child processes: phlare run -- python app.py"
 _DETAILS = (
-    "COMMAND may be a script, a server, a worker, a test or a notebook: phlare run -- gunicorn shop.wsgi. At exit, a "
-    "terminal shows the time by line of your code. No server is needed; with one, a link to this run follows."
+    "COMMAND may be a script, a server, a worker, a test or a notebook: phlare run -- gunicorn shop.wsgi. At exit, "
+    "standard error shows the time by line of your code. No server is needed. With --url, only a terminal gets this "
+    "report, and a link to the run follows."
 )
 
 
@@ -71,6 +72,7 @@ def run(arguments: Sequence[str]) -> NoReturn:
             "output": "",
             **files,
             "is_wrapper": unwrap(command) != command,
+            "has_url": bool(url),
         }
         tenant = settings.get("PHLARE_AGENT_TENANT", "")
         address = _start_profiling(settings, run_options | {"ends_container": ends_container, "tenant": tenant})

@@ -23,8 +23,7 @@ _NOT_LOADED = (
     "not profiled: no Python process loaded the profiler. The program must use Python 3.11 or later, must "
     "not use the options -I, -E or -S, and must not override the PYTHONPATH that phlare run sets."
 )
-_PAGE_HINT = "--html FILE adds a flame graph. "
-_WHAT_A_SERVER_ADDS = "A server (phlareweb up) keeps every run, and finds what a release made slower."
+_NO_SERVER = "no server is configured (PHLARE_URL), so nothing is uploaded. The report follows at exit."
 
 
 class RunReporter(Reporter):
@@ -36,6 +35,8 @@ class RunReporter(Reporter):
         self._profile = RunProfile()
         self._path = Path(options.output) if options.output else cache_path(options.service, options.start_ns)
         self._has_terminal = os.isatty(2)
+        #: With a server, a deployment's log gets no report, and its uploader does not spend time on one.
+        self._prints_report = self._has_terminal or not options.has_url
         self._report = RunReport(options.start_ns, has_page=bool(options.html))
         self._has_recorded = False
         self._url = ""  #: of the server, once it has stored a profile
@@ -46,12 +47,19 @@ class RunReporter(Reporter):
         self._has_recorded = True
         for profile in profiles:
             self._profile.add(labels["process"], profile)
-        if self._has_terminal or self.options.html:
+        if self._prints_report or self.options.html:
             with self._guard():
                 self._report.add(profiles, source)
 
     def record_cell(self, path: str, text: str) -> None:
         self._report.cells.add(path, text)
+
+    def upload_ended(self, url: str, error: PushError | None) -> None:
+        """A process without a terminal may be a deployment that lacks its URL, so it is told once."""
+        super().upload_ended(url, error)
+        if self._is_expected(error) and not (self._has_terminal or self._has_ended):
+            with self._lock:
+                self.notice(_NO_SERVER)
 
     def checkpoint(self) -> None:
         """Write the requested files now, because the user may read them as soon as the command exits."""
@@ -63,7 +71,7 @@ class RunReporter(Reporter):
                 self._write_page()
 
     def finish(self, is_complete: bool, is_spooled: bool) -> None:
-        """Save the profile if necessary, and print the summary if stderr is a terminal."""
+        """Save the profile if necessary, and print the report."""
         with self._lock:
             self._has_ended = True
             if not self._has_recorded:
@@ -74,7 +82,7 @@ class RunReporter(Reporter):
             paths = self._save() if self.options.output or not (self._url or is_spooled) else []
             with self._guard():
                 pages = self._save_page() if self.options.html else []
-                if self._has_terminal:
+                if self._prints_report:
                     say(*self._summary(paths, pages, is_complete, is_spooled))
 
     @contextmanager
@@ -91,8 +99,7 @@ class RunReporter(Reporter):
             say(f"phlare: profiling {self.options.service}, see {self._service_link()}")
 
     def _is_expected(self, error: PushError | None) -> bool:
-        """A process without a terminal may be a deployment that lacks its URL, so it is always warned."""
-        return isinstance(error, NoOwnServerError) and self._has_terminal and not self._url
+        return isinstance(error, NoOwnServerError) and not self._url
 
     def _fallback(self, error: PushError) -> str:
         if (sentence := super()._fallback(error)) or self._url:
@@ -138,9 +145,7 @@ class RunReporter(Reporter):
         lines += [f"Saved: {path}" for path in paths]
         if is_spooled:
             lines.append(f"Undelivered profiles wait in {spool_folder()}, and are sent with the next ones.")
-        elif self._is_expected(self._error):
-            lines.append(_WHAT_A_SERVER_ADDS if self.options.html else _PAGE_HINT + _WHAT_A_SERVER_ADDS)
-        elif paths and not self._url:
+        elif paths and not (self._url or self._is_expected(self._error)):
             lines.append(f"Open it on the Upload page of a server (phlareweb up), or push it: {self._push_command()}")
         return lines
 

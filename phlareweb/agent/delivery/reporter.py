@@ -36,6 +36,7 @@ class RunOptions:
     ends_container: bool = False  #: the command is process 1, or the child of a process 1 that exits with it
     tenant: str = ""
     html: str = ""  #: the absolute path given with ``--html``, or empty
+    has_url: bool = False  #: a server is configured, as opposed to looked for on this machine
 
 
 def say(*lines: str) -> None:

@@ -150,7 +150,7 @@ def test_a_missing_server_is_normal_and_the_program_is_unchanged(launcher: Launc
 
     assert (done.stdout, done.status) == ("result\n", 3)
     assert [line.split()[1:3] for line in done.lines if line.startswith("phlare:")] == [["job.py", "took"]]
-    assert "A server (phlareweb up)" in done.lines[-1]
+    assert not any("server" in line for line in done.lines if not line.startswith("Saved: "))
 
 
 def test_a_configured_server_that_is_missing_gets_a_warning(launcher: Launcher) -> None:
@@ -160,11 +160,13 @@ def test_a_configured_server_that_is_missing_gets_a_warning(launcher: Launcher) 
     assert lines[-1].startswith("Undelivered profiles wait in")
 
 
-def test_without_a_terminal_there_is_only_the_warning_and_the_page(launcher: Launcher) -> None:
+def test_without_a_terminal_the_report_follows_one_line_about_the_server(launcher: Launcher) -> None:
     done = launcher.run_without_terminal(PRELUDE + "busy(0.2)", "--html", "run.html", "-o", "pprof.html")
 
-    [warning] = done.stderr.splitlines()
-    assert warning.startswith(f"phlare: cannot upload profiles to {launcher.closed_url}")
+    notice, *lines = done.stderr.splitlines()
+    assert notice.startswith("phlare: no server is configured (PHLARE_URL)")
+    assert "busy (job.py:4)" in [row.place for row in rows_of(lines, "job.py took")]
+    assert done.stdout == ""
     assert "while time.thread_time() \\u003c began" in (launcher.folder / "run.html").read_text("utf-8")
     assert (launcher.folder / "pprof.html").read_bytes().startswith(b"\x1f\x8b")
 
