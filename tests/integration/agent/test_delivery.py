@@ -104,12 +104,14 @@ def test_each_process_has_the_release_of_the_code_that_it_runs(
     git = "git -c user.name=test -c user.email=test@example.com"
     (tmp_path / "shop.py").write_text("VERSION = 'one'")
     subprocess.run(f"git init -q && git add . && {git} commit -qm one", shell=True, cwd=tmp_path, check=True)
+    # The uploader looks for edits when a process registers. Each flush waits for that, before the next edit.
     code = f"""
 if {is_preloaded}: import shop
+assert agent.flush()
 for change in ("true", "echo \\"VERSION = 'two'\\" > shop.py && {git} commit -qam two"):
     os.system(change)
     if os.fork() == 0:
-        import shop; work(shop.VERSION); os._exit(0)
+        import shop; work(shop.VERSION); agent.flush(); os._exit(0)
     os.wait()
 os.system("echo \\"VERSION = 'edited'\\" > shop.py")
 os.system(sys.executable + " -c 'import shop; from phlareweb import agent; agent.call(shop.VERSION)(int)()'")
