@@ -80,7 +80,7 @@ STAGES = (
     Stage("unit", ("tests", "tests/integration/test_smoke.py"), command="make test"),
     Stage("lint", command="make lint"),
     Stage("external", _below("tests", "unit django fuzz ci"), markers=("external", "slow"), workers=3),
-    Stage("integration", ("tests/integration",), workers=5),
+    Stage("integration", ("tests/integration", "tests/integration/cluster/test_kill_nine.py"), workers=5),
     Stage("alone", ("tests/integration",), markers=("alone",), workers=4, has_literal_markers=True),
     Stage("journey", ("tests/browser/test_real_service.py",), workers=1),
     Stage(
@@ -100,6 +100,19 @@ STAGES = (
         minutes=20,
         is_required=True,
         workers=4,
+    ),
+    Stage(
+        "cluster",
+        _below("tests/integration", "archive chaos cluster compaction retention worker"),
+        inputs=(
+            *("phlareweb", "ring"),
+            *_below("ingest", "adapters application bootsteps.py config.py distributor ingester jobs maintenance"),
+            *_below("ingest", "management migrations models operations querier query_executor scheduling storage"),
+            *_below("ingest", "tasks.py wiring"),
+        ),
+        minutes=10,
+        is_required=True,
+        workers=5,
     ),
     Stage(
         "clients",

@@ -15,7 +15,7 @@ from tests.ci.runner import run_stages
 from tests.ci.stages import BY_NAME, STAGES
 
 FIXED = [stage.name for stage in STAGES if stage.is_fixed]
-REQUIRED = ["profiler", "hosts"]
+REQUIRED = ["profiler", "cluster", "hosts"]
 OPTIONAL = [stage.name for stage in STAGES if stage.may_be_postponed]
 OTHERS = REQUIRED + OPTIONAL
 #: An input of every stage.
@@ -69,7 +69,7 @@ def test_everything_runs_once_and_then_only_the_fixed_stages():
         (SOURCE, OTHERS),
         ("ingest/promql/engine.py", ["prometheus"]),
         ("ingest/ui/home.py", ["pages"]),
-        ("ring/core/tokens.py", ["hosts"]),
+        ("ring/core/tokens.py", ["cluster", "hosts"]),
         ("tests/conftest.py", OTHERS),
         ("tests/support/forms.py", OTHERS),
         ("tests/django/test_of_another_stage.py", []),
