@@ -6,11 +6,13 @@ Like an agent, it retries after transient errors and reports other errors immedi
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import click
 import urllib3
 
+from ingest.api.proto import push_pb2
 from ingest.cli.server import BUSY_RETRY_OPTIONS, Server, ServerUnreachableError, why_unreachable
 from ingest.demo.schedule import NEW_RELEASES, RELEASE_STEP_SECONDS, Push
 from ingest.profiles.call_types import CPU_TIME
@@ -19,15 +21,18 @@ from ingest.profiles.suspects import DEMO_CLIENT
 
 #: Maximum attempts per push, including the first.
 MAX_ATTEMPTS = 8
+_PUSH_PATH = "/push.v1.PusherService/Push"
 _HEADERS = {"Content-Type": "application/octet-stream", "User-Agent": DEMO_CLIENT}
+_PUSH_HEADERS = _HEADERS | {"Content-Type": "application/proto"}
+#: The statuses that one profile of a batch, or the size of the batch, can cause.
+_CAUSED_BY_CONTENT = (400, 413, 429)
 
 
 @dataclass(frozen=True, slots=True)
 class DemoPushResult:
-    """Result of one push."""
+    """Result for one profile."""
 
-    stored: bool
-    rejections: tuple[str, ...] = ()  #: rejection reasons, including those of a partial rejection
+    reason: str = ""  #: why the profile was not stored; empty if it was
     message: str = ""
     attempts: int = 1
 
@@ -45,20 +50,22 @@ class PushClient:
         """Close all connections. No push may be in progress."""
         self._server.close()
 
-    def push(self, push: Push) -> DemoPushResult:
-        """Push one profile, with retries."""
-        labels = [*push.labels, (LABEL_DELTA, "false")]  # the Go recordings are from godeltaprof
+    def push(self, batch: Sequence[Push]) -> list[DemoPushResult]:
+        """Push the profiles in one request, with retries. Return the result of each.
+
+        The protocol rejects a request as a whole, although it stores the valid profiles. The profiles of a rejected
+        batch are therefore sent again one by one, which is safe because the server deduplicates them.
+        """
         try:
-            response = self._server.request("POST", "/api/v1/profiles", labels, push.body, _HEADERS, self._retries)
+            response = self._server.request("POST", _PUSH_PATH, (), _request_body(batch), _PUSH_HEADERS, self._retries)
         except ServerUnreachableError as error:
-            return DemoPushResult(False, ("unreachable",), error.message)
-        document = response.document()
-        if response.status != 200:
-            reason = response.rejection.reason or f"http_{response.status}"
-            return DemoPushResult(False, (reason,), str(document.get("message", "")), response.attempts)
-        reasons = tuple(str(rejection.get("reason", "unknown")) for rejection in document.get("rejected", []))
-        is_stored = bool(document.get("stored") or document.get("empty"))
-        return DemoPushResult(is_stored, reasons, attempts=response.attempts)
+            return [DemoPushResult("unreachable", error.message)] * len(batch)
+        if response.status == 200:
+            return [DemoPushResult(attempts=response.attempts)] * len(batch)
+        if len(batch) > 1 and response.status in _CAUSED_BY_CONTENT:
+            return [result for push in batch for result in self.push([push])]
+        reason = response.headers.get("phlare-reason") or f"http_{response.status}"
+        return [DemoPushResult(reason, str(response.document().get("message", "")), response.attempts)] * len(batch)
 
     def add_rules(self, namespace: str, group: str) -> str:
         """Add a rule group. Return an error message, or an empty string on success."""
@@ -93,6 +100,16 @@ class PushClient:
         except ServerUnreachableError as error:
             return False, why_unreachable(error)
         return response.status == 200, response.body.decode("utf-8", "replace").strip()
+
+
+def _request_body(batch: Sequence[Push]) -> bytes:
+    request = push_pb2.PushRequest()
+    for push in batch:
+        series = request.series.add()
+        for name, value in (*push.labels, (LABEL_DELTA, "false")):  # the Go recordings are from godeltaprof
+            series.labels.add(name=name, value=value)
+        series.samples.add(raw_profile=push.body)
+    return request.SerializeToString()
 
 
 def _retries_until(stop: threading.Event) -> urllib3.Retry:

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
+from itertools import islice
 
 from ingest.demo.client import DemoPushResult
 from ingest.demo.schedule import Push
 
-#: Pushes in flight or queued, per thread. This is enough to saturate the threads and still stop quickly.
+#: Profiles per request. A request has a fixed cost in the client, the web process and each ingester, which is several
+#: times that of a small profile.
+BATCH_SIZE = 64
+#: Batches in flight or queued, per thread. This is enough to saturate the threads and still stop quickly.
 _AHEAD = 2
 
 
@@ -28,10 +32,10 @@ class PushTally:
     def add(self, push: Push, result: DemoPushResult) -> None:
         """Count one push."""
         key = (push.recording.service, push.recording.labels["__name__"])
-        (self.stored if result.stored else self.not_stored)[key] += 1
-        self.reasons.update(result.rejections)
-        for reason in result.rejections:
-            self.messages.setdefault(reason, result.message)
+        (self.not_stored if result.reason else self.stored)[key] += 1
+        if result.reason:
+            self.reasons[result.reason] += 1
+            self.messages.setdefault(result.reason, result.message)
         self.retries += result.attempts - 1
 
     def lines(self) -> list[str]:
@@ -45,33 +49,32 @@ class PushTally:
             message = f": {self.messages[reason]}" if self.messages[reason] else ""
             rows.append(f"  rejected as {reason} {count} times{message[:300]}")
         if self.retries:
-            rows.append(f"  {self.retries} pushes were retried because the server asked for it or was unreachable")
+            rows.append(f"  {self.retries} profiles were sent again because the server asked for it or was unreachable")
         return rows
 
 
 def send_all(
     pushes: Iterable[Push],
-    push: Callable[[Push], DemoPushResult],
+    push: Callable[[Sequence[Push]], Sequence[DemoPushResult]],
     threads: int,
     stop: threading.Event,
     on_done: Callable[[Push, DemoPushResult], None],
 ) -> None:
-    """Send ``pushes`` concurrently until all are done or ``stop`` is set. ``threads`` is the number of threads.
+    """Send ``pushes`` in batches, from ``threads`` threads, until all are done or ``stop`` is set.
 
-    A push that has been submitted to a thread always completes. ``on_done`` is called in the calling thread.
+    A batch that has been submitted to a thread always completes. ``on_done`` is called in the calling thread.
     """
     waiting = iter(pushes)
-    in_flight: dict[Future[DemoPushResult], Push] = {}
+    in_flight: dict[Future[Sequence[DemoPushResult]], list[Push]] = {}
     with ThreadPoolExecutor(threads, thread_name_prefix="push") as pool:
         while True:
             while (
-                not stop.is_set()
-                and len(in_flight) < threads * _AHEAD
-                and (upcoming := next(waiting, None)) is not None
+                not stop.is_set() and len(in_flight) < threads * _AHEAD and (batch := list(islice(waiting, BATCH_SIZE)))
             ):
-                in_flight[pool.submit(push, upcoming)] = upcoming
+                in_flight[pool.submit(push, batch)] = batch
             if not in_flight:
                 return
             done, _ = wait(in_flight, return_when=FIRST_COMPLETED)
             for future in done:
-                on_done(in_flight.pop(future), future.result())
+                for sent, result in zip(in_flight.pop(future), future.result(), strict=True):
+                    on_done(sent, result)

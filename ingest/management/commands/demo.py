@@ -50,7 +50,7 @@ class Command(BaseCommand):
         parser.add_argument(
             "--interval", type=whole_number, default=15, help="seconds between two profiles of a service"
         )
-        parser.add_argument("--threads", type=whole_number, default=8, help="concurrent pushes")
+        parser.add_argument("--threads", type=whole_number, default=4, help="concurrent requests")
         mode = parser.add_mutually_exclusive_group()
         mode.add_argument("--once", action="store_true", help="exit after the history has been pushed (the default)")
         mode.add_argument(

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from ingest.demo.client import DemoPushResult
 from ingest.demo.library import load_recordings
 from ingest.demo.schedule import Push
-from ingest.demo.sender import PushTally, send_all
+from ingest.demo.sender import BATCH_SIZE, PushTally, send_all
 
 THREADS = 4
 RECORDING = load_recordings()[0]
@@ -22,13 +22,11 @@ def test_each_push_is_made_and_counted_once() -> None:
     made: list[int] = []
     tally = PushTally()
 
-    send_all(
-        numbered(200),
-        lambda push: made.append(push.time_ns) or DemoPushResult(push.time_ns % 2 == 0, attempts=2),
-        THREADS,
-        threading.Event(),
-        tally.add,
-    )
+    def push(batch: Sequence[Push]) -> list[DemoPushResult]:
+        made.extend([one.time_ns for one in batch])
+        return [DemoPushResult("odd" if one.time_ns % 2 else "", attempts=2) for one in batch]
+
+    send_all(numbered(200), push, THREADS, threading.Event(), tally.add)
 
     assert sorted(made) == list(range(200))
     assert (tally.stored.total(), tally.not_stored.total(), tally.retries) == (100, 100, 200)
@@ -39,7 +37,7 @@ def test_concurrent_pushes_never_exceed_the_thread_count() -> None:
     meeting = threading.Barrier(THREADS, timeout=30)
     under_way, most = 0, 0
 
-    def push(_push: Push) -> DemoPushResult:
+    def push(batch: Sequence[Push]) -> list[DemoPushResult]:
         nonlocal under_way, most
         with lock:
             under_way += 1
@@ -47,9 +45,9 @@ def test_concurrent_pushes_never_exceed_the_thread_count() -> None:
         meeting.wait()  # passes only when every thread has a push in flight
         with lock:
             under_way -= 1
-        return DemoPushResult(True)
+        return [DemoPushResult()] * len(batch)
 
-    send_all(numbered(THREADS * 10), push, THREADS, threading.Event(), PushTally().add)
+    send_all(numbered(THREADS * 10 * BATCH_SIZE), push, THREADS, threading.Event(), PushTally().add)
 
     assert most == THREADS
 
@@ -59,28 +57,27 @@ def test_stop_waits_for_running_pushes_and_starts_no_new_push() -> None:
     made: list[int] = []
     done: list[int] = []
 
-    def push(one: Push) -> DemoPushResult:
-        made.append(one.time_ns)
-        if one.time_ns == 10:
-            stop.set()
-        return DemoPushResult(True)
+    def push(batch: Sequence[Push]) -> list[DemoPushResult]:
+        stop.set()
+        made.extend([one.time_ns for one in batch])
+        return [DemoPushResult()] * len(batch)
 
     send_all(numbered(10_000), push, THREADS, stop, lambda one, _verdict: done.append(one.time_ns))
 
     assert sorted(done) == sorted(made)
-    assert len(made) < 100
+    assert 0 < len(made) <= 2 * THREADS * BATCH_SIZE
 
 
 def test_the_summary_names_every_kind_and_every_reason() -> None:
     tally = PushTally()
     push = next(numbered(1))
-    tally.add(push, DemoPushResult(True))
-    tally.add(push, DemoPushResult(False, ("not_in_ingestion_window",), "too old"))
-    tally.add(push, DemoPushResult(True, ("invalid_labels",), attempts=3))
+    tally.add(push, DemoPushResult())
+    tally.add(push, DemoPushResult("not_in_ingestion_window", "too old"))
+    tally.add(push, DemoPushResult("invalid_labels", attempts=3))
 
     assert tally.lines() == [
-        "  checkout     process_cpu       2 stored, 1 not stored",
+        "  checkout     process_cpu       1 stored, 2 not stored",
         "  rejected as not_in_ingestion_window 1 times: too old",
         "  rejected as invalid_labels 1 times",
-        "  2 pushes were retried because the server asked for it or was unreachable",
+        "  2 profiles were sent again because the server asked for it or was unreachable",
     ]
