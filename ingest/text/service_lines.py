@@ -14,6 +14,8 @@ from ingest.time_units import NS_PER_MS
 #: The title of the row of the work outside calls, and the value of ``show`` with which a service's page has its lines.
 OUTSIDE_CALLS: Final = "[outside calls]"
 SHOW_OUTSIDE: Final = "outside"
+#: The name of a row's overlap, which documents have as a negative part.
+IN_PARALLEL: Final = "in parallel"
 
 _Document = Mapping[str, Any]
 #: The fields that mark a time as uncertain, with that time.
@@ -102,7 +104,7 @@ def line_table_lines(document: _Document) -> Iterator[str]:
 
 def time_row(line: _Document, duration_ns: float, has_baseline: bool = False) -> RowText:
     """Word a line's part of a call that lasts ``duration_ns``."""
-    parts = [f"{part['name']} {_duration(part['mean_ns'])}" for part in line["parts"]]
+    parts = list(map(_part, line["parts"]))
     parts += [_operations(line["queries"], "query", "queries")] if line["queries"] else []
     if outgoing := line["outgoing_calls"]:
         parts.append(_operations(outgoing, "outgoing call", "outgoing calls"))
@@ -116,6 +118,10 @@ def time_row(line: _Document, duration_ns: float, has_baseline: bool = False) ->
                 name = neighbor.get("title", neighbor["name"])
                 details.append(f"{_format_comparison(neighbor, has_baseline)} {prefix}{name}{_usage(neighbor)}")
     return RowText(_format_comparison(line, has_baseline), _place(line), ", ".join(parts), line["text"], details)
+
+
+def _part(part: _Document) -> str:
+    return f"{IN_PARALLEL if part['mean_ns'] < 0 else part['name']} {_duration(abs(part['mean_ns']))}"
 
 
 def _library_call(line: _Document) -> list[str]:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from textwrap import dedent
 from typing import Final, TypedDict
 
-from ingest.insights.line_costs.breakdown import NOT_SAMPLED, OVERLAP
+from ingest.insights.line_costs.breakdown import NOT_SAMPLED
 from ingest.insights.line_costs.costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
 from ingest.insights.line_costs.rows import (
     KIND_NAMES,
@@ -35,6 +35,7 @@ from ingest.insights.service_stats.line_table import (
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
+from ingest.text.service_lines import IN_PARALLEL
 from ingest.ui.figures import shown_number, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
 
@@ -172,7 +173,7 @@ class LineTable:
     def _row(self, row: LineRow, rows: Sequence[LineRow], most: float, least: float, is_open: bool) -> LineRowContext:
         line, site = row.shown, row.shown.site
         title, note = NAMED_ROWS.get(site, ("", ""))
-        parts = {kind: row.now.part(kind) for kind in KIND_NAMES}
+        parts = {kind: row.now.part(kind) for kind in (*KIND_NAMES, CostKind.OVERLAP)}
         leaves, change = row.leaves(), _notable_change(row, least)
         callees = [leaf for leaf in leaves if leaf.shown.site.file not in _OPERATIONS and leaf.shown.site.function]
         has_callees = not all(is_own_work(leaf, row) for leaf in callees)
@@ -261,7 +262,10 @@ class LineTable:
         """Return the kind, name and value of each part of a call's time, largest first."""
         if not self.is_per_call:
             return []
-        return [(kind, name, self.shown(value)) for kind, name, value in time_parts(costs)]
+        return [
+            (kind, IN_PARALLEL if value < 0 else name, self.shown(abs(value)))
+            for kind, name, value in time_parts(costs)
+        ]
 
     def _change(self, now: float, before: float) -> str:
         return "" if self.shown(now) == self.shown(before) else sign_of(now - before) + self.shown(abs(now - before))
@@ -272,7 +276,7 @@ def stacked_bar(parts: Mapping[CostKind, float], most: float) -> Iterator[tuple[
 
     The segments of parallel work are shortened by their overlap, so that the bar shows the duration.
     """
-    start, overlap = 0.0, -min(0.0, parts.get(CostKind.OTHER, 0.0))
+    start, overlap = 0.0, -parts.get(CostKind.OVERLAP, 0.0)
     used = sum(value for value in parts.values() if value > 0)
     for kind, whole in parts.items():
         if whole > 0 and most > 0 and used > overlap:
@@ -293,4 +297,4 @@ def _notable_change(row: LineRow, least: float) -> float:
     smaller, larger = sorted((row.now.total, row.before.total))
     is_notable = larger - smaller >= least and larger >= _NOTABLE_FACTOR * smaller
     is_notable &= not max(row, key=lambda side: side.total).has_few_samples
-    return row.now.total - row.before.total if is_notable and row.now.site not in (NOT_SAMPLED, OVERLAP) else 0.0
+    return row.now.total - row.before.total if is_notable and row.now.site != NOT_SAMPLED else 0.0

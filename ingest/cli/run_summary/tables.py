@@ -9,9 +9,9 @@ from typing import Final, NamedTuple
 from ingest.cli.run_summary import program_costs as names
 from ingest.cli.run_summary.program_costs import HandlerCalls, HandlerLabels, HandlerSamples, PeakMemory, ProgramCosts
 from ingest.cli.run_summary.stack_sums import Quota, StackSums
-from ingest.insights.line_costs.breakdown import NOT_SAMPLED, scaled_to
+from ingest.insights.line_costs.breakdown import NOT_SAMPLED, weighted_wall
 from ingest.insights.line_costs.call_costs import CallCosts
-from ingest.insights.line_costs.costs import MAX_SAMPLE_NS, CostKind, StackCost, with_sample_counts
+from ingest.insights.line_costs.costs import CostKind, StackCost, with_sample_counts
 from ingest.insights.line_costs.row_documents import share_document, size_document, time_document
 from ingest.insights.line_costs.rows import LineRow, SourceTexts, has_own_code, paired_rows
 from ingest.insights.line_costs.wait_reasons import state_fractions
@@ -136,14 +136,12 @@ class _TableBuilder(NamedTuple):
 def _call_costs(groups: Sequence[HandlerSamples], duration_ns: int, calls: int) -> CallCosts:
     """The counterpart of ``line_queries.read_breakdown``. ``duration_ns`` is that of all calls."""
     wall, counts = _costs(groups, names.WALL, CostKind.WAIT, calls), _costs(groups, names.WALL_SAMPLES, CostKind.OTHER)
-    if counts:  # what a script's run lacks is not chance, but the start of its interpreter
-        wall = scaled_to(duration_ns / calls, wall, MAX_SAMPLE_NS[CostKind.WAIT] / calls)
     states: defaultdict[CallSite, Counter[str]] = defaultdict(Counter)
     for group in groups:
         for frame, times in group.states.items():
             states[frame] += times
     return CallCosts(
-        wall=with_sample_counts(wall, counts, CostKind.WAIT, calls),
+        wall=weighted_wall(duration_ns / calls, wall, counts, calls),
         cpu=_cpu_costs(groups, calls),
         sql=_costs(groups, names.SQL, CostKind.SQL, calls),
         queries=_costs(groups, names.QUERIES, CostKind.QUERIES, calls),

@@ -33,9 +33,7 @@ class CallCosts(NamedTuple):
         wall, sql = self.wall, self.sql
         cpu = with_compiled_queries(self.cpu, sql, wall)
         driver_cpu_ns = sum(cost.value for cost in cpu if cost.is_in_query and sql)
-        costs = split_duration(mean_ns, wall, cpu, sql)
-        if self.states:
-            costs = with_wait_reasons(costs, (cost for cost in wall if not (sql and cost.is_in_query)), self.states)
+        costs = split_duration(mean_ns, with_wait_reasons(wall, self.states), cpu, sql)
         if self.outgoing:
             costs = [*with_outgoing_waits(costs, self.outgoing), *self.outgoing]
         return CallBreakdown(calls, [*costs, *self.queries], driver_cpu_ns)

@@ -32,6 +32,7 @@ class CostKind(StrEnum):
     SQL = "sql"
     WAIT = "wait"
     OTHER = "other"  #: unattributed time, or a value that is not a time
+    OVERLAP = "overlap"  #: negative: the CPU time and SQL time that did not add to the duration
     QUERIES = "queries"  #: a number of queries
     OUTGOING_CALLS = "outgoing_calls"
     OUTGOING_ERRORS = "outgoing_errors"
@@ -40,7 +41,7 @@ class CostKind(StrEnum):
     @cached_property
     def is_additive(self) -> bool:
         """Whether the cost is a part of a row's total."""
-        return self in (CostKind.CPU, CostKind.SQL, CostKind.WAIT, CostKind.OTHER)
+        return self in (CostKind.CPU, CostKind.SQL, CostKind.WAIT, CostKind.OTHER, CostKind.OVERLAP)
 
 
 class WaitReason(StrEnum):

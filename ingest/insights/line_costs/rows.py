@@ -12,7 +12,7 @@ from heapq import nlargest
 from itertools import product, takewhile
 from typing import Final, NamedTuple, Protocol
 
-from ingest.insights.line_costs.breakdown import NOT_SAMPLED, OVERLAP
+from ingest.insights.line_costs.breakdown import NOT_SAMPLED, SUBPROCESSES
 from ingest.insights.line_costs.costs import (
     DESTINATION_FILE,
     MIN_SAMPLES,
@@ -26,11 +26,18 @@ from ingest.profiles.stacks.call_sites import IMPORTER_FILES, MODULE, NO_SITE, C
 #: The row that sums the lines which are too small to list.
 OTHER_LINES: Final = CallSite("[other lines]", "", 0)
 PROFILER: Final = CallSite("[profiler]", "", 0)
+COLLECTOR: Final = CallSite("[garbage collection]", "", 0)
+EXIT: Final = CallSite("[interpreter exit]", "", 0)
 #: The title and the explanation of each row that is not a line.
 NAMED_ROWS: Final = {
     NO_SITE: ("Framework and libraries", "None of your code is on these stacks, apart from middleware."),
     NOT_SAMPLED: ("Not sampled", "This time was measured, but no sample shows where it was spent."),
-    OVERLAP: ("Overlap", "CPU and SQL time exceed the duration: work ran in parallel, or outside the counted calls."),
+    COLLECTOR: ("Garbage collection", "Allocations trigger it, and its cost grows with the number of live objects."),
+    EXIT: ("Interpreter exit", "After the program's last line, Python frees its objects and runs their finalizers."),
+    SUBPROCESSES: (
+        "Subprocesses",
+        "Child processes used this CPU time without samples, while other lines waited.",
+    ),
     PROFILER: ("Profiler", "The time in the profiler's own hooks."),
     OTHER_LINES: ("Smaller lines", ""),
 }
@@ -46,6 +53,8 @@ _WAIT_NAMES: Final = {
 _MIN_REASON_FRACTION: Final = 0.05
 #: A smaller part of a duration is not named: it is what subtracting sampled from measured time happens to leave.
 _MIN_PART_SHARE: Final = 0.001
+#: The share of a value that floating-point subtraction may leave of it.
+_ROUNDING: Final = 1e-9
 _MAX_ROWS: Final = 20
 #: Only this many of a line's costs decide its library call, because each needs a stack.
 _MAX_FOLLOWED_COSTS: Final = 16
@@ -81,7 +90,8 @@ class LineCosts:
     @cached_property
     def total(self) -> float:
         """The sum of all costs."""
-        return sum(cost.value for cost in self.costs if cost.kind.is_additive)
+        total = sum(cost.value for cost in self.costs if cost.kind.is_additive)
+        return 0.0 if abs(total) < -_ROUNDING * self.part(CostKind.OVERLAP) else total
 
     @cached_property
     def cpu(self) -> float:
@@ -220,7 +230,7 @@ def time_parts(costs: Iterable[StackCost]) -> list[tuple[CostKind, str, float]]:
     for cost in costs:
         if cost.kind is CostKind.WAIT:
             reasons[cost.reason] += cost.value
-        elif cost.leaf == OVERLAP:
+        elif cost.kind is CostKind.OVERLAP:
             overlap += cost.value
         elif cost.kind in KIND_NAMES:
             parts[cost.kind, KIND_NAMES[cost.kind]] += cost.value
@@ -267,7 +277,7 @@ def paired_rows(
         for row in _paired(new, old)
         if not listed.isdisjoint(row)
     ]
-    rows.sort(key=lambda row: (row.now.site in (NOT_SAMPLED, OVERLAP), -row.now.total, -row.before.total))
+    rows.sort(key=lambda row: (row.now.site == NOT_SAMPLED, -row.now.total, -row.before.total))
     shown = {line for row in rows for line in row}
     rest = [[cost for line in lines if line not in shown for cost in line.costs] for lines in sides]
     return [*rows, LineRow(*(LineCosts(OTHER_LINES, costs, sources_of(())) for costs in rest))] if any(rest) else rows
@@ -275,14 +285,14 @@ def paired_rows(
 
 def _lines(costs: Sequence[StackCost], own_only: bool, sources: SourceTexts) -> list[LineCosts]:
     def site_of(cost: StackCost) -> CallSite:
-        # Frames such as "[not sampled]" and "[garbage collection]" are not the work of a library.
+        # Frames such as "[not sampled]" are not the work of a library. The collector works for all lines that allocate.
         is_remainder = cost.line == NO_SITE and not cost.leaf.file and cost.leaf.function.startswith("[")
-        site = cost.line if own_only and not is_remainder else cost.leaf
+        site = cost.line if own_only and not (is_remainder or cost.leaf == COLLECTOR) else cost.leaf
         # A hook that blocks or awaits does so for the line that called it.
-        is_computing = cost.kind is CostKind.CPU or cost.reason in (WaitReason.CORE, WaitReason.GIL)
+        is_computing = cost.kind in (CostKind.CPU, CostKind.OVERLAP) or cost.reason in (WaitReason.CORE, WaitReason.GIL)
         return PROFILER if (cost.leaf if is_computing else site).is_in_profiler else site
 
-    noise = 1e-9 * max((cost.value for cost in costs), default=0)  # left by floating-point subtraction
+    noise = _ROUNDING * max((cost.value for cost in costs), default=0)
     real = (cost for cost in costs if not cost.kind.is_additive or abs(cost.value) > noise)
     return _grouped(((site_of(cost), cost) for cost in real), sources)
 

@@ -34,31 +34,13 @@ def state_fractions(states: Mapping[CallSite, Mapping[str, float]]) -> StateFrac
     return dict(fractions)
 
 
-def with_wait_reasons(
-    costs: Sequence[StackCost], wall: Iterable[StackCost], fractions: StateFractions
-) -> list[StackCost]:
-    """Split the waiting in a result of ``split_duration``. The sums by line, leaf and kind do not change.
-
-    ``wall`` has the wall samples that the waiting was derived from, without those of measured queries.
-    """
-    sampled: dict[CallSite, dict[WaitReason, float]] = defaultdict(lambda: defaultdict(float))
-    for cost in wall:
-        for reason, fraction in fractions.get(cost.leaf, {}).items():
-            sampled[cost.line][reason] += fraction * cost.value
-    waiting: dict[CallSite, float] = defaultdict(float)
-    for cost in costs:
-        if cost.kind is CostKind.WAIT:
-            waiting[cost.line] += cost.value
-        elif cost.kind is CostKind.CPU:
-            sampled[cost.line][WaitReason.CORE] -= cost.value
-    shares = {line: _shares(sampled[line], total) for line, total in waiting.items() if total > 0}
-    split = []
-    for cost in costs:
-        if cost.kind is CostKind.WAIT and cost.line in shares:
-            split += [cost._replace(value=cost.value * share, reason=reason) for reason, share in shares[cost.line]]
-        else:
-            split.append(cost)
-    return split
+def with_wait_reasons(wall: Iterable[StackCost], fractions: StateFractions) -> list[StackCost]:
+    """Split wall samples by the states of their innermost frames, as the input of ``split_duration``."""
+    return [
+        cost._replace(value=cost.value * fraction, reason=reason)
+        for cost in wall
+        for reason, fraction in fractions.get(cost.leaf, {WaitReason.UNKNOWN: 1.0}).items()
+    ]
 
 
 def with_outgoing_waits(costs: Sequence[StackCost], outgoing: Iterable[StackCost]) -> list[StackCost]:
@@ -78,11 +60,3 @@ def with_outgoing_waits(costs: Sequence[StackCost], outgoing: Iterable[StackCost
             cost = cost._replace(value=cost.value - taken)
         split.append(cost)
     return split
-
-
-def _shares(sampled: Mapping[WaitReason, float], waiting: float) -> list[tuple[WaitReason, float]]:
-    """Return the fractions of a line's waiting. The samples may explain less than all of it, or by chance more."""
-    known = {reason: max(value, 0.0) for reason, value in sampled.items()} | {WaitReason.UNKNOWN: 0.0}
-    whole = max(waiting, sum(known.values()))
-    known[WaitReason.UNKNOWN] = whole - sum(known.values())
-    return [(reason, value / whole) for reason, value in known.items() if value > 0]

@@ -13,8 +13,8 @@ from ingest.insights.calls.summary import CallSummary
 from ingest.insights.line_costs.breakdown import (
     extrapolated,
     sampled_sql,
-    scaled_to,
     split_duration,
+    weighted_wall,
 )
 from ingest.insights.line_costs.call_costs import CallBreakdown, CallCosts
 from ingest.insights.line_costs.costs import MAX_SAMPLE_NS, CostKind, StackCost, with_sample_counts
@@ -67,9 +67,8 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
     wall = stack_costs(reader.call_stacks(sel, WALL_TIME), CostKind.WAIT, calls)
     cpu = stack_costs(reader.call_stacks(sel, CPU_TIME), CostKind.CPU, calls)
     wall_counts, cpu_counts = (_read_counts(reader, sel, kind, duration_ns) for kind in (WALL_TIME, CPU_TIME))
-    if wall_counts != []:  # what a script's run lacks is not chance, but the start of its interpreter
-        wall = scaled_to(duration_ns / calls, wall, MAX_SAMPLE_NS[CostKind.WAIT] / calls)
-    wall, cpu = _with_counts(wall, wall_counts, WALL_TIME, calls), _with_counts(cpu, cpu_counts, CPU_TIME, calls)
+    wall = weighted_wall(duration_ns / calls, wall, wall_counts, calls)
+    cpu = _with_counts(cpu, cpu_counts, CPU_TIME, calls)
     sql, queries = read_queries(reader, sel, calls) if stats.total(Measure.QUERIES) else ([], [])
     outgoing = [
         cost

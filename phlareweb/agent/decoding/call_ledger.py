@@ -145,7 +145,6 @@ class CallLedger:
 
     def set_plan(self, plan: SamplingPlan | None) -> dict[int, HandlerPlan]:
         """Note that the process follows a plan from now on. Return its handlers' plans by their definitions."""
-        self._wall.is_budgeted = plan is not None
         handlers, labels = plan.handlers if plan else {}, self._definitions
         self._plans = {own: handlers[labels[own]] for own in self._handler_ids if labels.get(own) in handlers}
         return self._plans
@@ -261,7 +260,7 @@ class CallLedger:
         if reported := {
             key.stack: values[0] for key, values in samples.items() if key.group == _REPORTED and values[0]
         }:
-            self._long[call].backlog.redistribute(backlog.WALL, reported)
+            self._long[call].backlog.reassign(backlog.WALL, reported)
 
     def _add_state(self, state: Stack, call: int, wall_ns: int) -> None:
         self._states.setdefault((state, self.labels_of(self.name_of(call))), [0])[0] += wall_ns
@@ -359,7 +358,7 @@ class CallLedger:
         # A nested call has the labels of this one too, and adds its own wall time.
         own_ns = sum(durations) - sum(map(_nested_of, headers))
         self._wall.add_calls(
-            self.labels_of(name), own_ns, min(durations[0], own_ns), self._plan_of(name).wall_period_ns
+            self.labels_of(name), len(durations), own_ns, min(durations[0], own_ns), self._plan_of(name).wall_period_ns
         )
         for header in headers[-MAX_EXEMPLARS_PER_HANDLER:]:
             self._exemplars.offer_slow(self._exemplar(header))

@@ -19,8 +19,8 @@ MAX_EXEMPLAR_STACKS = 50
 _SLOW_SHARE = 0.05
 #: A handler's history is halved when it has more calls, so that the threshold follows changes.
 _HISTORY_CALLS = 2000
-#: Samples that cover less than half of a call are not representative of the rest.
-_MAX_WALL_SCALE = 2
+#: Samples stand for at most this multiple of their weight, and for at most the time between two samples of tasks more.
+_MAX_WALL_SCALE, _MAX_MISSED_NS = 2, 250_000_000
 
 
 class Exemplar(NamedTuple):
@@ -88,7 +88,7 @@ def _samples_of(call: Exemplar, labels: LabelPairs) -> Samples:
     ranked = sorted(call.stacks.items(), key=lambda item: -max(item[1]))
     wall, cpu = ([weights[column] for _, weights in ranked] for column in (0, 1))
     # CPU samples are more frequent. If a short call has no others, they explain the time in which it ran.
-    wall_ns = min(call.duration_ns, _MAX_WALL_SCALE * sum(wall) or call.cpu_ns)
+    wall_ns = min(call.duration_ns, min(_MAX_WALL_SCALE * sum(wall), sum(wall) + _MAX_MISSED_NS) or call.cpu_ns)
     wall, cpu = divide(wall_ns, wall if any(wall) else cpu), divide(call.cpu_ns, cpu)
     samples: Samples = {}
     for rank, (stack, _) in enumerate(ranked):

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
-from phlareweb.agent.decoding.budget import MAX_WALL_PERIOD_NS
-from phlareweb.agent.decoding.estimator import MAX_SCALE, add_scaled, is_dense, total_weight
+from phlareweb.agent.decoding.estimator import add_scaled, is_dense, total_weight
 from phlareweb.agent.decoding.events import WAITS_FOR_TASKS, SamplerEvent
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples
 from phlareweb.agent.schemas import NOT_SAMPLED, add_sample
@@ -14,9 +14,11 @@ from phlareweb.agent.waits import wait_rank
 
 #: At the default rate. The weights do not show it if concurrent tasks share them.
 _PERIOD_NS = 50_000_000
-#: Samples explain at most twice their weight and this much more.
-_SAMPLING_ERROR_NS = 10**9
-_BUDGETED_SAMPLING_ERROR_NS = 6 * MAX_WALL_PERIOD_NS
+#: The standard errors by which the samples of one upload may fall short of its durations by chance.
+_SAMPLING_ERRORS = 4
+#: Over many uploads, samples explain this multiple of their weight, and the weight of this many samples more. Chance
+#: exceeds that with a probability of about exp(-10).
+_CUSUM_SLACK, _CUSUM_SAMPLES = 1.1, 50
 
 
 def most_specific(simultaneous: Sequence[SamplerEvent]) -> Sequence[SamplerEvent]:
@@ -32,15 +34,16 @@ class WallAttribution:
     """Collects the durations and the wall samples of one upload, by the labels of their calls."""
 
     def __init__(self) -> None:
-        self.is_budgeted = False
         self.durations: Counter[LabelPairs] = Counter()
         self.sampled: defaultdict[LabelPairs, Samples] = defaultdict(dict)
+        self._calls: Counter[LabelPairs] = Counter()
         self._periods_ns: Counter[LabelPairs] = Counter()
         self._shortest_ns: Counter[LabelPairs] = Counter()
         self._unexplained_ns: Counter[LabelPairs] = Counter()
 
-    def add_calls(self, labels: LabelPairs, duration_ns: int, shortest_ns: int, period_ns: int) -> None:
+    def add_calls(self, labels: LabelPairs, calls: int, duration_ns: int, shortest_ns: int, period_ns: int) -> None:
         """Add some calls. ``period_ns`` is the period to which a budget has thinned their samples."""
+        self._calls[labels] += calls
         self.durations[labels] += duration_ns
         self._shortest_ns[labels] = min(self._shortest_ns.get(labels, shortest_ns), shortest_ns)
         self._periods_ns[labels] = max(period_ns, _PERIOD_NS)
@@ -59,18 +62,20 @@ class WallAttribution:
             if unseen_ns:
                 add_sample(profile, ((NOT_SAMPLED,), labels), unseen_ns, 0)
             residual[(), labels] = [duration_ns - sampled_ns - unseen_ns]
-        for table in (self.durations, self.sampled, self._periods_ns, self._shortest_ns):
+        for table in (self.durations, self.sampled, self._calls, self._periods_ns, self._shortest_ns):
             table.clear()
         return residual
 
     def _has_unseen_waits(self, labels: LabelPairs, duration_ns: int, sampled_ns: int) -> bool:
         """Return whether a handler has fewer samples than chance explains.
 
-        A call may wait where the sampler sees no stack: between the chunks of a stream, or in a task of Trio. Scaling
-        the samples would charge that wait to the code that ran. The deficit is summed over uploads (a CUSUM test),
-        because one upload of a rare handler cannot show it.
+        A call may wait where the sampler sees no stack, as between the chunks of a stream. Scaling the samples would
+        charge that wait to the code that was seen. Samples are evenly spaced, so a long call is off by about one of
+        them. Of short calls, one upload shows only a large deficit, so it is also summed over uploads (a CUSUM test).
         """
-        deficit_ns = max(0, self._unexplained_ns[labels] + duration_ns - MAX_SCALE * sampled_ns)
-        error_ns = _BUDGETED_SAMPLING_ERROR_NS if self.is_budgeted else _SAMPLING_ERROR_NS
-        self._unexplained_ns[labels] = min(deficit_ns, 2 * error_ns)
-        return deficit_ns > error_ns
+        count = sum([count for _, count in self.sampled[labels].values()])
+        weight_ns = max(self._periods_ns[labels], _PERIOD_NS, sampled_ns // (count or 1))
+        deficit_ns = max(0, self._unexplained_ns[labels] + duration_ns - round(_CUSUM_SLACK * sampled_ns))
+        self._unexplained_ns[labels] = min(deficit_ns, 2 * _CUSUM_SAMPLES * weight_ns)
+        error_ns = _SAMPLING_ERRORS * math.sqrt(min(duration_ns, self._calls[labels] * weight_ns) * weight_ns)
+        return duration_ns - sampled_ns > error_ns or deficit_ns > _CUSUM_SAMPLES * weight_ns

@@ -34,13 +34,15 @@ class Backlog:
         for column, value in zip(OPERATION_COLUMNS.get(schema.name, ()), values, strict=False):
             self.add(stack, column, value)
 
-    def redistribute(self, column: int, weights: Mapping[Stack, int]) -> None:
-        """Divide the total of a column among other stacks, in proportion to their positive weights."""
-        parts = divide(self.total(column), list(weights.values()))
+    def reassign(self, column: int, observed: Mapping[Stack, int]) -> None:
+        """Move the total of a column to other stacks. None gets more than was observed, and the rest is not sampled."""
+        total = self.total(column)
+        explained = min(total, sum(observed.values()))
         for values in self._samples.values():
             values[column] = 0
-        for stack, part in zip(weights, parts, strict=True):
+        for stack, part in zip(observed, divide(explained, list(observed.values())), strict=True):
             self.add(stack, column, part)
+        self.add((schemas.NOT_SAMPLED,), column, total - explained)
 
     def column(self, column: int) -> Counter[Stack]:
         """Return the values of one column by stack."""

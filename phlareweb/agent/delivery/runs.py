@@ -19,8 +19,6 @@ from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.schemas import SamplesBySchema
 
 _MAIN_THREAD = ("thread", "MainThread")
-#: A path that explains less of the main thread's time was not followed to the end, as under gevent.
-_MIN_PATH_SHARE = 0.7
 _MAX_STATES = 20_000
 
 
@@ -66,10 +64,9 @@ class Run:
         totals.add(labels, [duration_ns])
         if ending.is_failed_run:
             totals.add_failure(labels, duration_ns, ending.exception or ending.failure(last_stack))
-        main_thread = self._costs.column(backlog.WALL)
-        path = self._path if self._path.total() >= _MIN_PATH_SHARE * main_thread.total() else main_thread
-        if wall := self._process_waits.divided(path):
-            self._costs.redistribute(backlog.WALL, wall)
+        # Without a path, as in the fallback, the main thread's own samples remain.
+        if wall := self._process_waits.divided(self._path or self._costs.column(backlog.WALL)):
+            self._costs.reassign(backlog.WALL, wall)
         values = [1, duration_ns, self._costs.total(backlog.CPU), self._costs.total(backlog.QUERIES), self.peak_bytes]
         leaves = {stack[:1] for stack in self._costs.column(backlog.WALL)}
         return totals.drain() | {

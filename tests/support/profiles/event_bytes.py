@@ -13,6 +13,6 @@ def stack(*functions: int) -> bytes:
     return b"".join((function << 32).to_bytes(8, "little") for function in functions)
 
 
-def function(number: int, name: str) -> bytes:
-    texts = event(events.TEXT, name.encode("utf-32-le"), value=4) + event(events.TEXT, b"app.py", value=1)
+def function(number: int, name: str, file: str = "app.py") -> bytes:
+    texts = event(events.TEXT, name.encode("utf-32-le"), value=4) + event(events.TEXT, file.encode(), value=1)
     return texts + event(events.TEXT) + event(events.FUNCTION, value=number, weight=1)

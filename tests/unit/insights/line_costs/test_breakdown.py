@@ -10,7 +10,6 @@ import pytest
 
 from ingest.insights.line_costs.breakdown import (
     NOT_SAMPLED,
-    OVERLAP,
     extrapolated,
     split_duration,
     with_compiled_queries,
@@ -32,7 +31,7 @@ def random_costs(rng: Random, kind: CostKind) -> list[StackCost]:
 
 
 @pytest.mark.parametrize("own_only", [True, False])
-def test_both_columns_add_up_to_their_durations_and_only_overlap_is_negative(own_only: bool) -> None:
+def test_both_columns_add_up_to_their_durations_and_no_row_is_negative(own_only: bool) -> None:
     rng = Random(1)
     for _ in range(100):
         durations = [rng.uniform(1, 200), rng.uniform(1, 200)]
@@ -40,8 +39,9 @@ def test_both_columns_add_up_to_their_durations_and_only_overlap_is_negative(own
             split_duration(one, *(random_costs(rng, kind) for kind in (CostKind.WAIT, CostKind.CPU, CostKind.SQL)))
             for one in durations
         )
-        assert all(one.value >= 0 or one.leaf == OVERLAP for one in now)
+        assert all(one.value >= 0 or one.kind is CostKind.OVERLAP for one in now)
         rows = line_rows(now, before, own_only)
+        assert min(side.total for row in rows for side in row) >= 0
         assert [sum(row[side].total for row in rows) for side in (0, 1)] == pytest.approx(durations)
 
 
@@ -146,3 +146,12 @@ def test_few_wall_samples_of_many_busy_lines_are_not_taken_for_parallel_work() -
         costs = split_duration(1.001, sampled(CostKind.WAIT, wall), sampled(CostKind.CPU, cpu), [])
 
         assert all(cost.value >= 0 for cost in costs)
+
+
+def test_the_sampling_error_of_many_busy_lines_shortens_no_wait() -> None:
+    rng, cpu = Random(1), dict.fromkeys(LINES[2:], 4 / len(LINES[2:]))
+    wall = {line: 0.05 * count for line, count in Counter(rng.choices(LINES[2:], k=80)).items()}
+
+    costs = split_duration(5, sampled(CostKind.WAIT, {LINES[1]: 1, **wall}), sampled(CostKind.CPU, cpu), [])
+
+    assert sum(cost.value for cost in costs if cost.line == LINES[1]) == pytest.approx(1)

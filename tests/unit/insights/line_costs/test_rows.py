@@ -1,9 +1,9 @@
-"""The profiler's own time has its own row."""
+"""The profiler and the garbage collector have their own rows."""
 
 import pytest
 
 from ingest.insights.line_costs.costs import CostKind, StackCost
-from ingest.insights.line_costs.rows import PROFILER
+from ingest.insights.line_costs.rows import COLLECTOR, PROFILER
 from ingest.insights.service_stats.line_table import line_rows
 from ingest.profiles.stacks.call_sites import CallSite
 
@@ -19,3 +19,13 @@ def test_a_line_is_charged_for_what_a_hook_awaits_but_not_for_its_work(own_only,
         StackCost(LINE, HOOK, CostKind.WAIT, 20),
     ]
     assert {row.now.site: row.now.total for row in line_rows(costs, [], own_only)} == totals
+
+
+def test_the_collector_has_one_row_whichever_lines_trigger_it():
+    lines = [LINE._replace(line=number) for number in (1, 2)]
+    costs = [StackCost(line, leaf, CostKind.CPU, 3) for line in lines for leaf in (line, COLLECTOR)]
+    assert {row.now.site: row.now.total for row in line_rows(costs, [], True)} == {
+        COLLECTOR: 6,
+        lines[0]: 3,
+        lines[1]: 3,
+    }

@@ -5,9 +5,12 @@ from __future__ import annotations
 import pytest
 
 from ingest.insights.line_costs.breakdown import split_duration
+from ingest.insights.line_costs.call_costs import CallCosts
 from ingest.insights.line_costs.costs import CostKind, StackCost, WaitReason
+from ingest.insights.line_costs.rows import COLLECTOR, time_parts
 from ingest.insights.line_costs.wait_reasons import with_wait_reasons
-from ingest.profiles.stacks.call_sites import CallSite
+from ingest.insights.service_stats.line_table import line_rows
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 
 LINE = CallSite("view", "views.py", 3)
 
@@ -27,6 +30,24 @@ def test_only_runnable_time_beyond_the_cpu_time_is_a_wait_for_a_core(
 ) -> None:
     wall, cpu = [StackCost(LINE, LINE, CostKind.WAIT, 100)], [StackCost(LINE, LINE, CostKind.CPU, 20)]
 
-    costs = with_wait_reasons(split_duration(100, wall, cpu, []), wall, {LINE: fractions})
+    costs = split_duration(100, with_wait_reasons(wall, {LINE: fractions} if fractions else {}), cpu, [])
 
-    assert {cost.reason: cost.value for cost in costs if cost.kind is CostKind.WAIT} == pytest.approx(expected)
+    waiting = {cost.reason: cost.value for cost in costs if cost.kind is CostKind.WAIT and cost.value}
+    assert waiting == pytest.approx(expected)
+
+
+def test_each_line_of_an_installed_tool_has_its_own_reason() -> None:
+    nap, acquire, build = (CallSite(name, "/env/site-packages/tool.py", 1) for name in ("nap", "acquire", "build"))
+    reasons = {nap: WaitReason.SLEEP, acquire: WaitReason.LOCK, build: WaitReason.CORE}
+    wall = [StackCost(NO_SITE, leaf, CostKind.WAIT, 2) for leaf in reasons]
+    cpu = [StackCost(NO_SITE, leaf, CostKind.CPU, 1) for leaf in (build, COLLECTOR)]
+    states = {leaf: {reason: 1.0} for leaf, reason in reasons.items()}
+
+    rows = line_rows(CallCosts(wall, cpu, [], [], [], states).breakdown(1, 6).costs, [], own_only=False)
+
+    assert {row.now.site: [part[1:] for part in time_parts(row.now.costs)] for row in rows} == {
+        nap: [("sleeping", 2)],
+        acquire: [("waiting for a lock or pool", 2)],
+        build: [("CPU", 1)],
+        COLLECTOR: [("CPU", 1)],
+    }

@@ -17,7 +17,7 @@ def shares(wall, duration_ms, visible_ms, uploads=400):
     """Simulate uploads whose calls have a stack for ``visible_ms``. Return each leaf's share of their duration."""
     rng, samples, residual_ns = Random(1), {}, 0
     for _ in range(uploads):
-        wall.durations[LABELS] += duration_ms * MS
+        wall.add_calls(LABELS, duration_ms, duration_ms * MS, MS, 0)
         if count := sum(rng.random() < 1 / PERIOD_MS for _ in range(visible_ms)):
             wall.sampled[LABELS][RENDER] = [count * PERIOD_MS * MS, count]
         residual_ns += wall.settle(samples)[(), LABELS][0]
@@ -33,6 +33,10 @@ def test_sampling_noise_is_not_taken_for_a_wait_without_a_stack(duration_ms):
 @pytest.mark.parametrize("duration_ms", [150, 800, 5000])
 def test_a_wait_without_a_stack_is_not_charged_to_the_code_that_ran(duration_ms):
     assert shares(WallAttribution(), duration_ms, duration_ms // 5)["render"] == pytest.approx(0.2, abs=0.05)
+
+
+def test_a_smaller_wait_without_a_stack_shows_over_many_uploads():
+    assert shares(WallAttribution(), 1500, 1050)["render"] == pytest.approx(0.7, abs=0.05)
 
 
 def test_scaling_resumes_after_one_long_wait():
