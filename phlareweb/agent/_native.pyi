@@ -115,6 +115,9 @@ def observe_wakeups(method: Callable[..., Any], /) -> Callable[..., Any]:
 def wake_loop_thread() -> None:
     """Note that the running callback stops its loop, so that the thread's path continues that of the callback."""
 
+def end_loop(has_returned: bool, /) -> None:
+    """Note that the thread's loop has ended. If it has returned without ``stop``, the path continues in its last task."""
+
 def join_worker(thread: int, since_ns: int, /) -> int:
     """Continue the caller's path in the last job of a pool's thread, if that ended after the monotonic ``since_ns``.
 
@@ -142,7 +145,9 @@ def watch_loop(loop: object, is_running: Callable[[], bool] | None, period_ns: i
 def unwatch_loop(thread: int, /) -> None:
     """Stop polling a thread."""
 
-def watch_tasks(period_ns: int, task_type: type | None, tasks: set[Any] | None, greenlets: set[Any], /) -> None:
+def watch_tasks(
+    period_ns: int, compiled_task: type | None, python_task: type | None, tasks: set[Any] | None, greenlets: set[Any], /
+) -> None:
     """Sample the suspended tasks of watched loops, and greenlets. The sets contain weak references."""
 
 def hook_task_names(task_type: type, on_rename: Callable[[Any], None], /) -> bool:

@@ -35,7 +35,7 @@ class RunningLoops:
         def note_loop(_result: None, loop: Any) -> None:
             if loop is None:
                 self._remove(get_native_id())
-            else:
+            elif self._by_thread.get(get_native_id()) is not loop:  # nest_asyncio runs a loop inside itself
                 self._add(loop, is_in_callback=False)
 
         self.asyncio, self.need_discovery = asyncio, "uvloop" in sys.modules

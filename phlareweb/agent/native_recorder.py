@@ -149,17 +149,21 @@ class NativeRecorder(Recorder):
     def unwatch_loop(self, thread: int, /) -> None:
         """See :class:`LoopWatcher`."""
         _native.unwatch_loop(thread)
+        _native.end_loop(sys.exception() is None)
         self._loop_checks.pop(thread, None)
         if (outer := self._outer_waits.pop(thread, None)) is not None:
             _native.end_task_wait(outer)
 
     def _watch_tasks(self) -> None:
         module = vars(self._loops.asyncio.tasks) if self._loops.asyncio else {}
-        if (task_type := module.get("_CTask")) is not None:
-            _native.hook_task_names(task_type, follow_rename)
+        # nest_asyncio replaces all of asyncio's own references to the compiled class.
+        if (compiled_task := getattr(sys.modules.get("_asyncio"), "Task", None)) is not None:
+            _native.hook_task_names(compiled_task, follow_rename)
         tasks = getattr(module.get("_scheduled_tasks", module.get("_all_tasks")), "data", None)
         greenlets = vars(self._tasks.greenlets)["data"]
-        _native.watch_tasks(_TASK_PERIODS * self._wall_period_ns, task_type, tasks, greenlets)
+        _native.watch_tasks(
+            _TASK_PERIODS * self._wall_period_ns, compiled_task, module.get("_PyTask"), tasks, greenlets
+        )
 
     def _attach(self) -> None:
         """Begin a new log, and pass it to the uploader. Raises OSError."""

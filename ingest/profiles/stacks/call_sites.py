@@ -12,8 +12,9 @@ from ingest.profiles.source_links import GO_PACKAGES
 
 #: Files of standard libraries, of installed packages and of the profiler, in Python, Node.js, Go, Ruby and Rust.
 #: cloudpickle gives the file ``<dynamic-code>`` to the functions of a script that joblib, Dask or Ray send to a worker.
+#: ``<stdin>`` is a script on standard input.
 _LIBRARY_FILE: Final = re.compile(
-    r"^<(?!dynamic-code>)|^node:|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent"
+    r"^<(?!dynamic-code>|stdin>)|^node:|(?:^|/)(?:(?:site|dist)-packages|python\d[\d.]*t?|Lib|phlareweb/agent"
     r"|node_modules|pkg/mod|(?:local|lib)/go(?:-[\d.]+)?/src|rustc|\.cargo)/|(?:^|/)(?:gems|vendor)/.*\.(?:go|rb|php)$"
     rf"|(?:^(?:{GO_PACKAGES})/|@v\d).*\.(?:go|s)$"
 )

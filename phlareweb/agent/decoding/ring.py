@@ -17,7 +17,7 @@ _WRITTEN, _READ, _LOST_EVENTS, _READER_PID, _FATAL_SIGNAL, _IS_DELIVERED, _CALL_
 _SLOT = struct.Struct("=QIIQqq")
 _MAX_SLOTS, _MAX_PLANNED_HANDLERS = 25_000, 256
 _SAMPLER_CPU_NS = _FIRST_SLOT + _MAX_SLOTS * _SLOT.size // 8
-_PLAN = _SAMPLER_CPU_NS + 1
+_IS_SERVER, _PLAN = _SAMPLER_CPU_NS + 1, _SAMPLER_CPU_NS + 2
 
 
 class CallSlot(NamedTuple):
@@ -67,6 +67,10 @@ class RingReader:
     def clear_plan(self) -> None:
         """Return the process to the full rate."""
         self._header[_PLAN] = 0
+
+    def mark_as_server(self) -> None:
+        """Let the process be sampled rarely while it is idle, which would be too imprecise for a script."""
+        self._header[_IS_SERVER] = 1
 
     def acknowledge_crash(self) -> None:
         """Let a process 1 end, which waits in its signal handler for the upload."""

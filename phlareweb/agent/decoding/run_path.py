@@ -1,7 +1,7 @@
 """Divides the duration of a script's run among the stacks on its critical path.
 
-The run is the call of the main thread. Its threads are sampled densely, so their samples count as they are. The fewer
-samples of its tasks share the rest of the main thread's time.
+The run is the call of the main thread. Samples count as they are, so time without a sample on the path has no stack.
+Only where a cycle has sampled a part of many tasks, that cycle's time is divided among the few samples.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from phlareweb.agent.schemas import NO_PYTHON_FRAME, TRUNCATED
 _RETAINED_SAMPLES = 4096
 _MAX_GUESSED_STACKS = 1000
 #: The groups of samples. A *thinned* one is from a cycle that has sampled only some of the tasks.
-_OF_THREAD, _OF_TASK, _THINNED = range(3)
+_COMPLETE, _THINNED = range(2)
 
 
 class RunPath:
@@ -31,15 +31,15 @@ class RunPath:
         self._last = NO_SAMPLE  #: the end of the path. For a killed process, that is the main thread's last sample.
         self._elapsed_ns = 0
         #: The thinned samples that are likely to be on the path. By chance, none may be certain to be on it.
+        #: Their sum is the time of the thinned cycles.
         self._guessed: Counter[Stack] = Counter()
 
     def add(self, steps: Iterable[PathStep], end: int | None, ended_threads: Iterable[int]) -> None:
         """Add the samples of an interval. ``end`` is the last sample of the path, if the run has ended in it."""
         thinned: defaultdict[int, list[SamplerEvent]] = defaultdict(list)
         for step in steps:
-            sample, group = step.sample, _OF_THREAD
-            if sample.kind == TASK:
-                group = _THINNED if sample.weight > 1 else _OF_TASK
+            sample = step.sample
+            group = _THINNED if sample.kind == TASK and sample.weight > 1 else _COMPLETE
             if group == _THINNED and not sample.detail & HAS_BUSY_THREAD:
                 thinned[sample.reference].append(sample)
             if step.is_main_thread:
@@ -62,14 +62,9 @@ class RunPath:
     def samples(self) -> Samples:
         """Return the samples of ``schemas.RUN_PATH``."""
         groups: defaultdict[int, Counter[Stack]] = defaultdict(Counter)
-        path = self._tree.path_to(self._last)
-        for key, (wall_ns,) in path.samples.items():
+        for key, (wall_ns,) in self._tree.path_to(self._last).samples.items():
             groups[key.group][key.stack] += wall_ns
-        certain, estimated = groups[_OF_THREAD], groups[_OF_TASK]
-        if thinned := +groups[_THINNED] or +self._guessed:
-            certain, estimated = certain + estimated, thinned
-        elif not path.has_known_start:  # the rest is not the time of these tasks
-            certain, estimated = certain + estimated, Counter()
-        if (estimated := +estimated) and (rest_ns := self._elapsed_ns - certain.total()) > 0:
-            certain.update(dict(zip(estimated, divide(rest_ns, list(estimated.values())), strict=True)))
-        return {(stack, ()): [wall_ns] for stack, wall_ns in (+certain).items()}
+        times, thinned = groups[_COMPLETE], +groups[_THINNED] or +self._guessed
+        if (thinned_ns := min(self._guessed.total(), self._elapsed_ns - times.total())) > 0:
+            times.update(dict(zip(thinned, divide(thinned_ns, list(thinned.values())), strict=True)))
+        return {(stack, ()): [wall_ns] for stack, wall_ns in (+times).items()}

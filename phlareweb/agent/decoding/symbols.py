@@ -14,7 +14,8 @@ from phlareweb.agent.stack_links import TASK_STARTER
 from phlareweb.agent.stacks import cut
 from phlareweb.agent.template_frames import frame_in
 
-_CO_COROUTINE = 0x80
+#: The code of a coroutine, of a generator that acts as one, or of an asynchronous generator.
+_CO_AWAITABLE = 0x80 | 0x100 | 0x200
 _PROFILER_FOLDER = "/phlareweb/agent/"
 _MAX_CACHED_STACKS = 2048
 #: A stack continues in a site if its last location has one of these as its function, and the site's id as its offset.
@@ -84,7 +85,7 @@ class SymbolTable(dict[int, Frame | None]):
             awaiting = (WORKER_THREAD, *awaiting)
         elif awaiting and marker == _TASK_MARKER:
             depth = self._task_depth(locations, is_site)
-            frames, awaiting = (frames[:depth], (CHILD_TASK, *awaiting)) if depth else (frames, ())
+            frames, awaiting = (frames[:depth], (CHILD_TASK, *awaiting)) if depth or not frames else (frames, ())
         stack = HashedStack(cut((*filter(None, frames), *awaiting)))
         stack.is_in_coroutine = marker == _SITE_MARKER or not self._in_coroutines.isdisjoint(locations)
         return stack
@@ -111,7 +112,7 @@ class SymbolTable(dict[int, Frame | None]):
         code = self.functions[function]
         name, file = public_code(code.name, code.file, self._has_free_text)
         frame = _frame_at(name, file, code.line_table, code.first_line, offset)
-        if code.flags & _CO_COROUTINE:
+        if code.flags & _CO_AWAITABLE:
             self._in_coroutines.add(location)
         elif code.name in _TASK_RUNNERS:
             self._in_task_runners.add(location)

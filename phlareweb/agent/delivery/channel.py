@@ -110,7 +110,7 @@ class Channel:
         self._checkout, self._checkout_pid = config.checkout, self._origin_pid
         self._has_budget = config.has_budget and not is_test_run(sys.orig_argv)
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
-        name = run_name(sys.orig_argv)
+        name = run_name(sys.orig_argv, has_terminal=os.isatty(0))
         self._run = (name, time.monotonic_ns()) if name else None  #: until it has been sent
         self._has_run_name = bool(name)
         #: The forks of a server are servers only once they load the application or join a pool.

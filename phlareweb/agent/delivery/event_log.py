@@ -52,6 +52,11 @@ class EventLog:
         if self._ring is not None:
             self._ring.acknowledge_crash()
 
+    def mark_as_server(self) -> None:
+        """See :meth:`RingReader.mark_as_server`."""
+        if self._ring is not None:
+            self._ring.mark_as_server()
+
     def running_calls(self) -> dict[int, RunningCall]:
         """Return the calls that are running, by id."""
         self._slots = [] if self._ring is None else self._ring.running_calls()

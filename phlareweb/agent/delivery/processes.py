@@ -254,7 +254,10 @@ class ProcessTable:
                 cgroup.poll(now_ns / 1e9)
         resident: Counter[Run] = Counter()
         for process in running:
-            if (run := process.run) is None or not run.is_open:
+            run = process.run
+            if process.log is not None and (run is None or run.has_port or not run.is_open):
+                process.log.mark_as_server()
+            if run is None or not run.is_open:
                 continue
             resident[run] += sum(process.memory.parts.values())
             run.peak_bytes = max(run.peak_bytes, resident[run])

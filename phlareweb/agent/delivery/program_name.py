@@ -95,16 +95,17 @@ def with_role(project: str, command: Sequence[str]) -> str:
     return f"{project}-worker" if _is_queue_worker(invocation) and not is_distinct else project
 
 
-def run_name(command: Sequence[str]) -> str:
+def run_name(command: Sequence[str], has_terminal: bool = True) -> str:
     """Return the name of a run of the interpreter's command line, such as ``job.py`` or ``manage.py migrate``.
 
-    It is empty for a server, a worker or a prompt.
+    It is empty for a server, a worker or a prompt. Without a terminal as its input, the interpreter reads a script.
     """
     invocation = _parse(command) if is_python(command) else _Invocation()
     if invocation.option == "-c":
         return "python -c"
     if not invocation.target:
-        return "python -" if invocation.arguments else ""
+        reads_script = is_python(command) and not has_terminal and "i" not in invocation.flags
+        return "python -" if invocation.arguments or reads_script else ""
     name, subcommand = os.path.basename(invocation.target), "".join(invocation.arguments[:1])
     if invocation.program in _WITH_COMMANDS and subcommand.isidentifier():
         return "" if subcommand in _RESIDENT_COMMANDS else f"{name} {subcommand}"

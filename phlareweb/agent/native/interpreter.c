@@ -216,6 +216,7 @@ static bool find_api(void) {
            FIND(python.get_variable, "PyContextVar_Get") && FIND(python.set_variable, "PyContextVar_Set") &&
            FIND(python.next_in_set, "_PySet_NextEntry") && FIND(python.first_thread, "PyInterpreterState_ThreadHead") &&
            FIND(python.delete_current_thread, "PyThreadState_DeleteCurrent") &&
+           FIND(python.look_up_in_type, "_PyType_Lookup") &&
            (layout.thread_status >= 0 || FIND(gil_holder, "_PyThreadState_UncheckedGet"));
 }
 

@@ -21,6 +21,8 @@ enum frame_owner { OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
 /* What CPython exports outside the stable ABI. */
 extern struct python_api {
     PyTypeObject *code_type, *frame_type, *context_type, *generator_type, *coroutine_type, *async_generator_type;
+    PyTypeObject *task_type, *python_task_type; /* asyncio's two implementations; NULL until tasks are watched */
+    PyObject *(*look_up_in_type)(PyTypeObject *type, PyObject *name);
     int (*get_variable)(PyObject *variable, PyObject *fallback, PyObject **value);
     PyObject *(*set_variable)(PyObject *variable, PyObject *value);
     int (*next_in_set)(PyObject *set, Py_ssize_t *position, PyObject **item, Py_hash_t *hash);
@@ -60,6 +62,11 @@ bool measure_layout(PyObject *generator, PyObject *first_argument, PyObject *fra
 /* Another interpreter has its own GIL and objects. */
 static inline bool is_in_profiled_interpreter(void) {
     return PyInterpreterState_Get() == profiled_interpreter;
+}
+
+static inline bool is_asyncio_task(PyObject *object) {
+    return (python.task_type && PyObject_TypeCheck(object, python.task_type)) ||
+           (python.python_task_type && PyObject_TypeCheck(object, python.python_task_type));
 }
 
 extern PyObject *is_own_error; /* the function of `errors.py` */

@@ -81,6 +81,7 @@ struct log_header {
     _Atomic uint64_t call_slots;                 /* slots in use are below this index */
     struct call_slot calls[MAX_RUNNING_CALLS];
     _Atomic int64_t sampler_cpu_ns; /* used by the profiler's threads since the log was opened */
+    _Atomic uint64_t is_server;     /* the reader sets this once it knows that the program is no script */
     struct sampling_plan plan;
 };
 

@@ -270,6 +270,11 @@ FUNCTION(wake_loop_thread) {
     return Py_NewRef(Py_None);
 }
 
+FUNCTION(end_loop) {
+    if (is_recording) end_loop(arguments == Py_True);
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(join_worker) {
     int tid;
     long long since;
@@ -318,9 +323,10 @@ FUNCTION(unwatch_loop) {
 
 FUNCTION(watch_tasks) {
     long long period_ns;
-    PyObject *type, *tasks, *greenlets;
-    if (!PyArg_ParseTuple(arguments, "LOOO", &period_ns, &type, &tasks, &greenlets)) return NULL;
-    return watch_tasks(period_ns, type, tasks, greenlets) ? Py_NewRef(Py_None) : NULL;
+    PyObject *compiled_type, *python_type, *tasks, *greenlets;
+    if (!PyArg_ParseTuple(arguments, "LOOOO", &period_ns, &compiled_type, &python_type, &tasks, &greenlets))
+        return NULL;
+    return watch_tasks(period_ns, compiled_type, python_type, tasks, greenlets) ? Py_NewRef(Py_None) : NULL;
 }
 
 FUNCTION(hook_task_names) {
@@ -447,6 +453,7 @@ static PyMethodDef methods[] = {
     METHOD(is_in_run, METH_NOARGS),
     METHOD(observe_wakeups, METH_O),
     METHOD(wake_loop_thread, METH_NOARGS),
+    METHOD(end_loop, METH_O),
     METHOD(join_worker, METH_VARARGS),
     METHOD(link_stacks, METH_O),
     METHOD(begin_task_wait, METH_NOARGS),

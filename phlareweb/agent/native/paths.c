@@ -50,7 +50,6 @@ atomic_bool has_greenlets; /* they switch without a wake-up that could be seen, 
 static uint64_t writes, last_sample = UNKNOWN_SAMPLE;
 static uint64_t sampled_calls[1 << SAMPLED_BITS]; /* by id; after a collision, one call's path is unknown */
 static uint16_t lock_waiters[1 << LOCK_BITS];     /* by the hash of the lock; protected by the GIL */
-static pid_t run_thread;
 static destructor dealloc_context;
 
 static struct bucket *bucket_of(uintptr_t strand) {
@@ -208,7 +207,7 @@ void wake_new_context(PyObject *context) {
 void wake_context(PyObject *context) {
     log_lock();
     struct trail *woken = find_trail((uintptr_t)context, 0);
-    if (woken) woken->woken_after = last_sample;
+    if (woken) woken->woken_after = last_sample, woken->written = ++writes;
     const struct trail *trail = waking_trail(own_position());
     if (trail) {
         uint64_t call = peek_call((uintptr_t)context).identity.id;
@@ -218,10 +217,34 @@ void wake_context(PyObject *context) {
 }
 
 void wake_loop_thread(void) {
+    struct thread *thread = this_thread();
+    if (thread) thread->has_stopped_loop = true;
     log_lock();
     struct position position = own_position();
     const struct trail *trail = position.phase == IN_CALLBACK ? waking_trail(position) : NULL;
     if (trail && find_trail((uintptr_t)current_tid(), trail->call)) hand_over(*trail, (uintptr_t)current_tid());
+    log_unlock();
+}
+
+/* Returns the trail of a task in the call or run of the running code, or NULL. */
+static const struct trail *trail_of_sibling(struct position position, PyObject *context) {
+    const struct trail *own = open_trail(position);
+    return own ? find_trail((uintptr_t)context, own->call) : NULL;
+}
+
+uint64_t activity_rank(PyObject *context) {
+    log_lock();
+    const struct trail *trail = trail_of_sibling(own_position(), context);
+    uint64_t rank = trail ? trail->written : 0;
+    log_unlock();
+    return rank;
+}
+
+void join_context(PyObject *context) {
+    log_lock();
+    struct position position = own_position();
+    const struct trail *trail = trail_of_sibling(position, context);
+    if (trail) hand_over(*trail, position.strand);
     log_unlock();
 }
 

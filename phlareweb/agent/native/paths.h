@@ -12,6 +12,9 @@ void wake_context(PyObject *context);     /* the running code schedules a task o
 bool has_waking_trail(void);              /* whether that can have an effect */
 void wake_new_context(PyObject *context); /* a copy of the current one, in which the call may have been left */
 void wake_loop_thread(void);              /* the running callback stops its loop */
+/* Returns a number that grows when the strand is woken or sampled; 0 unless it is on a path of the running code. */
+uint64_t activity_rank(PyObject *context);
+void join_context(PyObject *context); /* the running code has waited for the end of that task */
 /* These surround a blocking acquisition. The first returns whether the second must be called. */
 bool begin_lock_wait(struct thread *thread, PyObject *lock, int64_t since);
 void end_lock_wait(struct thread *thread);

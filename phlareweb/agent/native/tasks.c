@@ -5,6 +5,7 @@
  */
 #include "tasks.h"
 
+#include "awaits.h"
 #include "budget.h"
 #include "memory.h"
 #include "paths.h"
@@ -19,22 +20,23 @@
 #define MAX_PAUSE_NS (500 * MILLISECOND)
 #define BACKGROUND_PAUSE_NS SECOND        /* under a budget, between two samples of the tasks outside calls */
 #define DECLARED_STACK_BYTES (512 * 1024) /* of the thread's stack, for Python's check of recursion */
+#define SCRIPT_RATE_FACTOR 3
 #define MAX_BUSY_CALLS 512
 #define MAX_LINK_DEPTH 8 /* as in `stack_links.py` */
 
-enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_NAME = 24, TYPE_BASIC_SIZE = 32 };
+enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_BASIC_SIZE = 32 };
 
 enum { WAITS_FOR_TASKS = 1, HAS_BUSY_THREAD = 2 }; /* bits of a sample's `detail`, as in `decoding/events.py` */
 
 static int64_t period_ns;
-static PyTypeObject *task_type, *future_type;
+static PyTypeObject *future_type;
 static PyObject *waiter_descriptor;       /* Task._fut_waiter, which a subclass could override with Python code */
+static PyObject *coroutine_descriptor;    /* Task._coro, likewise */
 static PyObject *done_method;             /* Task.done, likewise */
 static PyObject *task_set, *greenlet_set; /* of weak references; or None */
 
 static struct {
-    PyObject *cr_suspended, *cr_running, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *gr_context, *name,
-        *__qualname__;
+    PyObject *_coro, *_fut_waiter, *_state, *gr_frame, *gr_context, *name, *__qualname__;
 } names;
 
 /* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
@@ -55,65 +57,8 @@ static struct {
     int callback_count;
 } cycle;
 
-static void visit_referents(PyObject *object, visitproc visit, void *argument) {
-    traverseproc traverse = (traverseproc)PyType_GetSlot(Py_TYPE(object), Py_tp_traverse);
-    if (traverse) traverse(object, visit, argument);
-}
-
-/* Releases the result of a getter, whose object keeps it alive. Returns NULL for None and for errors. */
-static PyObject *borrowed(PyObject *value) {
-    if (value)
-        Py_DECREF(value);
-    else
-        PyErr_Clear();
-    return value == Py_None ? NULL : value;
-}
-
-/* Returns a borrowed reference or NULL. The attribute must be implemented in C. */
-static PyObject *attribute(PyObject *object, PyObject *name) {
-    return borrowed(PyObject_GenericGetAttr(object, name));
-}
-
-static bool has_type_name(PyObject *object, const char *name) {
-    return strcmp((const char *)word_at(Py_TYPE(object), TYPE_NAME), name) == 0;
-}
-
-/* Returns the attribute with the object that a generator or coroutine waits for; NULL for other types. */
-static PyObject *awaited_attribute(PyObject *object) {
-    if (Py_TYPE(object) == python.coroutine_type) return names.cr_await;
-    if (Py_TYPE(object) == python.async_generator_type) return names.ag_await;
-    return Py_TYPE(object) == python.generator_type ? names.gi_yieldfrom : NULL;
-}
-
-/* Stores `object` if it has a frame, or else the generator or coroutine that it wraps. */
-static int find_generator(PyObject *object, void *found) {
-    static const char *const wrappers[] = {
-        "async_generator_asend",
-        "async_generator_athrow",
-        "coroutine_wrapper",
-        "anext_awaitable",
-    };
-    if (awaited_attribute(object)) *(PyObject **)found = object;
-    for (size_t index = 0; !*(PyObject **)found && index < sizeof wrappers / sizeof *wrappers; index++)
-        if (has_type_name(object, wrappers[index])) visit_referents(object, find_generator, found);
-    return *(PyObject **)found != NULL;
-}
-
-/* Fills `chain` from a suspended coroutine. Returns the number of frames. */
-static int find_awaiting_frames(PyObject *coroutine) {
-    int depth = 0;
-    while (coroutine && depth < MAX_DEPTH) {
-        PyObject *awaited = attribute(coroutine, awaited_attribute(coroutine));
-        if (!awaited) break;
-        chain[depth++] = (const char *)coroutine + layout.generator_frame;
-        coroutine = NULL;
-        find_generator(awaited, &coroutine);
-    }
-    return depth;
-}
-
 struct task_fields {
-    PyObject *context, *coroutine, *name, *dict, *future;
+    PyObject *context, *coroutine, *name, *dict;
     bool is_in_running_loop;
 };
 
@@ -131,9 +76,24 @@ static int find_task_field(PyObject *value, void *argument) {
         fields->dict = value;
     else if (is_running_loop(value))
         fields->is_in_running_loop = true;
-    else if (PyType_IsSubtype(type, future_type))
-        fields->future = value;
     return 0;
+}
+
+/* Returns an attribute of one of asyncio's tasks, or NULL. `descriptor` is that of the compiled class. */
+static PyObject *task_attribute(PyObject *task, PyObject *descriptor, PyObject *name) {
+    if (!python.task_type || !PyObject_TypeCheck(task, python.task_type)) return stored_attribute(task, name);
+    descrgetfunc get = (descrgetfunc)PyType_GetSlot(Py_TYPE(descriptor), Py_tp_descr_get);
+    return borrowed(get(descriptor, task, NULL));
+}
+
+static struct task_fields fields_of(PyObject *task) {
+    struct task_fields fields = {0};
+    visit_referents(task, find_task_field, &fields);
+    if (!fields.context && fields.dict) visit_referents(fields.dict, find_task_field, &fields); /* a Python class */
+    /* asyncio accepts any object with the methods of a coroutine. */
+    PyObject *awaitable = task_attribute(task, coroutine_descriptor, names._coro);
+    if (awaitable) fields.coroutine = awaitable;
+    return fields;
 }
 
 static int find_shield_callback(PyObject *value, void *is_found) {
@@ -142,16 +102,10 @@ static int find_shield_callback(PyObject *value, void *is_found) {
     return *(bool *)is_found = PyUnicode_CompareWithASCIIString(name, "shield.<locals>._outer_done_callback") == 0;
 }
 
-/* Returns the future that a task awaits, or NULL. Since 3.14, the `future` of a C task may be its awaiter instead. */
-static PyObject *awaited_future(PyObject *task, const struct task_fields *fields) {
-    if (!PyObject_TypeCheck(task, task_type)) return fields->future;
-    descrgetfunc get = (descrgetfunc)PyType_GetSlot(Py_TYPE(waiter_descriptor), Py_tp_descr_get);
-    return borrowed(get(waiter_descriptor, task, NULL));
-}
-
 /* Returns whether a future is a task, or the result of `gather` or `shield`. */
 static bool represents_tasks(PyObject *future) {
-    if (!future || !PyObject_TypeCheck(future, future_type)) return false;
+    if (future && is_asyncio_task(future)) return true;
+    if (!future || !future_type || !PyObject_TypeCheck(future, future_type)) return false;
     bool is_found = Py_TYPE(future) != future_type;
     if (!is_found) visit_referents(future, find_shield_callback, &is_found);
     return is_found;
@@ -212,29 +166,33 @@ static uint32_t waiting_site(PyObject *context) {
 
 /* A program may retain thousands of finished tasks, which must not thin the samples of the others. */
 static bool is_done(PyObject *task) {
-    if (!task_type || !PyObject_TypeCheck(task, task_type)) return false;
-    return borrowed(PyObject_CallFunctionObjArgs(done_method, task, NULL)) == Py_True;
+    if (python.task_type && PyObject_TypeCheck(task, python.task_type))
+        return borrowed(PyObject_CallFunctionObjArgs(done_method, task, NULL)) == Py_True;
+    PyObject *state = is_asyncio_task(task) ? stored_attribute(task, names._state) : NULL;
+    return state && PyUnicode_CheckExact(state) && PyUnicode_CompareWithASCIIString(state, "PENDING") != 0;
 }
 
 static void sample_task(PyObject *task) {
     if (is_done(task)) return;
-    struct task_fields fields = {0};
-    visit_referents(task, find_task_field, &fields);
-    if (!fields.coroutine && fields.dict) visit_referents(fields.dict, find_task_field, &fields); /* a Python class */
+    struct task_fields fields = fields_of(task);
     if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context)) return;
-    /* A task that has yet to start has no stack, and matters only to a path on which it waits for the blocked loop. */
-    bool is_suspended = attribute(fields.coroutine, names.cr_suspended) == Py_True;
+    PyObject *generator = generator_in(fields.coroutine);
+    if (generator && is_executing(generator)) return;
+    PyObject *future = task_attribute(task, waiter_descriptor, names._fut_waiter);
+    int depth = find_awaiting_frames(generator, chain, MAX_DEPTH);
+    /* A compiled coroutine has no frames, so its task's stack is only its link. */
+    bool is_suspended = depth || future, waits_for_tasks = represents_tasks(future);
+    /* A task that has yet to start matters only to a path on which it waits for the blocked loop. */
     struct running_callback running = find_running_callback(fields.context);
-    if (!is_suspended && (!running.blocked_thread || attribute(fields.coroutine, names.cr_running) == Py_True)) return;
-    int depth = find_awaiting_frames(fields.coroutine);
-    bool waits_for_tasks = represents_tasks(awaited_future(task, &fields));
+    if (!is_suspended && !running.blocked_thread) return;
     log_lock();
     begin_stack(READ_DIRECTLY);
     while (depth--)
         add_frame(chain[depth]);
     struct stack_link link = peek_link(NULL, (uintptr_t)fields.context);
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
-    struct event *event = log_task(fields.context, Py_TYPE(task) == task_type ? fields.name : NULL, waits_for_tasks);
+    struct event *event =
+        log_task(fields.context, Py_TYPE(task) == python.task_type ? fields.name : NULL, waits_for_tasks);
     if (event && !is_suspended) event->detail |= HAS_BUSY_THREAD;
     if (event) trace_task_sample((uintptr_t)fields.context, event, link, running);
     log_unlock();
@@ -271,7 +229,7 @@ static void for_each_in_set(PyObject *set, void (*function)(PyObject *)) {
 }
 
 static uintptr_t task_of_link(uintptr_t link) {
-    return link + 2 * sizeof link - word_at(task_type, TYPE_BASIC_SIZE);
+    return link + 2 * sizeof link - word_at(python.task_type, TYPE_BASIC_SIZE);
 }
 
 /* The list's offset changes between patch releases. It is the word that points to a task which points back. */
@@ -279,15 +237,14 @@ static void find_task_list(uintptr_t state) {
     for (int offset = 0; offset < MAX_THREAD_STATE_SIZE && !task_list_offset; offset += sizeof state) {
         uintptr_t link = read_word(state + offset);
         if (link && read_word(link + sizeof link) == state + offset &&
-            read_word(task_of_link(link) + OBJECT_TYPE) == (uintptr_t)task_type)
+            read_word(task_of_link(link) + OBJECT_TYPE) == (uintptr_t)python.task_type)
             task_list_offset = offset;
     }
 }
 
 static void for_each_task(void (*function)(PyObject *)) {
-    if (!task_type) return;
-    for_each_in_set(task_set, function);
-    if (Py_Version < 0x030E0000) return;
+    if (task_set) for_each_in_set(task_set, function);
+    if (!python.task_type || Py_Version < 0x030E0000) return;
     uintptr_t state = (uintptr_t)python.first_thread(profiled_interpreter);
     for (; state; state = read_word(state + THREAD_NEXT)) {
         if (!task_list_offset && runs_loop((PyThreadState *)state)) find_task_list(state);
@@ -370,6 +327,11 @@ static bool sleep_until_cycle(int64_t pause_ns, int64_t idle_ns) {
     return sleep_unless_stopped(&task_thread, due - now);
 }
 
+/* A script has no further calls whose samples would even out the errors. */
+static int64_t shortest_pause(void) {
+    return is_script() ? period_ns / SCRIPT_RATE_FACTOR : period_ns;
+}
+
 static void *sample_until_stopped(void *unused) {
     (void)unused;
     pthread_setname_np(pthread_self(), "phlare-tasks");
@@ -383,7 +345,7 @@ static void *sample_until_stopped(void *unused) {
     if (declare_stack) declare_stack(state, (void *)stack_start, DECLARED_STACK_BYTES);
     int64_t idle_since = cycle.at = cycle.background_at = read_clock(CLOCK_MONOTONIC), idle_ns = 0;
     uint64_t previous_calls = calls_ended;
-    for (int64_t pause_ns = period_ns; sleep_until_cycle(pause_ns, idle_ns);) {
+    for (int64_t pause_ns = shortest_pause(); sleep_until_cycle(pause_ns, idle_ns);) {
         int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
         uint64_t previous_hash = cycle.stacks_hash;
         run_cycle(state);
@@ -391,12 +353,33 @@ static void *sample_until_stopped(void *unused) {
         idle_ns = calls_begun == previous_calls ? cycle.at - idle_since : 0;
         previous_calls = calls_ended;
         int64_t affordable_ns = (int64_t)((double)(read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns) / MAX_CPU_SHARE);
-        pause_ns = Py_MIN(Py_MAX(period_ns, (3 * pause_ns + affordable_ns) / 4), MAX_PAUSE_NS);
+        pause_ns = Py_MIN(Py_MAX(shortest_pause(), (3 * pause_ns + affordable_ns) / 4), MAX_PAUSE_NS);
     }
     PyEval_RestoreThread(state);
     PyThreadState_Clear(state);
     python.delete_current_thread();
     return NULL;
+}
+
+static struct {
+    PyObject *context;
+    uint64_t rank;
+} last_finished;
+
+static void note_finished_task(PyObject *task) {
+    PyObject *context = is_done(task) ? fields_of(task).context : NULL;
+    uint64_t rank = context ? activity_rank(context) : 0;
+    if (rank > last_finished.rank) last_finished.context = context, last_finished.rank = rank;
+}
+
+/* A loop that returns without a call of `stop` has been run until a task was done, as by nest_asyncio. */
+void end_loop(bool has_returned) {
+    struct thread *thread = this_thread();
+    if (!thread) return;
+    last_finished.rank = 0;
+    if (has_returned && !thread->has_stopped_loop) for_each_task(note_finished_task);
+    if (last_finished.rank) join_context(last_finished.context);
+    thread->has_stopped_loop = false;
 }
 
 static PyObject *(*original_cancel)(PyObject *task, PyObject *const *arguments, Py_ssize_t count, PyObject *keywords);
@@ -411,17 +394,26 @@ static PyObject *cancel(PyObject *task, PyObject *const *arguments, Py_ssize_t c
     return result;
 }
 
-bool watch_tasks(int64_t period, PyObject *type, PyObject *tasks, PyObject *greenlets) {
-#define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
-    if (!(INTERN(cr_suspended) && INTERN(cr_running) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) &&
-          INTERN(gr_frame) && INTERN(gr_context) && INTERN(name) && INTERN(__qualname__)))
+static bool use_task_types(PyObject *compiled, PyObject *in_python) {
+    if (!python.python_task_type && PyType_Check(in_python))
+        python.python_task_type = (PyTypeObject *)Py_NewRef(in_python);
+    if (python.task_type || !PyType_Check(compiled)) return true;
+    if (!(waiter_descriptor = PyObject_GetAttr(compiled, names._fut_waiter)) ||
+        !(coroutine_descriptor = PyObject_GetAttr(compiled, names._coro)) ||
+        !(done_method = PyObject_GetAttrString(compiled, "done")))
         return false;
-    if (PyType_Check(type) && !(waiter_descriptor = PyObject_GetAttrString(type, "_fut_waiter"))) return false;
-    if (PyType_Check(type) && !(done_method = PyObject_GetAttrString(type, "done"))) return false;
+    python.task_type = (PyTypeObject *)Py_NewRef(compiled);
+    future_type = PyType_GetSlot(python.task_type, Py_tp_base);
+    replace_method(compiled, "cancel", cancel, &original_cancel);
+    return true;
+}
+
+bool watch_tasks(int64_t period, PyObject *compiled_type, PyObject *python_type, PyObject *tasks, PyObject *greenlets) {
+#define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
+    if (!(INTERN(_coro) && INTERN(_fut_waiter) && INTERN(_state) && INTERN(gr_frame) && INTERN(gr_context) &&
+          INTERN(name) && INTERN(__qualname__) && awaits_open() && use_task_types(compiled_type, python_type)))
+        return false;
     period_ns = Py_MIN(period, MAX_PAUSE_NS);
-    task_type = PyType_Check(type) ? (PyTypeObject *)Py_NewRef(type) : NULL;
-    future_type = task_type ? PyType_GetSlot(task_type, Py_tp_base) : NULL;
-    if (task_type) replace_method(type, "cancel", cancel, &original_cancel);
     task_set = Py_NewRef(PySet_CheckExact(tasks) ? tasks : Py_None);
     greenlet_set = Py_NewRef(PySet_CheckExact(greenlets) ? greenlets : Py_None);
     if (greenlet_set != Py_None && PySet_Size(greenlet_set)) has_greenlets = true;

@@ -3,9 +3,11 @@
 #include "threads.h"
 
 /* Both need the GIL. `_native.pyi` documents the arguments. */
-bool watch_tasks(int64_t period_ns, PyObject *task_type, PyObject *task_set, PyObject *greenlet_set);
+bool watch_tasks(int64_t period_ns, PyObject *compiled_type, PyObject *python_type, PyObject *task_set,
+                 PyObject *greenlet_set);
 bool hook_task_names(PyObject *task_type, PyObject *on_rename);
-/* Both need the GIL, and implement the functions of `_native.pyi` with the same names. */
+/* These need the GIL, and implement the functions of `_native.pyi` with the same names. */
+void end_loop(bool has_returned);
 PyObject *capture_link(void);
 PyObject *run_linked(PyObject *arguments, PyObject *keywords);
 /* Both change the calling thread's `task_wait`, and return the previous one. */

@@ -11,9 +11,12 @@
 /* A doze is this fraction of the idle time so far, which bounds the error if a thread or task changes its wait. */
 #define DOZE_DIVISOR 10
 #define MAX_DOZE_NS (2 * SECOND)
+/* Nothing ends a doze when one wait follows another, and a script's table shows each of them. */
+#define MAX_SCRIPT_DOZE_NS (100 * MILLISECOND)
 
 struct hidden_thread sampling_thread, task_thread;
 _Atomic uint64_t calls_begun, calls_ended;
+pid_t run_thread;
 struct thread *threads;
 int thread_slots;
 
@@ -32,8 +35,16 @@ struct thread *this_thread(void) {
     return registration.table == table ? registration.thread : NULL;
 }
 
+bool is_script(void) {
+    if (!run_thread || calls_begun) return false;
+    log_lock();
+    bool is_server = !log_header || log_header->is_server;
+    log_unlock();
+    return !is_server;
+}
+
 int64_t begin_pause(struct hidden_thread *thread, int64_t pause_ns, int64_t idle_ns) {
-    int64_t doze_ns = Py_MIN(idle_ns / DOZE_DIVISOR, MAX_DOZE_NS);
+    int64_t doze_ns = Py_MIN(idle_ns / DOZE_DIVISOR, is_script() ? MAX_SCRIPT_DOZE_NS : MAX_DOZE_NS);
     /* The flag is set first, so that a call that begins meanwhile either clears it or is seen here. */
     thread->is_dozing = doze_ns > pause_ns;
     if (calls_begun != calls_ended) thread->is_dozing = false;

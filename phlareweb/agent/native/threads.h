@@ -7,6 +7,7 @@
 struct thread {
     pid_t tid; /* 0: the slot is free */
     bool is_profiler, waits_for_lock;
+    bool has_stopped_loop; /* its event loop is running, and `stop` has been called */
     struct cpu_timer timer;
     PyThreadState *state;      /* may be stale; NULL for a library's own thread */
     unsigned long state_owner; /* `native_id_of(state)` while `state` is valid */
@@ -74,6 +75,7 @@ struct thread {
 
 extern struct hidden_thread sampling_thread, task_thread;
 extern _Atomic uint64_t calls_begun, calls_ended;
+extern pid_t run_thread; /* the main thread of a program that may be a run, also in its forks; or 0 */
 
 extern struct thread *threads;
 extern int thread_slots; /* slots in use are below this index */
@@ -87,6 +89,7 @@ void threads_reset_after_fork(void);
 struct thread *this_thread(void);                      /* NULL unless it has registered itself */
 struct thread *register_this_thread(bool is_profiler); /* NULL unless the process is recording */
 void register_unknown_threads(void);
+bool is_script(void); /* whether the process may be part of a run, and has shown no sign of being a server */
 /* Returns the mean time until a thread's next cycle: `pause_ns`, or more if it may doze after being idle so long. */
 int64_t begin_pause(struct hidden_thread *thread, int64_t pause_ns, int64_t idle_ns);
 

@@ -73,7 +73,7 @@ def test_each_line_of_a_real_stack_has_its_share(stack: str, loop: str) -> None:
 
 @pytest.mark.parametrize(
     ("name", "python"),
-    [*((name, "") for name in script_waits.TRUTHS), ("tasks", "3.15"), ("thread_pool", "3.15")],
+    [*((name, "") for name in script_waits.TRUTHS), ("wrapped_coroutine", "3.15"), ("thread_pool", "3.15")],
 )
 def test_a_run_has_the_waits_of_its_tasks_jobs_and_workers(receiver: ProfileReceiver, name: str, python: str) -> None:
     receiver.profile([executable(python), "script_waits.py", name])

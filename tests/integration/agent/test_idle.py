@@ -1,4 +1,4 @@
-"""An idle process is sampled rarely, and loses no wall time."""
+"""An idle server is sampled rarely, and loses no wall time. A script is sampled often enough for its table."""
 
 from __future__ import annotations
 
@@ -8,12 +8,15 @@ import sys
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver
+from tests.support.cluster.cluster import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 WAKE_UPS = """
-import asyncio, glob, json, time
+import asyncio, glob, json, socket, time
 from phlareweb import agent
+
+port = socket.create_server(("127.0.0.1", 0))  # which makes it a server before its first call
 
 def wake_ups(name):
     [thread] = [path[:-4] for path in glob.glob("/proc/self/task/*/comm") if name in open(path).read()]
@@ -67,6 +70,32 @@ async def main():
 asyncio.run(main())
 """
 
+SCRIPT = """
+import asyncio, time
+
+def short_sleep():
+    began = time.monotonic()
+    time.sleep(0.7)
+    return time.monotonic() - began
+
+async def short_await():
+    began = time.monotonic()
+    await asyncio.sleep(0.7)
+    return time.monotonic() - began
+
+async def main():
+    await asyncio.sleep(12)
+    seconds = await short_await()
+    await asyncio.sleep(1)
+    return seconds
+
+def sleep():
+    time.sleep(12)
+    seconds = short_sleep()
+    time.sleep(1)
+    return seconds
+"""
+
 
 def test_the_sampler_dozes_while_nothing_runs_and_between_calls(receiver: ProfileReceiver) -> None:
     done = receiver.profile([sys.executable, "-c", WAKE_UPS + THREAD])
@@ -88,3 +117,13 @@ def test_an_idle_event_loop_is_polled_rarely_but_its_stall_is_seen(receiver: Pro
     assert receiver.total("stalls", "block") == 1
     assert receiver.total("stall", "block") / 1e9 == pytest.approx(blocked_seconds, abs=0.25)
     assert receiver.total("wall", "serve", task="serve") > 0.7 * receiver.total("wall", task="serve")
+
+
+@pytest.mark.parametrize(("start", "function"), [("sleep()", "short_sleep"), ("asyncio.run(main())", "short_await")])
+def test_a_short_wait_of_a_script_is_right_after_a_long_one(
+    receiver: ProfileReceiver, start: str, function: str
+) -> None:
+    seconds = float(receiver.profile([sys.executable, "-c", f"{SCRIPT}print({start})"]).stdout)
+    wait_for(lambda: receiver.total("runs") == 1, 30, "the run arrives")
+
+    assert receiver.total("backlog_wall", function) / 1e9 == pytest.approx(seconds, abs=0.35)

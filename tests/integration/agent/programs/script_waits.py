@@ -1,6 +1,7 @@
 """A script that waits for ``SECONDS`` in one way, and then sleeps for as long: ``script_waits.py NAME``."""
 
 import asyncio
+import collections.abc
 import concurrent.futures
 import multiprocessing
 import multiprocessing.pool
@@ -46,6 +47,59 @@ def uvloop_tasks():
     import uvloop
 
     tasks(run=uvloop.run)
+
+
+class Request(collections.abc.Coroutine):
+    """Like the result of aiohttp's ``session.get``."""
+
+    def __init__(self, coroutine):
+        self._coroutine = coroutine
+
+    def send(self, value):
+        return self._coroutine.send(value)
+
+    def throw(self, *error):
+        return self._coroutine.throw(*error)
+
+    def __await__(self):
+        return self._coroutine.__await__()
+
+
+class Awaitable:
+    def __await__(self):
+        return fetch().__await__()
+
+
+async def pages():
+    await fetch()
+    yield
+
+
+def gathered(new_awaitable):
+    async def main():
+        await asyncio.gather(new_awaitable(), asyncio.sleep(SECONDS / 10))
+
+    asyncio.run(main())
+
+
+def wrapped_coroutine():
+    gathered(lambda: Request(fetch()))
+
+
+def plain_awaitable():
+    gathered(Awaitable)
+
+
+def step_of_generator():
+    gathered(lambda: anext(pages()))
+
+
+def python_tasks():
+    """nest_asyncio replaces the classes of tasks and futures, and ends a loop without ``stop``."""
+    import nest_asyncio2
+
+    nest_asyncio2.apply()
+    tasks(run=asyncio.run)
 
 
 def keep_alive_that_is_due_at_the_end():
@@ -123,6 +177,7 @@ def upload():
 #: By the way of waiting, the function that it waits for.
 TRUTHS = {
     **dict.fromkeys(("tasks", "many_tasks", "uvloop_tasks", "keep_alive_that_is_due_at_the_end"), "fetch"),
+    **dict.fromkeys(("wrapped_coroutine", "plain_awaitable", "step_of_generator", "python_tasks"), "fetch"),
     **dict.fromkeys(("thread_pool", "thread_pool_without_results", "with_port"), "download"),
     **dict.fromkeys(("process_pool", "multiprocessing_pool", "processes"), "download"),
 }

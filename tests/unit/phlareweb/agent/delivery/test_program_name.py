@@ -96,6 +96,13 @@ def test_a_run_is_named_after_its_script_and_a_server_has_no_run(command: str, n
     assert run_name(command.split()) == name
 
 
+@pytest.mark.parametrize(
+    ("command", "name"), [("python", "python -"), ("python3 -u -", "python -"), ("python -i", ""), ("uwsgi", "")]
+)
+def test_an_interpreter_without_a_terminal_reads_a_script(command: str, name: str) -> None:
+    assert run_name(command.split(), has_terminal=False) == name
+
+
 def test_no_name_depends_on_arguments_or_on_the_spelling_of_options() -> None:
     options = ["", "-u", "-X zq", "-Xzq", "-BX zq", "-W zq.py", "-bW -m", "--check-hash-based-pycs never"]
     programs = {

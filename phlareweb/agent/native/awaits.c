@@ -1,0 +1,101 @@
+/* Follows the chain of what a suspended task awaits. It creates no object, frees none and runs no Python code. */
+#include "awaits.h"
+
+enum { TYPE_NAME = 24 }; /* the offset of PyTypeObject.tp_name */
+
+static struct {
+    PyObject *cr_running, *gi_running, *cr_await, *ag_await, *gi_yieldfrom;
+} names;
+
+bool awaits_open(void) {
+#define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
+    return INTERN(cr_running) && INTERN(gi_running) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom);
+}
+
+void visit_referents(PyObject *object, visitproc visit, void *argument) {
+    traverseproc traverse = (traverseproc)PyType_GetSlot(Py_TYPE(object), Py_tp_traverse);
+    if (traverse) traverse(object, visit, argument);
+}
+
+bool has_type_name(PyObject *object, const char *name) {
+    return strcmp((const char *)word_at(Py_TYPE(object), TYPE_NAME), name) == 0;
+}
+
+PyObject *borrowed(PyObject *value) {
+    if (value)
+        Py_DECREF(value);
+    else
+        PyErr_Clear();
+    return value == Py_None ? NULL : value;
+}
+
+PyObject *attribute(PyObject *object, PyObject *name) {
+    return borrowed(PyObject_GenericGetAttr(object, name));
+}
+
+PyObject *stored_attribute(PyObject *object, PyObject *name) {
+    PyObject *of_class = python.look_up_in_type(Py_TYPE(object), name);
+    bool is_computed =
+        of_class && Py_TYPE(of_class) != &PyMemberDescr_Type && PyType_GetSlot(Py_TYPE(of_class), Py_tp_descr_get);
+    return is_computed ? NULL : attribute(object, name);
+}
+
+/* Returns the attribute with the object that a generator or coroutine waits for; NULL for other types. */
+static PyObject *awaited_attribute(PyObject *object) {
+    if (Py_TYPE(object) == python.coroutine_type) return names.cr_await;
+    if (Py_TYPE(object) == python.async_generator_type) return names.ag_await;
+    return Py_TYPE(object) == python.generator_type ? names.gi_yieldfrom : NULL;
+}
+
+/* Stores `object` if it has a frame, or else the generator or coroutine for which CPython has created it. */
+static int find_generator(PyObject *object, void *found) {
+    static const char *const wrappers[] = {
+        "async_generator_asend",
+        "async_generator_athrow",
+        "coroutine_wrapper",
+        "anext_awaitable",
+    };
+    if (awaited_attribute(object)) *(PyObject **)found = object;
+    for (size_t index = 0; !*(PyObject **)found && index < sizeof wrappers / sizeof *wrappers; index++)
+        if (has_type_name(object, wrappers[index])) visit_referents(object, find_generator, found);
+    return *(PyObject **)found != NULL;
+}
+
+/* Stores an attribute of an object if it is a generator that awaits something. */
+static int find_awaiting_generator(PyObject *value, void *found) {
+    PyObject *generator = NULL;
+    if (find_generator(value, &generator) && attribute(generator, awaited_attribute(generator)))
+        *(PyObject **)found = generator;
+    return *(PyObject **)found != NULL;
+}
+
+static int search_attribute(PyObject *value, void *found) {
+    if (!PyDict_CheckExact(value)) return find_awaiting_generator(value, found);
+    visit_referents(value, find_awaiting_generator, found); /* the object's `__dict__` */
+    return *(PyObject **)found != NULL;
+}
+
+PyObject *generator_in(PyObject *awaitable) {
+    PyObject *generator = NULL;
+    if (!find_generator(awaitable, &generator)) visit_referents(awaitable, search_attribute, &generator);
+    return generator;
+}
+
+/* `ag_running` is also true while an asynchronous generator awaits. */
+bool is_executing(PyObject *generator) {
+    if (Py_TYPE(generator) == python.async_generator_type) return false;
+    return attribute(generator, Py_TYPE(generator) == python.coroutine_type ? names.cr_running : names.gi_running) ==
+           Py_True;
+}
+
+int find_awaiting_frames(PyObject *generator, const char **frames, int max_frames) {
+    int depth = 0;
+    while (generator && depth < max_frames) {
+        PyObject *awaited = attribute(generator, awaited_attribute(generator));
+        if (!awaited) break;
+        frames[depth++] = (const char *)generator + layout.generator_frame;
+        generator = NULL;
+        find_generator(awaited, &generator);
+    }
+    return depth;
+}
