@@ -13,18 +13,19 @@ from ingest.api.mcp.arguments import (
     about,
     amount,
     complete,
-    matchers_of,
     range_ms,
     selection_of,
     typed_selection,
 )
+from ingest.api.mcp.baselines import Base, compared_service, parse_baseline
 from ingest.api.mcp.text import TextBuilder, one_line
+from ingest.insights.calls.reader import names_one_service
 from ingest.insights.releases.analysis.comparison import FunctionChange
 from ingest.insights.releases.analysis.summary import caveat, summary_lines
 from ingest.insights.releases.analysis.upgrades import describe_upgrades
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import selector_text
+from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.types import Selection
+from ingest.wiring.calls import get_page_reader
 from ingest.wiring.metrics import get_comparer
 
 #: Smallest change in share that is reported.
@@ -35,32 +36,18 @@ _SENTENCE_CHARS: Final = 600
 class Compare(ProfileArguments):
     """The arguments of ``compare``."""
 
-    base: Annotated[
-        str,
-        Meta(
-            description=(
-                "Labels of the baseline that `service` is compared with, such as the previous release: "
-                '`version="1.4.0"`. Default: the same service and labels at an earlier time.'
-            )
-        ),
-    ] = ""
+    base: Base = ""
     base_from: Annotated[
         str,
-        Meta(
-            description=(
-                "Start of the baseline's time range. Default: if `base` is given, the baseline uses the "
-                "same range as `service`; otherwise it uses the preceding range."
-            )
-        ),
+        Meta(description="Start of the baseline's time range. Without `base`, the baseline is `service` at that time."),
     ] = ""
     base_until: Annotated[str, Meta(description="End of the baseline's time range.")] = ""
 
 
 def compare(caller: Caller, args: Compare) -> TextBuilder:
     """Report the changes in cost per call, and the functions that changed, each with its cause or significance."""
-    after = selection_of(caller, args)
+    before, after = _sides(caller, args)
     assert after.profile_type is not None
-    before = typed_selection(_base_of(caller, args, after), after.profile_type.id)
     found = complete(get_comparer().compare(before, after, _SMALLEST_CHANGE))
     first, *others = (
         one_line(line, _SENTENCE_CHARS) for line in summary_lines(found, after.profile_type, _SMALLEST_CHANGE)
@@ -79,14 +66,25 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
     return report
 
 
-def _base_of(caller: Caller, args: Compare, after: Selection) -> Selection:
-    """Return the selection for the baseline.
+def _sides(caller: Caller, args: Compare) -> tuple[Selection, Selection]:
+    """Return the baseline, and what is compared with it. Without an earlier release, the default is the time before."""
+    reader, after = get_page_reader(caller.tenants), selection_of(caller, args)
+    assert after.profile_type is not None
+    baseline, type_id = parse_baseline(reader, after, args.base), after.profile_type.id
+    if isinstance(baseline, str) and names_one_service(after.matchers) and not (args.base_from or args.base_until):
+        compared = compared_service(reader, after, baseline)
+        complete(reader.log.result(None))
+        if compared.before is not None:
+            before, after = (replace(side, profile_type=None) for side in (compared.before, compared.now))
+            return typed_selection(before, type_id), typed_selection(after, type_id)
+    if isinstance(baseline, str):
+        others = tuple(matcher for matcher in after.matchers if not baseline or matcher.name != reader.release_label)
+        baseline = reader.of_release(replace(after, matchers=others), baseline).matchers
+    return typed_selection(_in_base_range(caller, args, after, baseline), type_id), after
 
-    ``after`` is the other side of the comparison. Values that the arguments omit are derived from ``after``.
-    """
-    matchers = matchers_of(args.base) or after.matchers
-    if not any(matcher.name == LABEL_SERVICE_NAME for matcher in matchers):
-        matchers = (*(matcher for matcher in after.matchers if matcher.name == LABEL_SERVICE_NAME), *matchers)
+
+def _in_base_range(caller: Caller, args: Compare, after: Selection, matchers: tuple[Matcher, ...]) -> Selection:
+    """Return the selection for a baseline of labels. The times that the arguments omit are derived from ``after``."""
     length_ms = after.until_ms - after.start_ms
     is_earlier = selector_text(matchers) == selector_text(after.matchers)
     start_ms, end_ms = (

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Annotated, Final
 
 from msgspec import Meta
 
 from ingest.api.mcp.arguments import Caller, RangeArguments, ToolArguments, ToolError, complete, matchers_of, range_ms
+from ingest.api.mcp.baselines import Base, compared_service, parse_baseline
 from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.api.rest.findings import findings_document
 from ingest.api.rest.incidents import history_document
-from ingest.insights.service_stats.activity import aligned
-from ingest.insights.service_stats.documents import endpoints_document, lines_document, read_service, run_document
-from ingest.insights.service_stats.scope import ComparedService
+from ingest.insights.service_stats.documents import endpoints_document, lines_document, run_document
+from ingest.insights.service_stats.scope import ComparedService, read_handler_calls
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
@@ -41,13 +42,7 @@ class ListEndpoints(RangeArguments, kw_only=True):
     """The arguments of ``list_endpoints``."""
 
     service: Annotated[str, Meta(description='Name of the service, optionally with labels: `shop{host="web-2"}`.')]
-    base: Annotated[
-        str,
-        Meta(
-            description="A release, `before` (the time before the range), `yesterday`, or `others` (all but the label "
-            "value in `service`). Default: the previous release."
-        ),
-    ] = ""
+    base: Base = ""
 
 
 class EndpointLines(ListEndpoints, kw_only=True):
@@ -93,18 +88,15 @@ def read_endpoint_lines(caller: Caller, args: EndpointLines) -> TextBuilder:
 
 
 def _compare_releases(caller: Caller, args: ListEndpoints, base: str) -> ComparedService:
-    reader, matchers = get_page_reader(caller.tenants), matchers_of(args.service)
-    named = {matcher.name: matcher for matcher in matchers if matcher.op == "="}
-    if LABEL_SERVICE_NAME not in named:
-        raise ToolError("Name one service from list_services.")
-    # The baseline may be another release, so the release is not a part of the selector.
-    service, release = named[LABEL_SERVICE_NAME], named.get(reader.release_label)
-    others = tuple(matcher for matcher in matchers if matcher not in (service, release))
-    sel = aligned(Selection(caller.tenants, others, None, *range_ms(args.start, args.until, caller.now_ns)))
-    return read_service(reader, sel, service.value, release.value if release else "", base)
+    reader = get_page_reader(caller.tenants)
+    sel = Selection(caller.tenants, matchers_of(args.service), None, *range_ms(args.start, args.until, caller.now_ns))
+    compared = compared_service(reader, sel, parse_baseline(reader, sel, base))
+    return replace(compared, service=read_handler_calls(compared))
 
 
 def _link(caller: Caller, page: str, compared: ComparedService, **labels: str) -> str:
+    if compared.baseline and not compared.baseline_name:  # the pages have no baseline of labels
+        return ""
     sel = compared.whole
     others = tuple(matcher for matcher in sel.matchers if matcher.name != LABEL_SERVICE_NAME)
     return caller.link(

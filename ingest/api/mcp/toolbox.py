@@ -96,8 +96,7 @@ TOOLS: Final = (
         "What got slower and why",
         "Compares two releases, label values or time ranges of a service. Shows which functions changed, "
         "which functions caused the change, and whether the change is statistically significant. Use it to "
-        "find out what got slower since the last release. To compare releases, pass "
-        "service='checkout{version=\"1.5.0\"}' and base='version=\"1.4.0\"'.",
+        "find out what got slower since the last release: that needs only the name of the service.",
         Compare,
         compare,
     ),

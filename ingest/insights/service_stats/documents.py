@@ -50,12 +50,18 @@ _MAX_SUGGESTED: Final = 8
 
 def read_service(reader: PageReader, sel: Selection, name: str, release: str, baseline: str) -> ComparedService:
     """Return a service with its calls. Raises QueryRejectedError if it, the release or the baseline has no profiles."""
+    compared = require_compared(reader, sel, name, release, baseline)
+    return replace(compared, service=read_handler_calls(compared))
+
+
+def require_compared(reader: PageReader, sel: Selection, name: str, release: str, baseline: str) -> ComparedService:
+    """Like :func:`read_service`, without the calls."""
     compared = read_compared(reader, sel, name, release, baseline)
     if compared is None:
         raise _bad_request(f"The service {name} has no profiles in this time range.")
     if compared.notices:
         raise _bad_request(compared.notices[0].partition(". ")[0].removesuffix(".") + ".")
-    return replace(compared, service=read_handler_calls(compared))
+    return compared
 
 
 def endpoints_document(compared: ComparedService) -> Document:

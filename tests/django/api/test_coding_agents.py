@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -106,14 +107,44 @@ def test_two_releases_are_compared_with_the_significance_of_the_change(shop: Sit
     assert "/diff?type=process_cpu" in text
 
 
-def test_a_service_is_compared_with_the_previous_period_by_default(shop: Site) -> None:
-    text = call_tool("compare", service="checkout")
+@pytest.mark.parametrize("base", ["", "1.4.0", "version=1.4.0", 'checkout{version="1.4.0"}'])
+@pytest.mark.parametrize("service", ["checkout", "checkout{version=1.5.0}"])
+def test_a_service_is_compared_with_its_previous_release(shop: Site, service: str, base: str) -> None:
+    arguments = {"service": service, "base": base, "from": "now-2h"}
+    text = call_tool("compare", **arguments)
+    assert 'Before: {service_name="checkout", version="1.4.0"}' in text
+    assert 'After: {service_name="checkout", version="1.5.0"}' in text
+    assert re.match("checkout 1.5.0, .*, against 1.4.0", call_tool("list_endpoints", **arguments))
+
+
+@pytest.mark.parametrize("tool", ["compare", "list_endpoints", "endpoint_lines"])
+def test_a_baseline_that_is_missing_or_the_release_itself_is_rejected(shop: Site, tool: str) -> None:
+    assert "Release 1.3.0 has no profiles" in rejected(tool, service="checkout", base="version=1.3.0")
+    assert "Release 1.5.0 is on both sides" in rejected(tool, service="checkout", base="1.5.0")
+
+
+@pytest.mark.parametrize(
+    ("service", "base", "before"),
+    [
+        ("checkout", "cart", '{service_name="cart"}'),
+        ('checkout{version=~"1.5.*"}', "version=1.4.0", '{service_name="checkout", version="1.4.0"}'),
+        ("checkout", "version!=1.5.0", '{service_name="checkout", version!="1.5.0"}'),
+    ],
+)
+def test_the_baseline_may_be_any_selector(shop: Site, service: str, base: str, before: str) -> None:
+    body = pprof(CART, time_ns=(shop.now_ms - 60_000) * 1_000_000)
+    shop.client.post("/api/v1/profiles?service_name=cart", body, content_type="application/octet-stream")
+    assert f"Before: {before}" in call_tool("compare", service=service, base=base, **{"from": "now-2h"})
+
+
+def test_a_service_is_compared_with_the_time_before(shop: Site) -> None:
+    text = call_tool("compare", service="checkout", base="before")
     before_ms, after_ms = (shop.now_ms - hours * 3_600_000 for hours in (2, 1))
     lines = [line for line in text.splitlines() if line.startswith(("Before", "After"))]
-    assert [line.rpartition('checkout"}, process_cpu:cpu, ')[2][:16] for line in lines] in (
+    assert [line.rpartition('"}, process_cpu:cpu, ')[2][:16] for line in lines] in (
         [format_time(before_ms + ms), format_time(after_ms + ms)] for ms in (0, 60_000)
     )
-    assert "Services with data in this range" in rejected("compare", service="checkout", base="version=1.3.0")
+    assert "Services with data in this range" in rejected("compare", service="checkout", base="host=none")
 
 
 def test_a_history_says_when_a_function_became_slow(shop: Site) -> None:

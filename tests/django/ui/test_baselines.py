@@ -60,12 +60,12 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
         def api(resource, **parameters):
             return json.loads(deployment.get(f"/api/v1/{resource}", {**times, "service": "shop", **parameters}))
 
-        def terminal_and_mcp(parameters):
+        def terminal_and_mcp(parameters, **overrides):
             query, baseline = parameters.get("query", "{}"), parameters["baseline"]
             yield "\n".join(line_table_lines(api("lines", query=query, baseline=baseline, endpoint="/order")))
             arguments = {"service": f"shop{query}", "base": baseline[1:], **{name: str(times[name]) for name in times}}
             caller = Caller((DEFAULT_TENANT,), False, "", deployment.now_ns())
-            yield "\n".join(read_endpoint_lines(caller, msgspec.convert(arguments, EndpointLines)).lines)
+            yield "\n".join(read_endpoint_lines(caller, msgspec.convert(arguments | overrides, EndpointLines)).lines)
 
         assert 'id="outlier"' not in page("/endpoint", DAY_S, **ORDER)
         html = page("/endpoint", **ORDER)
@@ -89,6 +89,8 @@ def test_a_slow_host_is_named_and_each_baseline_leads_to_the_line_that_waits(tmp
                 assert f"mean {shown['mean']} (was {earlier}), p95 {shown['p95']}" in text
                 value, before_value = re.search(r'line-value">(.+?)<.*?line-before">(.+?)<', html, re.DOTALL).groups()
                 assert f"{value} (was {before_value}) pay (views.py:20): waiting" in text
+        _, of_hosts = terminal_and_mcp(link, base="host=web-1")
+        assert f"mean {shown['mean']} (was {earlier})" in of_hosts
         assert "worse" in page("/service", service="shop", query=link["query"], baseline="@others", verdicts=1)
         assert "This baseline is not available" in page("/endpoint", **ORDER, baseline="@others")
         [_, endpoint] = endpoint_lines(api("endpoints", baseline="before"))

@@ -565,9 +565,13 @@ def lines_tool(probe: Probe) -> Readings:
 
 @view("tool compare")
 def compare_tool(probe: Probe) -> Readings:
-    text = probe.tool("compare", service=probe.service, base=f'version="{probe.release}"')
-    yield Reading(Figure.CPU, find("Before: .* UTC: #", text), probe.release)
-    yield Reading(Figure.CPU, find("After: .* UTC: #", text))
+    text = probe.tool("compare", service=probe.service, base='host=~".+"')
+    yield from (Reading(Figure.CPU, find(f"{side}: .* UTC: #", text)) for side in ("Before", "After"))
+    # By default, the current release is compared with the previous one, which may have run before the range.
+    text = probe.tool("compare", service=probe.service)
+    if after := re.search(r'After: .*version="(.+?)"', text):
+        yield Reading(Figure.RELEASE, after[1])
+        yield Reading(Figure.CPU, find("After: .* UTC: #", text), probe.release)
 
 
 @view("tool cost_per_call")
