@@ -51,6 +51,8 @@ class ServiceActivity:
 
     #: By release, then by the start and exclusive end of a step. Steps differ in length.
     steps: dict[str, dict[tuple[int, int], int]] = field(default_factory=lambda: defaultdict(dict))
+    #: By release, the start of its first profile and the end of its last. Known only if the service ran briefly.
+    exact_periods: Mapping[str, tuple[int, int]] = field(default_factory=dict)
 
     @cached_property
     def totals(self) -> list[tuple[tuple[int, int], int]]:
@@ -83,11 +85,22 @@ class ServiceActivity:
     def releases(self) -> list[ReleasePeriod]:
         """The named releases, newest first."""
         periods = [ReleasePeriod(name, min(steps)[0], max(steps)[1]) for name, steps in self.steps.items() if name]
-        return sorted(periods, key=lambda period: (period.start_ms, period.end_ms, period.name), reverse=True)
+        return sorted(periods, key=lambda period: (self.period_of(period.name), period.name), reverse=True)
+
+    @property
+    def exact_period(self) -> tuple[int, int] | None:
+        """The start of the first profile and the end of the last, if they are known."""
+        periods = self.exact_periods.values()
+        return (min(start for start, _ in periods), max(end for _, end in periods)) if periods else None
+
+    def period_of(self, release: str) -> tuple[int, int]:
+        """Return when a release ran, as exactly as is known. Several short runs can fall into one step."""
+        return self.exact_periods.get(release) or (min(self.steps[release])[0], max(self.steps[release])[1])
 
     def step_ends_by_release(self) -> dict[str, list[int]]:
-        """Return the end times of each named release's steps, in ascending order."""
-        return {name: sorted(end for _, end in steps) for name, steps in self.steps.items() if name}
+        """Return the end times of each named release's steps, in ascending order. The last ends with the release."""
+        last_ms = {name: self.period_of(name)[1] for name in self.steps if name}
+        return {name: sorted(min(end, last) for _, end in self.steps[name]) for name, last in last_ms.items()}
 
     def refined(self, step: tuple[int, int], finer: ServiceActivity) -> ServiceActivity:
         """Return the activity with one step replaced by those of the finer steps that it consists of."""
@@ -170,22 +183,24 @@ def read_fine_activities(
     }
 
 
-def read_short_periods(
-    reader: ServiceReader, sel: Selection, activities: Mapping[str, ServiceActivity]
-) -> dict[str, tuple[int, int]]:
-    """Return the exact period of each service that ran briefly, if its profiles have durations."""
+def with_exact_periods(
+    reader: ServiceReader, sel: Selection, activities: dict[str, ServiceActivity]
+) -> dict[str, ServiceActivity]:
+    """Add the exact periods to each service that ran briefly, if its profiles have durations."""
     short = {
         name: activity.period
         for name, activity in activities.items()
         if activity.period[1] - activity.period[0] < SHORT_PERIOD_MS
     }
     if not short or sel.is_gauge:
-        return {}
+        return activities
     starts, ends = zip(*short.values(), strict=True)
     sel = replace(including(sel, short), start_ms=min(starts), end_ms=min(sel.end_ms, max(ends)))
-    exact = reader.log.value(reader.querier.periods(sel, (LABEL_SERVICE_NAME,)))
-    periods = {label_value(labels, LABEL_SERVICE_NAME): period for labels, period in exact.items()}
-    return {name: periods[name] for name in short.keys() & periods.keys()}
+    periods: dict[str, dict[str, tuple[int, int]]] = defaultdict(dict)
+    for labels, period in reader.log.value(reader.querier.periods(sel, reader.by_release)).items():
+        periods[label_value(labels, LABEL_SERVICE_NAME)][label_value(labels, reader.release_label)] = period
+    complete = [name for name in short if periods[name].keys() >= activities[name].steps.keys()]
+    return activities | {name: replace(activities[name], exact_periods=periods[name]) for name in complete}
 
 
 def earlier_releases(reader: ServiceReader, sel: Selection, service: str) -> list[ReleasePeriod]:

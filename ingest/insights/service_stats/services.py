@@ -16,7 +16,7 @@ from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, 
 from ingest.insights.calls.summaries import CallGroup
 from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.current import CurrentRelease
-from ingest.insights.service_stats.activity import ServiceActivity, read_activity, read_short_periods, step_of
+from ingest.insights.service_stats.activity import ServiceActivity, read_activity, step_of, with_exact_periods
 from ingest.insights.service_stats.current import read_current
 from ingest.insights.service_stats.memory import read_memory
 from ingest.insights.service_stats.reader import PageReader, ServiceReader, including, release_of
@@ -121,10 +121,11 @@ class ServiceSummary:
         """The time and name of each release that began or was rolled back to in the range, newest first."""
         # Releases that run side by side from the start send their first profiles within one interval.
         releases, first_ms = self.activity.releases, self.start_ms + self.activity.interval_ms
+        period_of = self.activity.period_of
         deployments = [
             (release.start_ms, release.name)
             for release in releases
-            if release.start_ms > first_ms or release.start_ms >= releases[-1].end_ms
+            if release.start_ms > first_ms or period_of(release.name)[0] >= period_of(releases[-1].name)[1]
         ]
         if (rollback := self.current.rollback) is not None:
             deployments = [
@@ -171,10 +172,9 @@ def read_services(reader: ServiceReader, sel: Selection, with_memory: bool = Tru
     services: dict[str, ServiceSummary] = {}
     for kind, names in _by_type({name: own.main for name, own in types.items()}).items():
         typed = replace(sel, profile_type=kind)
-        activities = read_activity(reader, typed, names)
+        activities = with_exact_periods(reader, typed, read_activity(reader, typed, names))
         seen = {name: activity.step_ends_by_release() for name, activity in activities.items()}
         current = read_current(reader, typed, seen, step_of(sel))
-        exact = read_short_periods(reader, typed, activities)
         for name, activity in activities.items():
             if name in services and services[name].activity.total >= activity.total:
                 continue  # two profilers cover the service
@@ -182,7 +182,7 @@ def read_services(reader: ServiceReader, sel: Selection, with_memory: bool = Tru
             is_quiet = sel.end_ms - end_ms > max(_STOPPED_MS, 2 * activity.interval_ms)
             is_idle = is_quiet and name in memory()
             end_ms = sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1)
-            first_ms, last_ms = exact.get(name, (start_ms, end_ms))
+            first_ms, last_ms = activity.exact_period or (start_ms, end_ms)
             services[name] = ServiceSummary(
                 name,
                 types[name],

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+from random import Random
+
 import pytest
 
 from ingest.insights.releases.analysis.comparison import ComparisonVerdict
+from ingest.insights.releases.current import CurrentRelease
 from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.insights.reports.document import Document
 from ingest.insights.reports.report import MAX_COMPARED, MAX_DRAWN, Report, Reporter
@@ -245,3 +249,22 @@ def test_releases_that_ran_briefly_are_reported(gap_seconds: int, hours: int) ->
     releases = sorted((event.of.release.before, event.of.release.value) for event in report.events)
     assert releases == [("1.0", "1.1"), ("1.1", "1.2")]
     assert " 0 minutes" not in written(report).warnings[0]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_releases_within_one_step_are_reported_in_the_order_in_which_they_ran(seed: int) -> None:
+    random, sources = Random(seed), MemorySources()
+    names = random.sample(["0f3a", "5b21", "9c07", "c4de", "e810"], 4)  # commits, which sort in any order
+    start_ms = NOW_MS - random.randrange(60_000, 600_000)
+    for number, name in enumerate(names):
+        duration_ms, labels = random.randrange(200, 3000), (("service_name", "shop"), ("version", name))
+        stacks, labels = samples(main=(1, duration_ms * 10**6)), (("__name__", "process_cpu"), *labels)
+        sources.add("a", Group(stacks, number + 1, start_ms * 10**6, labels, duration_ns=duration_ms * 10**6))
+        start_ms += duration_ms + random.randrange(1, 500)
+    querier = sources.querier()
+    reporter = Reporter(querier, FunctionComparer(querier), TENANT, "version", (), lambda: True)
+
+    report = reporter.report("shop", Period.of(NOW_MS - MS_PER_HOUR, NOW_MS))
+
+    assert {(event.of.release.before, event.of.release.value) for event in report.events} == set(pairwise(names))
+    assert report.services[0].service.current == CurrentRelease(names[-1])
