@@ -32,7 +32,7 @@ from phlareweb.agent.redaction import PLACEHOLDER, policy, verbatim, without_sec
 from phlareweb.agent.stack_links import StackLinks
 from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
-from phlareweb.agent.wrapping import Assignment, wrap
+from phlareweb.agent.wrapping import wrap
 
 
 class ProcessProfiler:
@@ -272,7 +272,7 @@ class ProcessProfiler:
         wrap(threading.Thread, "_set_ident", after=add_thread)
         # A new thread then copies its parent's context, so a pool's thread would be in the call even while idle.
         if getattr(sys.flags, "thread_inherit_context", False):
-            wrap(threading.Thread, "start", around=lambda: Assignment(current_call, None))
+            wrap(threading.Thread, "start", assigns=(current_call, lambda: None))
 
     def _after_fork(self) -> None:
         if self._has_started and not _precedes_exec(sys._getframe().f_back):

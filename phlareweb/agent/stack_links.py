@@ -14,7 +14,7 @@ from typing import Any
 
 from phlareweb.agent.calls import running_call
 from phlareweb.agent.stand_ins import CallableStandIn
-from phlareweb.agent.wrapping import Assignment, Scope, wrap
+from phlareweb.agent.wrapping import wrap
 
 #: Links are nested at most this deeply, or tasks that start their successors would have endless stacks.
 #: ``native/tasks.c`` has the same value.
@@ -37,16 +37,15 @@ class StackLinks:
 
     def hook_loop(self, loop_class: Any) -> None:
         """Wrap the method that ``gather``, ``TaskGroup``, ``wait_for`` and AnyIO all use to start a task."""
-        current_task = sys.modules["asyncio"].current_task
+        tasks = sys.modules["asyncio.tasks"]
+        # Before Python 3.12, `current_task` is Python code around this lookup.
+        current_task = tasks._current_tasks.get if sys.version_info < (3, 12) else tasks.current_task
 
-        def link_task(loop: Any) -> Scope | None:
-            if running_call() is None and not self.is_in_run():
-                return None
+        def link_task(loop: Any) -> object:
             # A task that no task starts, as in `asyncio.run` or `async_to_sync`, continues the thread that waits.
-            link = None if current_task(loop) is None else self.capture_link() or task_link.get()
-            return Assignment(task_link, link)
+            return None if current_task(loop) is None else self.capture_link() or task_link.get()
 
-        wrap(loop_class, "create_task", around=link_task)
+        wrap(loop_class, "create_task", assigns=(task_link, link_task))
 
     def link_in_run(self) -> object:
         """Return a link to the current stack if it works for a run, or else None."""

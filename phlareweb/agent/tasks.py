@@ -10,10 +10,10 @@ from typing import Any
 from weakref import WeakSet
 
 from phlareweb.agent.errors import suppress_own
-from phlareweb.agent.labels import NO_LABELS, current
+from phlareweb.agent.labels import NO_LABELS, ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.names import public_name
-from phlareweb.agent.wrapping import Assignment, Scope, wrap
+from phlareweb.agent.wrapping import wrap
 
 
 class TaskNames:
@@ -30,7 +30,9 @@ class TaskNames:
     def hook_asyncio(self, asyncio: Any) -> None:
         """Wrap asyncio's task creation to store each task's name in its context, where the sampler can read it."""
         for owner in (asyncio.tasks, asyncio.BaseEventLoop, asyncio.TaskGroup):
-            wrap(owner, "create_task", around=self._name_task)
+            wrap(owner, "create_task", only_with="name", assigns=(current, _labels_for_task))
+            if self._loops.need_discovery:
+                wrap(owner, "create_task", before=self._loops.discover)
         asyncio.create_task = asyncio.tasks.create_task
 
     def hook_gevent(self, gevent: Any) -> None:
@@ -48,10 +50,9 @@ class TaskNames:
 
         gevent.Greenlet.add_spawn_callback(on_spawn)
 
-    def _name_task(self, *, name: object) -> Scope | None:
-        if self._loops.need_discovery:
-            self._loops.discover()
-        return Assignment(current, current.get().for_task(public_name(name))) if type(name) is str else None
+
+def _labels_for_task(*, name: object) -> ActiveLabels:
+    return current.get().for_task(public_name(name)) if type(name) is str else current.get()
 
 
 def _name_of_greenlet(greenlet: Any) -> str:

@@ -7,7 +7,7 @@ A wrapper guarantees the following, whatever its hooks do:
 - The original runs once. Its arguments, result and exception pass unchanged, unless a hook replaces them on purpose.
 - An error of a hook is reported and not raised. Any other exception reaches the program, even if it arrives while a
   hook runs; see ``errors.py``.
-- A :class:`Scope` that was entered is left or aborted.
+- A :class:`Scope` that was entered is left or aborted, and a context variable that was assigned is restored.
 - Afterwards it refers to no argument or result, not even from a traceback.
 
 Its visible effect is one more frame in the stack.
@@ -50,22 +50,6 @@ class Scope:
         """
 
 
-class Assignment(Scope):
-    """Sets a context variable, which must have a default."""
-
-    __slots__ = ("_previous", "_value", "_variable")
-
-    def __init__(self, variable: ContextVar[Any], value: object) -> None:
-        self._variable, self._value, self._previous = variable, value, variable.get()
-
-    def enter(self) -> None:
-        self._variable.set(self._value)
-
-    def abort(self, error: BaseException | None) -> None:
-        if self._variable.get() is self._value:  # the garbage collector closes a coroutine in any context
-            self._variable.set(self._previous)
-
-
 class Hooks(TypedDict, total=False):
     """What a wrapper does, in this order.
 
@@ -73,6 +57,12 @@ class Hooks(TypedDict, total=False):
     passed them. Its keyword-only parameters select arguments by name. A missing argument is None.
     """
 
+    #: The name of a parameter, or a built-in function. If the argument or the function's result is None, the hooks
+    #: that precede the original are skipped. That check takes no frame.
+    only_with: str | Callable[[], object]
+    #: The hook's result is the value of the variable, which must have a default, while the original runs. Unlike a
+    #: scope, this takes no object and no further frames.
+    assigns: tuple[ContextVar[Any], Callable[..., object]]
     around: Callable[..., Scope | None]
     before: Callable[..., Any]
     #: Runs if the original has returned, and receives the result before the arguments.
@@ -85,9 +75,11 @@ class Hooks(TypedDict, total=False):
 
 # At the recursion limit, the check for an own error would itself fail.
 _GUARDED = "try:\n {}\nexcept RecursionError: {recover}\nexcept Exception:\n if not _absorb_(): raise\n {recover}"
+# The garbage collector closes a coroutine in any context.
+_RESTORE = "if _value_ is not _previous_ and _variable_.get() is _value_: _variable_.set(_previous_)"
 _WRAPPER = """\
 {define} wrapper({parameters}):
- _scope_ = None
+ _scope_ = _value_ = _previous_ = None
  try:
   {begin}
   {call}
@@ -95,6 +87,7 @@ _WRAPPER = """\
   return _result_
  except BaseException as _error_:
   try:
+   {restore}
    if _scope_ is not None: _abort_(_scope_, _error_)
   except RecursionError: pass
   {variables} = None
@@ -171,7 +164,7 @@ class _Signature:
         wanted = _Signature(hook.__func__ if type(hook) is MethodType else hook)
         names = wanted._positional[bound + (type(hook) is MethodType) :]
         positional = [self._at(position, name) for position, name in enumerate(names)]
-        return ", ".join([*first, *positional, *(f"{name}={self._named(name)}" for name in wanted._keywords)])
+        return ", ".join([*first, *positional, *(f"{name}={self.named(name)}" for name in wanted._keywords)])
 
     def assignment(self, positions: tuple[int, ...], value: str) -> str:
         """Return a statement that assigns ``value`` to the arguments at ``positions``."""
@@ -185,10 +178,11 @@ class _Signature:
     def _at(self, position: int, name: str) -> str:
         if (index := position - len(self._positional)) < 0:
             return self._positional[position]
-        by_name = self._named(name)
+        by_name = self.named(name)
         return f"({self._args}[{index}] if {self._args}[{index}:] else {by_name})" if self._args else by_name
 
-    def _named(self, name: str) -> str:
+    def named(self, name: str) -> str:
+        """Return an expression for the argument with this name, which is None if that is missing."""
         if name in self._positional or name in self._keywords:
             return name
         return f"{self._kwargs}.get({name!r})" if self._kwargs else "None"
@@ -205,22 +199,31 @@ def _source(signature: _Signature, flags: int, hooks: Hooks) -> str:
     delegate = "await" if flags & _CO_COROUTINE else "yield from" if flags & _CO_GENERATOR else ""
     call, replaces = f"_result_ = {delegate} _original_({signature.arguments})", hooks.get("replaces", ())
     begin, end = [], []
+    if assigns := hooks.get("assigns"):
+        begin.append("_value_ = _previous_ = _variable_.get()")
+        begin.append(f"_value_ = _assigns_({signature.arguments_for(assigns[1])})")
+        begin.append("if _value_ is not _previous_: _variable_.set(_value_)")
+        call = f"try: {call}\nfinally:\n {_RESTORE}"
     if around := hooks.get("around"):
         begin.append(f"_scope_ = _around_({signature.arguments_for(around)})")
         begin.append(f"if _scope_ is not None: {signature.assignment(replaces, '_scope_.enter()')}")
         on_error = guarded("if _scope_ is not None: _scope_.leave(None, _error_)")
-        call = f"try: {call}\nexcept BaseException as _error_:\n {indented(on_error)}\n raise"
+        call = f"try:\n {indented(call)}\nexcept BaseException as _error_:\n {indented(on_error)}\n raise"
         end.append("if _scope_ is not None and (_new_ := _scope_.leave(_result_, None)) is not None: _result_ = _new_")
     if before := hooks.get("before"):
         begin.append(signature.assignment(() if around else replaces, f"_before_({signature.arguments_for(before)})"))
     if after := hooks.get("after"):
         end.append(f"_after_({signature.arguments_for(after, '_result_')})")
+    if required := hooks.get("only_with"):
+        value = signature.named(required) if isinstance(required, str) else "_only_with_()"
+        begin = [indented("\n".join([f"if {value} is not None:", *begin]))]
     return _WRAPPER.format(
         define="async def" if flags & _CO_COROUTINE else "def",
         parameters=signature.parameters,
         begin=indented(guarded(*begin), 2),
         call=indented(call, 2),
         end=indented(guarded(*end), 2),
+        restore=_RESTORE if assigns else "",
         variables=" = ".join([*signature.variables, "_scope_", "_result_", "_new_"]),
     )
 
@@ -229,6 +232,8 @@ def _compile(original: Any, target: Any, flags: int, hooks: Hooks) -> Any:
     """Return a function that looks like ``original`` and calls ``target``."""
     namespace: dict[str, Any] = {f"_{name}_": hook for name, hook in hooks.items()}
     namespace.update(__name__=__name__, _original_=target, _absorb_=absorb_own_error, _abort_=_abort)
+    if "assigns" in hooks:
+        namespace["_variable_"], namespace["_assigns_"] = hooks["assigns"]
     # Unlike `compile`, `exec` does not create the classes of the module `ast`, which takes a millisecond.
     exec(_source(_Signature(original), flags, hooks), namespace)
     function, name = namespace.pop("wrapper"), f"{getattr(original, '__name__', 'call')}_wrapper"

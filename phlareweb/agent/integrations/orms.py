@@ -11,7 +11,7 @@ from phlareweb.agent.integrations.statements import StatementCache
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.queries import awaiting
 from phlareweb.agent.weak import WeakIdentityMap
-from phlareweb.agent.wrapping import Assignment, wrap
+from phlareweb.agent.wrapping import wrap
 
 
 def _hook_django(profiler: ProcessProfiler, statements: StatementCache | None, module: Any) -> None:
@@ -28,7 +28,11 @@ def _hook_asgiref(profiler: ProcessProfiler, _statements: StatementCache | None,
 
     Such a query runs in another thread, whose own stack contains no application frames.
     """
-    wrap(module.SyncToAsync, "__call__", around=lambda: Assignment(awaiting, profiler.call_site()), is_async=True)
+
+    def awaiting_site() -> object:
+        return profiler.call_site()
+
+    wrap(module.SyncToAsync, "__call__", assigns=(awaiting, awaiting_site), is_async=True)
 
 
 def _hook_sqlalchemy(profiler: ProcessProfiler, statements: StatementCache | None, module: Any) -> None:

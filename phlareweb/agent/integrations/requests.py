@@ -73,6 +73,10 @@ class RunningRequest(CallScope):
         self.call = self.profiler.begin_call(self.labels)
         self.call.state = self
 
+    def begin_with_route(self, pattern: object) -> None:
+        """Like :meth:`set_route`, before the request is entered."""
+        self.is_routed, self.labels = True, (("route", str(pattern)), self.labels[1])
+
     def set_route(self, pattern: object, more: LabelPairs = ()) -> None:
         """Name the request after the pattern that matched it."""
         self.is_routed = True
@@ -203,10 +207,10 @@ def note_errors_of_responses(response_class: Any) -> None:
 
     def note_error() -> None:
         # An error page may handle exceptions of its own, as Django's does if it has no template.
-        if sys.exception() is not None and (request := running_request()) and request.handled_error is None:
+        if (request := running_request()) and request.handled_error is None:
             request.handled_error = sys.exception()
 
-    wrap(response_class, "__init__", before=note_error)
+    wrap(response_class, "__init__", only_with=sys.exception, before=note_error)
 
 
 def sole_error(error: BaseException) -> BaseException:

@@ -177,7 +177,7 @@ def check_behaviour(hook):
         return
 
     # Wrappers with the same hooks differ only in their own code.
-    steps = [hook.__globals__.get(f"_{step}_") for step in ("around", "before", "after")]
+    steps = [hook.__globals__.get(f"_{step}_") for step in ("assigns", "around", "before", "after")]
     visited = visited_by_steps[tuple(getattr(getattr(step, "func", step), "__code__", step) for step in steps)]
     for argument_class, raises, is_in_request in itertools.product((Pliant, Opaque), (False, True), (False, True)):
         action, context = partial(call_hook, hook, argument_class, raises), Context()
