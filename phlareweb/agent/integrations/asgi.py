@@ -18,7 +18,7 @@ from phlareweb.agent.integrations.requests import (
 )
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.stand_ins import CallableStandIn
-from phlareweb.agent.wrapping import Scope, wrapper
+from phlareweb.agent.wrapping import wrapper
 
 #: These end a response, unless they have ``more_body``.
 _BODY_MESSAGES = (
@@ -38,10 +38,10 @@ def asgi_boundary(profiler: ProcessProfiler, original: Callable[..., Any]) -> Ca
     return wrapper(original, around=asgi_requests(profiler), replaces=(2, 3), is_async=True)
 
 
-def asgi_requests(profiler: ProcessProfiler) -> Callable[[Any, Any, Any, Any], Scope | None]:
+def asgi_requests(profiler: ProcessProfiler) -> Callable[[Any, Any, Any, Any], RunningRequest | None]:
     """Return a hook whose scope replaces ``receive`` and ``send``. Lifespan events are not calls."""
 
-    def new_request(_application: Any, scope: Any, receive: Any, send: Any) -> Scope | None:
+    def new_request(_application: Any, scope: Any, receive: Any, send: Any) -> RunningRequest | None:
         kind = scope.get("type")
         if kind not in ("http", "websocket") or ((outer := running_request()) and outer.continues_in(scope)):
             return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any
 
 from phlareweb.agent.calls import now_ns
@@ -42,12 +42,21 @@ def query_classifier(statements: StatementCache | None) -> Classifier:
     return classify
 
 
-def _is_housekeeping() -> bool:
-    """Return whether the code that has called the driver is one of ``_INTERNAL_CALLERS``."""
-    caller = sys._getframe(1).f_back
+@lru_cache(maxsize=4096)
+def _is_internal(module: str) -> bool | None:
+    """Return whether a module is one of ``_INTERNAL_CALLERS``, or None if it is one of ``_WRAPPERS``."""
+    return None if module.startswith(_WRAPPERS) else module.startswith(_INTERNAL_CALLERS)
+
+
+def _is_housekeeping(own_frames: int) -> bool:
+    """Return whether the code that has called the driver is internal.
+
+    ``own_frames`` are those of the profiler below this one. They are skipped: reading a frame creates an object.
+    """
+    caller = sys._getframe(own_frames).f_back
     while caller is not None:
-        if not (module := str(caller.f_globals.get("__name__"))).startswith(_WRAPPERS):
-            return module.startswith(_INTERNAL_CALLERS)
+        if (is_internal := _is_internal(str(caller.f_globals.get("__name__")))) is not None:
+            return is_internal
         caller = caller.f_back
     return False
 
@@ -58,8 +67,7 @@ def _query_hook(
     classify = query_classifier(statements)
 
     def execute(cursor: Any, query: Any) -> Timing | None:
-        timing = timed(profiler, QUERY, classify, (query, dialect, cursor))
-        return None if timing is None or _is_housekeeping() else timing
+        return None if _is_housekeeping(own_frames=2) else timed(profiler, QUERY, classify, (query, dialect, cursor))
 
     return execute
 
@@ -99,7 +107,7 @@ def _hook_compiled_type(
     """Let the C extension time the methods of an immutable type, if the profiler uses that extension."""
 
     def observe(cursor: object, query: object, duration_ns: int, weight: int, error: BaseException | None) -> None:
-        if not _is_housekeeping():
+        if not _is_housekeeping(own_frames=1):
             statement = None if statements is None else statements.get(query, dialect, error is not None)
             operation = (SQL, statement, weight, 0) if weight > 1 else statement
             outcome = None if dialect == "sqlite" else query_outcome(cursor, error)

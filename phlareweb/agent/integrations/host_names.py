@@ -52,8 +52,11 @@ class HostCounter:
 
     def _digest(self, header: object) -> str:
         if type(header) is list:
-            pairs = (pair for pair in header if type(pair) in (tuple, list) and len(pair) == 2)
-            header = next((value for name, value in pairs if type(name) is bytes and name == b"host"), None)
+            pairs, header = header, None
+            for pair in pairs:
+                if type(pair) in (tuple, list) and len(pair) == 2 and type(pair[0]) is bytes and pair[0] == b"host":
+                    header = pair[1]
+                    break
         if not (type(header) is str or type(header) is bytes) or len(header) > _MAX_HEADER_LENGTH:
             return OTHER_HOSTS
         if header not in self._digests and len(self._digests) < MAX_HOST_NAMES:

@@ -29,15 +29,15 @@ def _hook_routing(profiler: ProcessProfiler, module: Any) -> None:
 def _hook_route(profiler: ProcessProfiler, route_class: Any) -> None:
     new_request = asgi_requests(profiler)
 
-    def ensure_request(route: Any, scope: Any, receive: Any, send: Any) -> Scope | None:
-        """A router can be used without an application."""
-        return None if running_request() else new_request(route, scope, receive, send)
-
-    def name_request(route: Any, scope: Any) -> None:
+    def name_request(route: Any, scope: Any, receive: Any, send: Any) -> Scope | None:
         if running := running_request():
             running.set_route(_pattern_of(route, scope))
+            return None
+        if request := new_request(route, scope, receive, send):  # a router can be used without an application
+            request.begin_with_route(_pattern_of(route, scope))
+        return request
 
-    wrap(route_class, "handle", around=ensure_request, before=name_request, replaces=(2, 3), is_async=True)
+    wrap(route_class, "handle", around=name_request, replaces=(2, 3), is_async=True)
 
 
 def _pattern_of(route: Any, scope: Any) -> object:
@@ -47,6 +47,12 @@ def _pattern_of(route: Any, scope: Any) -> object:
     if included is not None and getattr(included, "original_route", None) is route:
         return getattr(included, "path_format", "")
     return getattr(route, "path", "")
+
+
+def _hook_fastapi_application(profiler: ProcessProfiler, module: Any) -> None:
+    """Give FastAPI's extension of Starlette's method a boundary, which is cheaper than one around the application."""
+    if "__call__" in vars(module.FastAPI):
+        module.FastAPI.__call__ = asgi_boundary(profiler, module.FastAPI.__call__)
 
 
 def _hook_fastapi(profiler: ProcessProfiler, module: Any) -> None:
@@ -95,6 +101,7 @@ def _hook_background(profiler: ProcessProfiler, module: Any) -> None:
 
 
 HOOKS = {
+    "fastapi.applications": _hook_fastapi_application,
     "fastapi.routing": _hook_fastapi,
     "starlette._exception_handler": _hook_exception_handler,
     "starlette.applications": _hook_application,
