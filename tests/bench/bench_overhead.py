@@ -3,27 +3,33 @@
 
 A *start* runs three instances, and one client sends each request to all of them in random order. The first has no
 profiler. In the comparisons ``default`` and ``source`` (``--source --sql``), the second runs under ``phlare run``, and
-the third under that of ``--baseline``, or again without a profiler, which shows the noise. In ``peers``, they run
-pyroscope-io and ddtrace, which must be installed beside the application. In ``memory``, they run with ``--memory`` and
-with ``--native-memory``; ``--baseline`` adds its own ``--memory``, and ``--memray`` adds memray. The uploader's CPU
-time is included.
+the third under that of ``--baseline``, or again without a profiler, which shows the noise. In ``memory``, they run with
+``--memory`` and with ``--native-memory``; ``--baseline`` adds its own ``--memory``, and ``--memray`` adds memray. The
+uploader's CPU time is included.
 
 Each start is measured in its first minute. It then ages while the next ones are measured, and is measured again in its
 steady state. That takes about two minutes per start and comparison. The default is the fleet's Django application.
+
+``peers`` compares the steady state of ``default`` with pyroscope-io and ddtrace, which must be installed beside the
+application. They have no warm-up, so their starts are measured while those of ``phlare run`` age.
+
+``tasks`` is no web application, but a script with 100 000 live asyncio tasks.
 """
 
 from __future__ import annotations
 
 import argparse
 import random
+import resource
 import socket
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -48,7 +54,8 @@ from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import clean_environment
 
 _PLAIN, _CONTROL, _BASELINE = "plain", "no profiler", "the baseline"
-_COMPARISONS = ("default", "source", "peers", "memory")
+_COMPARISONS = ("default", "source", "peers", "memory", "tasks")
+_FLEET = Path(__file__).with_name("fleet")
 _MEMORY_OPTIONS = ("--memory", "--native-memory")
 #: The code that starts another profiler in a worker.
 _STARTS = OTHER_PROFILERS | {
@@ -57,6 +64,7 @@ _STARTS = OTHER_PROFILERS | {
 #: Code is still being loaded during this time.
 _LOADING_SECONDS = sized(10, 0)
 _DDTRACE_UPLOAD_SECONDS = sized(60, 1)
+_TASKS = sized(100_000, 100)
 
 #: The CPU seconds per request, by instance and by part.
 _Measurement = dict[str, Counter[str]]
@@ -114,7 +122,7 @@ def _served(options: argparse.Namespace, comparison: str, profiler: str, url: st
         environment = clean_environment() | dict(pair.split("=", 1) for pair in options.env)
         environment |= {"HOME": home, "PYTHONHASHSEED": str(seed)}
         if options.folder is None:  # the fleet's application creates its database in the working directory
-            environment |= {"PYTHONPATH": python_path(checkout, Path(__file__).with_name("fleet")), "TRACING": "0"}
+            environment |= {"PYTHONPATH": python_path(checkout, _FLEET), "TRACING": "0"}
         with psutil.Popen(command, cwd=options.folder or home, env=environment, pass_fds=[listener.fileno()]) as master:
             try:
                 yield _Instance(f"http://127.0.0.1:{listener.getsockname()[1]}", master, has_uploader)
@@ -123,36 +131,73 @@ def _served(options: argparse.Namespace, comparison: str, profiler: str, url: st
 
 
 def _profilers(options: argparse.Namespace, comparison: str) -> tuple[str, ...]:
-    if comparison == "peers":
-        return tuple(OTHER_PROFILERS)
     if comparison == "memory":
         optional = {_BASELINE: options.baseline, "memray": options.memray}
         return (*_MEMORY_OPTIONS, *(name for name, is_chosen in optional.items() if is_chosen))
     return PHLARE, _BASELINE if options.baseline else _CONTROL
 
 
-def _compare(options: argparse.Namespace, comparison: str, paths: list[str], url: str) -> None:
-    ageing, young, steady = [], [], []
+@contextmanager
+def _started(
+    options: argparse.Namespace, comparison: str, profilers: Iterable[str], paths: list[str], url: str, seed: int
+) -> Iterator[_Start]:
     with ExitStack() as running:
-        for seed in range(1, options.starts + 1):
-            names = (_PLAIN, *_profilers(options, comparison))
-            instances = {name: running.enter_context(_served(options, comparison, name, url, seed)) for name in names}
-            start = _Start(instances, paths, seed)
-            if comparison == "peers":  # they have no warm-up, and would use CPU time while they wait
-                steady.append(start.measure(_LOADING_SECONDS, _DDTRACE_UPLOAD_SECONDS))
-                running.close()
-            else:
+        names = (_PLAIN, *profilers)
+        instances = {name: running.enter_context(_served(options, comparison, name, url, seed)) for name in names}
+        yield _Start(instances, paths, seed)
+
+
+def _compare(options: argparse.Namespace, comparison: str, paths: list[str], url: str) -> None:
+    seeds, ageing, young, of_peers, steady = range(1, options.starts + 1), [], [], [], []
+    with ExitStack() as running:
+        for seed in seeds:
+            start = running.enter_context(
+                _started(options, comparison, _profilers(options, comparison), paths, url, seed)
+            )
+            ageing.append(start)
+            if comparison != "peers":
                 young.append(start.measure(_LOADING_SECONDS, options.seconds))
-                ageing.append(start)
         if young:
             _report(comparison, YOUNG, young)
+        for seed in seeds if comparison == "peers" else ():  # one by one, because they use CPU time while they wait
+            with _started(options, comparison, OTHER_PROFILERS, paths, url, seed) as start:
+                of_peers.append(start.measure(_LOADING_SECONDS, _DDTRACE_UPLOAD_SECONDS))
+        peers = _report(comparison, STEADY, of_peers) if of_peers else {}
         for start in ageing:
             wait_for_warm_up(start.started)
             steady.append(start.measure(SETTLING_SECONDS, options.seconds))
-    _report(comparison, STEADY, steady)
+    own = _report(comparison, STEADY, steady)
+    if peers:
+        show("peers: overhead relative to the better peer", own[PHLARE] / min(peers.values()), "x", "<= 0.75")
 
 
-def _report(comparison: str, phase: str, starts: list[_Measurement]) -> None:
+def _script_cpu_seconds(checkout: Path | None, launcher: list[str]) -> float:
+    """Return the CPU time of the script's process. That includes the launcher, but not the uploader."""
+    command = [*launcher, sys.executable, str(_FLEET / "many_tasks.py"), str(_TASKS)]
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    with tempfile.TemporaryDirectory() as home:
+        environment = clean_environment() | {"HOME": home, "PYTHONPATH": python_path(checkout)}
+        subprocess.run(command, cwd=home, env=environment, capture_output=True, check=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+
+
+def _compare_tasks(options: argparse.Namespace, url: str) -> None:
+    checkouts = {PHLARE: None} | ({_BASELINE: options.baseline} if options.baseline else {})
+    plain_seconds, ratios = [], {name: [] for name in checkouts}
+    for _ in range(options.starts):
+        plain_seconds.append(_script_cpu_seconds(None, []))
+        for name, checkout in checkouts.items():
+            seconds = _script_cpu_seconds(checkout, [phlare_of(checkout), "run", f"--url={url}", "--"])
+            ratios[name].append(seconds / plain_seconds[-1])
+    show("tasks: CPU time without a profiler", statistics.median(plain_seconds), "s")
+    for name, values in ratios.items():
+        goal, note = "<= 1.25" if name == PHLARE else "", "starts: " + " ".join(f"{value:.2f}" for value in values)
+        show(f"tasks: CPU time with {name}, relative to that", statistics.median(values), "x", goal, note)
+
+
+def _report(comparison: str, phase: str, starts: list[_Measurement]) -> dict[str, float]:
+    """Print the figures, and return the per cent that each profiler adds."""
     title, means = f"{comparison}, {phase}", {}
     plain_ms = 1000 * statistics.mean(start[_PLAIN].total() for start in starts)
     show(f"{title}: CPU time per request without a profiler", plain_ms, "ms")
@@ -170,6 +215,7 @@ def _report(comparison: str, phase: str, starts: list[_Measurement]) -> None:
         # The instances of one start share the machine's load, so their difference varies less than either.
         points = [100 * (start[current].total() - start[_BASELINE].total()) / start[_PLAIN].total() for start in starts]
         show(f"{title}: added beyond the baseline", statistics.mean(points), "points", note=_spread(points))
+    return means
 
 
 def _spread(values: list[float]) -> str:
@@ -202,7 +248,10 @@ def main() -> None:
             options.env.append(f"DATABASE_URL={running.enter_context(postgresql.running()).direct}")
             paths = [f"/{kind}/{number}" for kind in ("orders", "customers") for number in range(50)]
         for comparison in options.only or _COMPARISONS:
-            _compare(options, comparison, paths, url)
+            if comparison == "tasks":
+                _compare_tasks(options, url)
+            else:
+                _compare(options, comparison, paths, url)
 
 
 if __name__ == "__main__":
