@@ -17,7 +17,7 @@ import django
 from django.conf import settings
 from django.core.management import BaseCommand, get_commands, load_command_class
 
-from ingest.cli import run
+from ingest.cli import run, show
 from ingest.cli.main import cli
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
 from phlareweb.config.tenant_limits import variable_name
@@ -71,8 +71,9 @@ class _CommandHelp:
 
 
 def client_page() -> Iterator[str]:
+    parsers = {"run": run._parser(), "show": show._parser()}
     commands = [
-        _argparse_help(name, run._parser(), _CLIENT_OPTIONS) if name == "run" else _click_help(name, command)
+        _argparse_help(name, parsers[name], _CLIENT_OPTIONS) if name in parsers else _click_help(name, command)
         for name, command in cli.commands.items()
     ]
     queries = [command for command in commands if "[SELECTOR]" in command.operands]

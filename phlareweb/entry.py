@@ -19,6 +19,7 @@ Usage: phlareweb COMMAND    run the server of a continuous-profiling database
   phlareweb up      start the server; the first start installs the packages it needs
   phlareweb demo    fill it with profiles of a small shop
   phlare run        run a Python program and profile it; needs no other package
+  phlare show       print or compare the runs that it has saved
   phlare doctor     find out why no profiles arrive
 
 Each command has its own --help as soon as these packages are installed.
@@ -40,16 +41,25 @@ def phlareweb() -> None:
 def phlare() -> None:
     """Run the client."""
     if sys.argv[1:2] == ["run"]:
-        # Search the profiled program's PYTHONPATH last, because its modules may shadow the standard library.
-        theirs = {os.path.abspath(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep)}
-        sys.path[:] = [str(HOME), *sorted(sys.path, key=theirs.__contains__)]
+        _prefer_own_modules()
         from ingest.cli.run import run
 
         run(sys.argv[2:])
+    if sys.argv[1:2] == ["show"]:
+        _prefer_own_modules()
+        from ingest.cli.show import show
+
+        show(sys.argv[2:])
     _prepare("phlare")
     from ingest.cli.main import cli
 
     cli(prog_name="phlare")
+
+
+def _prefer_own_modules() -> None:
+    """Search the profiled program's PYTHONPATH last, because its modules may shadow the standard library."""
+    theirs = {os.path.abspath(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep)}
+    sys.path[:] = [str(HOME), *sorted(sys.path, key=theirs.__contains__)]
 
 
 def _prepare(command: str) -> None:

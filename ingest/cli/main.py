@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Sequence
+from typing import NoReturn
 
 import click
 
-from ingest.cli import inbox, process_state, query, run, services
+from ingest.cli import inbox, process_state, query, run, services, show
 from ingest.cli.attach import attach
 from ingest.cli.compare import compare
 from ingest.cli.costs import costs
@@ -32,16 +34,21 @@ def cli() -> None:
         click.echo(f"Warning: {problem.message} {problem.hint}", err=True)
 
 
-class RunCommand(click.Command):
-    """Lists ``phlare run`` in the help. That command parses its own arguments."""
+class StandaloneCommand(click.Command):
+    """Lists a command in the help that works without click, and so parses its own arguments."""
+
+    def __init__(self, name: str, summary: str, execute: Callable[[Sequence[str]], NoReturn]) -> None:
+        super().__init__(name, help=summary)
+        self._execute = execute
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Run the program; does not return."""
-        run.run(args)
+        """Run the command; does not return."""
+        self._execute(args)
 
 
 for command in (
-    RunCommand("run", help=run.SUMMARY),
+    StandaloneCommand("run", run.SUMMARY, run.run),
+    StandaloneCommand("show", show.SUMMARY, show.show),
     push,
     attach,
     query.types,

@@ -14,9 +14,14 @@ from tqdm import tqdm
 
 from ingest.cli.context import Context, server_options
 from ingest.cli.output import print_json, printable
+from ingest.cli.run_summary.saved_run import SavedRun, SavedRunError, decode_run, is_saved_run
 from ingest.cli.server import WHILE_BUSY, RejectedError, Server, ServerResponse
 from ingest.cli.typed_options import COUNT
 from ingest.text.units import counted
+from phlareweb.agent.delivery.accumulator import add_samples
+from phlareweb.agent.delivery.pprof import encode_pprof
+from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
+from phlareweb.agent.delivery.run_profile import CPU_TIME_SCHEMA
 
 _OUT_OF_WINDOW = "not_in_ingestion_window"
 _FILED_TODAY = "Use `--time now` to store the profile with the current time."
@@ -73,8 +78,9 @@ def push(
 ) -> None:
     """Upload profile FILES to the server. Use - for standard input.
 
-    Supported formats include pprof, JFR, collapsed stacks, speedscope and pstats. A rejected file does not affect the
-    other files. A file without a timestamp is stored each time that you push it; automatic retries count once.
+    Supported formats include pprof, JFR, collapsed stacks, speedscope, pstats, and the CPU time in a file of phlare run
+    --save. A rejected file does not affect the other files. A file without a timestamp is stored each time that you
+    push it; automatic retries count once.
     """
     options = {"service_name": service_name, "format": format_name, "type": kind, "time": moment}
     parameters = [*[(name, value) for name, value in options.items() if value], *map(label, labels)]
@@ -98,8 +104,24 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
         body = sys.stdin.buffer.read() if path == Path("-") else path.read_bytes()
     except OSError as error:
         return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
+    if is_saved_run(body):
+        try:
+            body, parameters = _converted_run(decode_run(body), parameters)
+        except SavedRunError as error:
+            return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error))
     headers = {"Idempotency-Key": uuid.uuid4().hex}  # makes the retries safe for a file without a timestamp
     return verdict(str(path), server.request("POST", "/api/v1/upload", parameters, body, headers, WHILE_BUSY))
+
+
+def _converted_run(run: SavedRun, parameters: list[tuple[str, str]]) -> tuple[bytes, list[tuple[str, str]]]:
+    """Return a run's CPU profile, without its source text. The run's service is the default."""
+    samples: Samples = {}
+    for time in run.stacks:
+        if time.cpu_ns:
+            add_samples(samples, {(time.stack, ()): [time.cpu_ns]})
+    profile = ProcessProfile(CPU_TIME_SCHEMA, run.start_ns, run.start_ns + run.duration_ns, samples)
+    service = [] if "service_name" in dict(parameters) else [("service_name", run.service)]
+    return encode_pprof(profile, packages=run.own_code.packages), [*service, *parameters]
 
 
 def verdict(file: str, response: ServerResponse) -> FileResult:

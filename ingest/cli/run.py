@@ -15,16 +15,20 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import NoReturn
 
 from ingest.cli.init_process import fork_program
 from ingest.cli.python_command import shebang_of, with_interpreter
+from ingest.cli.run_summary import run_history
 from ingest.text.token_text import clean_token, header_problem
 from phlareweb.agent import injected
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.program_name import (
     application_package,
+    command_package,
     isolating_flag,
+    launcher_name,
     program_name,
     project_folder,
     unwrap,
@@ -37,6 +41,7 @@ _DETAILS = (
     "standard error shows the time by line of your code. No server is needed. With --url, only a terminal gets this "
     "report, and a link to the run follows."
 )
+_LAUNCHER_BYTES = 1024
 
 
 def run(arguments: Sequence[str]) -> NoReturn:
@@ -53,7 +58,9 @@ def run(arguments: Sequence[str]) -> NoReturn:
     try:
         url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL")
         settings = _settings(options, service, url)
-        files = {name: _writable_path(path) for name in ("output", "html") if (path := getattr(options, name))}
+        files = {name: _writable_path(path) for name in ("output", "html", "save") if (path := getattr(options, name))}
+        history_key = run_history.history_key(os.path.abspath(os.curdir), command)
+        against = _baseline_path(options.against, history_key) if options.against else ""
     except ValueError as error:
         parser.error(str(error))
     if (executable := _find_executable(command[0])) is None:
@@ -73,6 +80,9 @@ def run(arguments: Sequence[str]) -> NoReturn:
             **files,
             "is_wrapper": unwrap(command) != command,
             "has_url": bool(url),
+            "against": against,
+            "history_key": history_key,
+            "command_package": command_package(command, _launcher_text(command)),
         }
         tenant = settings.get("PHLARE_AGENT_TENANT", "")
         address = _start_profiling(settings, run_options | {"ends_container": ends_container, "tenant": tenant})
@@ -109,6 +119,13 @@ def _parser() -> argparse.ArgumentParser:
     add("--native-memory", action="store_true", help="Like --memory, including what C libraries get from malloc.")
     add("--source", action="store_true", help="Also send the source text of hot functions to the server.")
     add("--sql", action="store_true", help="Also send SQL statements, with all literals removed.")
+    add("--save", metavar="FILE", help="Also save the whole run, for --against, phlare show and phlare push.")
+    add(
+        "--against",
+        metavar="FILE",
+        help="Print what has changed since a saved run. With last, that is the previous run of the same command in "
+        "this folder.",
+    )
     add("-o", "--output", metavar="FILE", help="Also save the profile of the whole run, as pprof.")
     add("--html", metavar="FILE", help="Also save the tables of lines and a flame graph, as one HTML file.")
     add(
@@ -192,6 +209,31 @@ def _writable_path(output: str) -> str:
     if os.path.isdir(path) or not os.access(path if os.path.exists(path) else os.path.dirname(path), os.W_OK):
         raise ValueError(f"cannot write to {output}")
     return path
+
+
+def _baseline_path(name: str, history_key: str) -> str:
+    """Return the absolute path of the run to compare with, or an empty string for the first run of a command.
+
+    Raises ValueError if a named file is not a saved run, so that the problem is found before a long run.
+    """
+    if name == run_history.LAST:
+        if (path := run_history.preceding(history_key, time.time_ns())) is None:
+            _warn("no earlier run of this command in this folder is saved. This run will be the baseline of the next.")
+        return str(path or "")
+    from ingest.cli.run_summary.saved_run import SavedRunError, read_run  # slow to import
+
+    try:
+        read_run(Path(name))
+    except SavedRunError as error:
+        raise ValueError(str(error)) from error
+    return os.path.abspath(name)
+
+
+def _launcher_text(command: Sequence[str]) -> str:
+    """Return the beginning of the file that a command runs, which may be the console script of a package."""
+    with suppress(OSError), open(_find_executable(launcher_name(command)) or "", "rb") as file:
+        return os.fsdecode(file.read(_LAUNCHER_BYTES))
+    return ""
 
 
 def _find_executable(name: str) -> str | None:

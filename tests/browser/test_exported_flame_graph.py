@@ -6,19 +6,18 @@ Function names are never executed as code.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from ingest.cli.run_summary.report import RunReport
+from ingest.cli.run_summary.comparison import compare_runs
+from ingest.cli.run_summary.page import run_page
 from ingest.profiles.exports.flame_page import flame_page
 from ingest.profiles.exports.flame_svg import flame_svg
 from ingest.profiles.flamegraph.flamegraph import build_flamegraph
-from phlareweb.agent import schemas
-from phlareweb.agent.delivery.profiles import ProcessProfile
-from phlareweb.agent.delivery.source_files import SourceRequest
-from tests.support.agent.run_reports import finished_run
+from tests.support.agent.run_reports import finished_run, saved_run_of
 from tests.support.browser.screens import picture
 from tests.support.profiles.export_cases import CAPTION, HOSTILE, STACKS
 from tests.support.profiles.stack_model import build_profile, plain
@@ -72,13 +71,12 @@ def test_the_page_works_by_keyboard(page: Page, tmp_path: Path) -> None:
 
 
 def test_the_report_of_a_run_has_its_table_and_graphs_and_executes_no_name(page: Page, tmp_path: Path) -> None:
-    tag, report = "</script><script>alert(1)</script>", RunReport(0, has_page=True)
-    report.cells.add("/app/job.py", f"wait('{tag}')")
+    tag = "</script><script>alert(1)</script>"
     wall = {((tag, "/app/job.py", 1),): 3 * 10**9} | {((name, "/app/b.py", 2),): 10**8 for name in HOSTILE}
-    report.add(finished_run(wall), SourceRequest(0, 0, 0))
-    cpu = ProcessProfile(schemas.CPU, 0, 1, {((("crunch", "/app/job.py", 9),), ()): [10**9, 100]})
+    cpu = {(("crunch", "/app/job.py", 9),): 10**9}
+    run = saved_run_of(finished_run(wall | cpu, cpu_ns=cpu), {"/app/job.py": f"wait('{tag}')"})
 
-    show(page, tmp_path, "run.html", report.page(tag, cpu, 0))
+    show(page, tmp_path, "run.html", run_page(replace(run, service=tag)))
 
     expect(page.locator("h1")).to_have_text(tag)
     expect(page.locator("tr").first).to_have_text(f"3 swait('{tag}'){tag} (job.py:1): waiting 3 s")
@@ -92,11 +90,9 @@ def test_the_report_of_a_run_has_its_table_and_graphs_and_executes_no_name(page:
 def test_the_report_of_a_run_keeps_spaces_and_unsampled_time_and_searches_by_pattern(
     page: Page, tmp_path: Path
 ) -> None:
-    report = RunReport(0, has_page=True)
-    report.cells.add("/app/job.py", "wait('a   b')")
-    report.add(finished_run({(("main", "/app/job.py", 1),): 3 * 10**9}, unsampled_ns=10**9), SourceRequest(0, 0, 0))
+    profiles = finished_run({(("main", "/app/job.py", 1),): 3 * 10**9}, unsampled_ns=10**9)
 
-    show(page, tmp_path, "whole.html", report.page("job", ProcessProfile(schemas.CPU, 0, 1, {}), 0))
+    show(page, tmp_path, "whole.html", run_page(saved_run_of(profiles, {"/app/job.py": "wait('a   b')"})))
 
     assert page.locator("code").inner_text() == "wait('a   b')"
     for text, found in (
@@ -106,6 +102,23 @@ def test_the_report_of_a_run_keeps_spaces_and_unsampled_time_and_searches_by_pat
     ):
         page.get_by_role("searchbox").fill(text)
         expect(page.locator("#found")).to_have_text(found)
+
+
+def test_a_differential_graph_follows_a_line_that_has_moved(page: Page, tmp_path: Path) -> None:
+    before, after = (
+        saved_run_of(finished_run({(("main", "/app/job.py", line),): seconds * 10**9}), {"/app/job.py": text})
+        for line, seconds, text in ((1, 1, "wait()"), (2, 3, "\nwait()"))
+    )
+
+    show(page, tmp_path, "change.html", run_page(after, compare_runs(after, before)))
+
+    expect(page.locator("tr").first).to_contain_text("+2 swait()")
+    for label, name in (("Duration: change", "job.py:2"), ("Duration: change, with the baseline's widths", "job.py:1")):
+        page.get_by_role("combobox").select_option(label)
+        page.locator("#canvas").hover(position={"x": 500, "y": 30})
+        expect(page.locator("#told")).to_have_text(f"main ({name}): 3 s, was 1 s")
+        red, _, blue, _ = page.evaluate("[...canvas.getContext('2d').getImageData(500, 30, 1, 1).data]")
+        assert red > blue
 
 
 def test_no_name_is_executed_in_the_html_or_svg_export(page: Page, tmp_path: Path) -> None:

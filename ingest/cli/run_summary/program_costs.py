@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
+from ingest.cli.run_summary.own_code import OwnCode
 from ingest.cli.run_summary.stack_sums import Quota, StackSums
 from ingest.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
 from ingest.profiles.stacks.call_sites import CallSite
@@ -79,7 +80,7 @@ class HandlerSamples:
         self.sums = StackSums(quota)
         self.between_ns = 0  #: CPU time that the samples have missed only by chance
         self.states: defaultdict[CallSite, Counter[str]] = defaultdict(Counter)  #: by innermost frame
-        self.wall_stacks: Samples = {}
+        self.stacks: Samples = {}  #: whole ones, with their wall time, and their CPU time plus SQL time
 
 
 class PeakMemory(NamedTuple):
@@ -93,9 +94,10 @@ class PeakMemory(NamedTuple):
 class ProgramCosts:
     """The calls of all processes of a program, with their costs by line. Its memory is bounded."""
 
-    def __init__(self, has_wall_stacks: bool) -> None:
-        """Whole stacks are needed only for a flame graph."""
-        self._has_wall_stacks, self._quota = has_wall_stacks, Quota()
+    def __init__(self, command_package: str = "") -> None:
+        self.own_code = OwnCode(command_package=command_package)  #: of the latest process
+        self._quota = Quota()
+        self._cpu_samples = Counter[str]()
         self._known = {_OUTSIDE}
         self._samples: defaultdict[HandlerLabels, HandlerSamples] = defaultdict(lambda: HandlerSamples(self._quota))
         self.calls: dict[HandlerLabels, HandlerCalls] = {}
@@ -103,6 +105,7 @@ class ProgramCosts:
 
     def add(self, profiles: Iterable[ProcessProfile], packages: tuple[str, ...]) -> None:
         """Add profiles of a process whose application is installed as ``packages``."""
+        self.own_code = self.own_code._replace(packages=packages)
         for profile in profiles:
             if profile.schema == schemas.PEAK:
                 peak = PeakMemory(profile.samples, sum(size for (size,) in profile.samples.values()), packages)
@@ -112,10 +115,20 @@ class ProgramCosts:
             elif profile.schema == schemas.THREAD_STATES:
                 self._add_states(profile.samples)
             elif names := _VALUE_NAMES.get(profile.schema.name):
-                self._add_stacks(profile.samples, names, packages)
-        if self._has_wall_stacks and sum(len(group.wall_stacks) for group in self._samples.values()) > MAX_SAMPLES:
+                self._add_stacks(profile.samples, names)
+        if sum(len(group.stacks) for group in self._samples.values()) > MAX_SAMPLES:
             for group in self._samples.values():
-                group.wall_stacks = truncate(group.wall_stacks, len(group.wall_stacks) // 2)
+                group.stacks = truncate(group.stacks, len(group.stacks) // 2)
+
+    @property
+    def has_run(self) -> bool:
+        """Whether a process has been measured as a run, from its start to its end."""
+        return any(calls.kind == schemas.RUN_KIND[1] for calls in self.calls.values())
+
+    @property
+    def cpu_sample_ns(self) -> int:
+        """The mean time that a CPU sample stands for, or 0 without samples."""
+        return self._cpu_samples[CPU] // (self._cpu_samples[CPU_SAMPLES] or 1)
 
     def samples_of(self, handler: HandlerLabels) -> list[HandlerSamples]:
         """Return the samples of one of :attr:`calls`."""
@@ -150,11 +163,13 @@ class ProgramCosts:
                 if frame in states or self._quota.reserve():
                     states[frame][stack[0][0]] += time_ns
 
-    def _add_stacks(self, samples: Samples, names: Sequence[str], packages: tuple[str, ...]) -> None:
+    def _add_stacks(self, samples: Samples, names: Sequence[str]) -> None:
         for (stack, pairs), numbers in samples.items():
             if stack == (schemas.SURPLUS,):  # the sum of the other stacks
                 continue
             labels, values = self._labels(pairs), dict(zip(names, numbers, strict=False))
+            if values.get(CPU_SAMPLES):
+                self._cpu_samples.update(values)
             if schemas.STILL_RUNNING[0] in pairs:  # the call's backlog will repeat all but the numbers of samples
                 values = {name: value for name, value in values.items() if name in (WALL_SAMPLES, CPU_SAMPLES)}
             if labels == _OUTSIDE and not (CPU in values or SURPLUS in values):
@@ -163,6 +178,7 @@ class ProgramCosts:
             if stack == schemas.BETWEEN_SAMPLES:
                 group.between_ns += values.pop(CPU, 0)
             if any(values.values()):
-                group.sums.add(stack, values, packages)
-            if self._has_wall_stacks and values.get(WALL):
-                add_samples(group.wall_stacks, {(stack, ()): [values[WALL]]})
+                group.sums.add(stack, values, self.own_code.packages_of(stack))
+            weights = [values.get(WALL, 0), sum(values.get(name, 0) for name in (CPU, SURPLUS, SQL))]
+            if any(weights):
+                add_samples(group.stacks, {(stack, ()): weights})

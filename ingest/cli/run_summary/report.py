@@ -1,31 +1,39 @@
-"""The summary of a program, as lines for a terminal and as an HTML file."""
+"""Collects a program's profiles, and makes a saved run of them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Final
 
-from ingest.cli.run_summary.flame_graphs import flame_graph
+from ingest.cli.run_summary.call_tree import is_spread_out, main_callers
+from ingest.cli.run_summary.layout import caller_detail
+from ingest.cli.run_summary.line_paths import LinePaths, PathTimes, line_paths
 from ingest.cli.run_summary.program_costs import ProgramCosts
-from ingest.cli.run_summary.tables import SummarySize, summarize
-from ingest.insights.line_costs.breakdown import NOT_SAMPLED
-from ingest.profiles.exports.page_template import filled_page
+from ingest.cli.run_summary.saved_run import SavedRun, SavedSource
+from ingest.cli.run_summary.tables import Summary, SummarySize, Table, program_times, summarize
+from ingest.insights.line_costs.costs import FULL_RATE_SAMPLE_NS, CostKind
 from ingest.profiles.stacks.call_sites import CallSite
-from ingest.time_units import NS_PER_MS
 from phlareweb.agent.delivery.cell_texts import CellTexts
-from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
+from phlareweb.agent.delivery.profiles import ProcessProfile
 from phlareweb.agent.delivery.source_files import SourceRequest
 
 _TERMINAL_SIZE: Final = SummarySize(handlers=5, rows=8, rows_of_several=3)
+_BELOW_TREE_SIZE: Final = _TERMINAL_SIZE._replace(rows=5)
 _PAGE_SIZE: Final = SummarySize(handlers=20, rows=20, rows_of_several=10)
+#: A row names its callers if two of them have this share of the run each.
+_MIN_CALLER_SHARE: Final = 0.05
+_MAX_CALLERS: Final = 3
 
 
 class RunReport:
-    """Collects a program's profiles, and shows them with the source text on this machine."""
+    """The profiles of all processes of a program, with the source text on this machine."""
 
-    def __init__(self, start_ns: int, has_page: bool) -> None:
+    def __init__(self, start_ns: int, command_package: str = "") -> None:
         """``start_ns`` is the Unix time at which the program started. A file that has changed since has no text."""
-        self._start_ns, self._program = start_ns, ProgramCosts(has_wall_stacks=has_page)
+        self._start_ns, self._program = start_ns, ProgramCosts(command_package)
         self._source = SourceRequest(start_ns, 0, 0)
         self.cells = CellTexts()
 
@@ -39,52 +47,63 @@ class RunReport:
         file = self.cells.read_source(self._source, site.file)
         return {} if file is None else {site.line: file.line(site.line)}
 
-    def lines(self) -> list[str]:
-        """Return the tables as plain text, or nothing if there are no samples. Names are not escaped."""
-        tables, notes = summarize(self._program, self, _TERMINAL_SIZE)
-        lines = []
-        for table in tables:
-            lines += [f"phlare: {table.title}", *(line for row in table.rows for line in row.lines())]
-        return lines + notes
+    def saved_run(self, service: str, history_key: str, now_ns: int) -> SavedRun:
+        """Return all that has been collected until the Unix time ``now_ns``."""
+        program = self._program
+        handlers, stacks = program_times(program)
+        calls = [program.calls[handler] for handler in handlers]
+        paths = line_paths(stacks, program.own_code)
 
-    def page(self, title: str, cpu: ProcessProfile, now_ns: int) -> str:
-        """Return the HTML file, with the tables and the flame graphs. ``cpu`` is the CPU time of all processes."""
-        tables, notes = summarize(self._program, self, _PAGE_SIZE)
-        graphs = [
-            flame_graph(label, unit, stacks, self._source.packages)
-            for label, unit, stacks in (
-                ("Duration", "nanoseconds", list(self._wall_stacks())),
-                ("CPU time", "nanoseconds", _first_values(cpu.samples)),
-                ("Peak memory", "bytes", _first_values(self._program.peak.samples)),
+        def summary(size: SummarySize) -> Summary:
+            tables, notes = summarize(program, self, size)
+            has_all = [[table.handler] == handlers for table in tables]
+            return Summary(
+                [_with_callers(table, paths.duration) if has_all[at] else table for at, table in enumerate(tables)],
+                notes,
             )
-            if stacks or label == "CPU time"  # the page needs one graph
-        ]
-        shown = [
-            {
-                "title": title,
-                "rows": [{**row._asdict(), "share": share} for row, share in zip(rows, shares, strict=True)],
-            }
-            for title, rows, shares in tables
-        ]
-        times = {"from": self._start_ns // NS_PER_MS, "until": now_ns // NS_PER_MS}
-        return filled_page({"title": title, **times, "tables": shown, "notes": notes, "graphs": graphs})
 
-    def _wall_stacks(self) -> Iterator[tuple[Stack, int]]:
-        """Yield the wall time of calls, each below a frame that names its route or task.
+        is_run = program.has_run
+        return SavedRun(
+            service=service,
+            title=handlers[0].title if is_run and len(handlers) == 1 else service,
+            history_key=history_key,
+            start_ns=self._start_ns,
+            duration_ns=sum(one.duration_ns for one in calls) if is_run else now_ns - self._start_ns,
+            has_failed=is_run and any(one.failures for one in calls),
+            cpu_sample_ns=program.cpu_sample_ns or round(FULL_RATE_SAMPLE_NS[CostKind.CPU]),
+            wait_sample_ns=round(FULL_RATE_SAMPLE_NS[CostKind.WAIT]),
+            own_code=program.own_code,
+            stacks=stacks,
+            peak_memory=[(stack, size) for (stack, _), (size,) in program.peak.samples.items()],
+            sources=self._sources(paths),
+            summary=summary(_BELOW_TREE_SIZE if is_spread_out(paths.duration) else _TERMINAL_SIZE),
+            long_summary=summary(_PAGE_SIZE),
+        )
 
-        The part of their measured duration that no sample covers has a frame of its own, as in the tables.
-        """
-        for handler, groups in self._program.samples_by_call().items():
-            if handler is not None:
-                for group in groups:
-                    for stack, wall_ns in _first_values(group.wall_stacks):
-                        yield (*stack, (handler.title, "", 0)), wall_ns
-        for handler, calls in self._program.calls.items():
-            groups = self._program.samples_of(handler)
-            sampled_ns = sum(wall_ns for group in groups for _, wall_ns in _first_values(group.wall_stacks))
-            if calls.duration_ns > sampled_ns:
-                yield (NOT_SAMPLED, (handler.title, "", 0)), calls.duration_ns - sampled_ns
+    def _sources(self, paths: LinePaths) -> dict[str, SavedSource]:
+        numbers: defaultdict[str, list[int]] = defaultdict(list)
+        for line in sorted({line for column in paths for path in column for line in path}):
+            numbers[line.file].append(line.line)
+        files = {path: self.cells.read_source(self._source, path) for path in numbers}
+        return {
+            path: SavedSource({line: file.line(line) for line in numbers[path]}, file.checksums(), _modified_ns(path))
+            for path, file in files.items()
+            if file is not None
+        }
 
 
-def _first_values(samples: Samples) -> list[tuple[Stack, int]]:
-    return [(stack, values[0]) for (stack, _), values in samples.items()]
+def _with_callers(table: Table, paths: PathTimes) -> Table:
+    """Add the main callers to the row of each shared helper. ``paths`` must have the same time as the table."""
+    min_ns = _MIN_CALLER_SHARE * sum(paths.values())
+
+    def details(line: CallSite) -> Sequence[str]:
+        return [caller_detail(*caller) for caller in main_callers(paths, line, min_ns)[:_MAX_CALLERS]]
+
+    rows = zip(table.rows, table.sites, strict=True)
+    return table._replace(rows=[row._replace(details=[*row.details, *details(site)]) for row, site in rows])
+
+
+def _modified_ns(path: str) -> int:
+    with suppress(OSError, ValueError):  # a notebook's cell is in no file
+        return os.stat(path).st_mtime_ns
+    return 0

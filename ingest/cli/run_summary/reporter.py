@@ -10,7 +10,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import urlencode
 
+from ingest.cli.run_summary import run_history
+from ingest.cli.run_summary.comparison import Comparison, compare_runs
+from ingest.cli.run_summary.layout import comparison_lines, report_lines
+from ingest.cli.run_summary.page import run_page
 from ingest.cli.run_summary.report import RunReport
+from ingest.cli.run_summary.saved_run import SavedRun, encode_run, read_run
 from ingest.time_units import NS_PER_MS
 from phlareweb.agent.delivery.profiles import ProcessProfile
 from phlareweb.agent.delivery.push_client import NoOwnServerError, PushError
@@ -36,8 +41,13 @@ class RunReporter(Reporter):
         self._path = Path(options.output) if options.output else cache_path(options.service, options.start_ns)
         self._has_terminal = os.isatty(2)
         #: With a server, a deployment's log gets no report, and its uploader does not spend time on one.
-        self._prints_report = self._has_terminal or not options.has_url
-        self._report = RunReport(options.start_ns, has_page=bool(options.html))
+        self._prints_report = self._has_terminal or not options.has_url or bool(options.against)
+        self._has_report = self._prints_report or bool(options.html or options.save)
+        self._report = RunReport(options.start_ns, options.command_package)
+        self._baseline: SavedRun | None = None
+        if options.against:
+            with self._guard():  # now, because this run may be saved to the same file
+                self._baseline = read_run(Path(options.against))
         self._has_recorded = False
         self._url = ""  #: of the server, once it has stored a profile
         self._has_ended = False
@@ -47,7 +57,7 @@ class RunReporter(Reporter):
         self._has_recorded = True
         for profile in profiles:
             self._profile.add(labels["process"], profile)
-        if self._prints_report or self.options.html:
+        if self._has_report:
             with self._guard():
                 self._report.add(profiles, source)
 
@@ -66,12 +76,12 @@ class RunReporter(Reporter):
         if self.options.output:
             with suppress(OSError):  # reported by finish()
                 self._profile.save(self._path)
-        if self.options.html:
-            with self._guard(), suppress(OSError):
-                self._write_page()
+        if self.options.html or self.options.save:
+            with self._guard():
+                self._write_files(*self._result(), is_final=False)
 
     def finish(self, is_complete: bool, is_spooled: bool) -> None:
-        """Save the profile if necessary, and print the report."""
+        """Save the run, and the profile if necessary, and print the report."""
         with self._lock:
             self._has_ended = True
             if not self._has_recorded:
@@ -79,11 +89,19 @@ class RunReporter(Reporter):
                     self.notice(_NOT_LOADED)
                 return
             # Pushing a saved copy of what the spool delivers would count the run twice.
-            paths = self._save() if self.options.output or not (self._url or is_spooled) else []
+            paths = self._save_profile() if self.options.output or not (self._url or is_spooled) else []
+            if not self._has_report:
+                return
             with self._guard():
-                pages = self._save_page() if self.options.html else []
-                if self._prints_report:
-                    say(*self._summary(paths, pages, is_complete, is_spooled))
+                run, comparison = self._result()
+                files = self._write_files(run, comparison, is_final=True)
+                if not self._prints_report:
+                    return
+                if lines := report_lines(run) if comparison is None else comparison_lines(comparison):
+                    # The program's last line may be unfinished, as after Ctrl-C.
+                    say("", *lines, *files, *self._delivery_lines(paths, is_complete, is_spooled))
+                else:
+                    say(f"phlare: {self.options.service} ended before the first sample.")
 
     @contextmanager
     def _guard(self) -> Iterator[None]:
@@ -109,7 +127,7 @@ class RunReporter(Reporter):
     def _push_command(self) -> str:
         return shlex.join(["phlare", "push", str(self._path), "--service", self.options.service])
 
-    def _save(self) -> list[Path]:
+    def _save_profile(self) -> list[Path]:
         try:
             if self.options.output:
                 return self._profile.save(self._path)
@@ -121,28 +139,37 @@ class RunReporter(Reporter):
             return []
         return paths
 
-    def _save_page(self) -> list[str]:
-        try:
-            self._write_page()
-        except OSError as error:
-            say(f"phlare: cannot save the report to {self.options.html}: {error.strerror}.")
-            return []
-        return [self.options.html]
+    def _result(self) -> tuple[SavedRun, Comparison | None]:
+        run = self._report.saved_run(self.options.service, self.options.history_key, time.time_ns())
+        return run, None if self._baseline is None else compare_runs(run, self._baseline)
 
-    def _write_page(self) -> None:
-        page = self._report.page(self.options.service, self._profile.time_profile(), time.time_ns())
-        Path(self.options.html).write_text(page, encoding="utf-8")
+    def _write_files(self, run: SavedRun, comparison: Comparison | None, is_final: bool) -> list[str]:
+        """Write the run to the history and the requested files, and return a line about each of the latter."""
+        content, lines = encode_run(run), []
+        with suppress(OSError):  # a container may have no writable home, and `last` then says that it has no run
+            if run.summary.tables:
+                run_history.store(run.history_key, run.start_ns, content)
+        files = [("Saved", self.options.save, content)] if self.options.save else []
+        if self.options.html:
+            files.append(("Tables and flame graph", self.options.html, run_page(run, comparison).encode()))
+        for label, path, data in files:
+            try:
+                Path(path).write_bytes(data)
+                lines.append(f"{label}: {path}")
+            except OSError as error:
+                if is_final:
+                    say(f"phlare: cannot save the report to {path}: {error.strerror}.")
+        return lines
 
-    def _summary(self, paths: list[Path], pages: list[str], is_complete: bool, is_spooled: bool) -> list[str]:
-        if not (tables := self._report.lines()):
-            return [f"phlare: {self.options.service} ended before the first sample."]
-        lines = ["", *tables]  # the program's last line may be unfinished, as after Ctrl-C
-        lines += [f"Tables and flame graph: {page}" for page in pages]
+    def _delivery_lines(self, paths: list[Path], is_complete: bool, is_spooled: bool) -> list[str]:
+        """Return what has become of the profile, which was saved to ``paths``."""
+        lines = []
         if self._url:
             missing = "" if is_complete else " (the server did not receive the whole profile)"
             time_range = {"from": self.options.start_ns // NS_PER_MS, "until": time.time_ns() // NS_PER_MS + 1}
             lines.append(f"This run{missing}: {self._service_link(**time_range)}")
-        lines += [f"Saved: {path}" for path in paths]
+        if self.options.output or not self._is_expected(self._error):
+            lines += [f"Saved: {path}" for path in paths]
         if is_spooled:
             lines.append(f"Undelivered profiles wait in {spool_folder()}, and are sent with the next ones.")
         elif paths and not (self._url or self._is_expected(self._error)):

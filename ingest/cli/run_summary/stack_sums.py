@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from ingest.cli.run_summary.own_code import own_lines
 from ingest.insights.line_costs.costs import CostKind, StackCost, runs_query
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite, is_dispatcher, is_own_file
+from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from phlareweb.agent.delivery.profiles import Stack
 from phlareweb.agent.schemas import TRUNCATED
 
@@ -88,14 +89,5 @@ class StackSums:
 @lru_cache(maxsize=1024)
 def _position(stack: Stack, packages: tuple[str, ...]) -> _Position:
     is_in_query = any(runs_query(file, function) for function, file, _ in stack)
-    return _Position(_own_line(stack, packages), CallSite(*stack[0]) if stack else NO_SITE, is_in_query)
-
-
-def _own_line(stack: Stack, packages: tuple[str, ...]) -> CallSite:
-    """The same rule as ``site_nodes.nearest_own``, for a single stack."""
-    for function, file, line in stack:
-        if is_dispatcher(file, function):
-            break
-        if is_own_file(file, packages):
-            return CallSite(function, file, line).statement
-    return NO_SITE
+    lines = own_lines(stack, packages)
+    return _Position(lines[-1] if lines else NO_SITE, CallSite(*stack[0]) if stack else NO_SITE, is_in_query)

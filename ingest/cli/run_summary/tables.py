@@ -7,8 +7,10 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from ingest.cli.run_summary import program_costs as names
+from ingest.cli.run_summary.own_code import OwnCode
 from ingest.cli.run_summary.program_costs import HandlerCalls, HandlerLabels, HandlerSamples, PeakMemory, ProgramCosts
 from ingest.cli.run_summary.stack_sums import Quota, StackSums
+from ingest.cli.run_summary.stack_times import StackTime, stack_times
 from ingest.insights.line_costs.breakdown import NOT_SAMPLED, weighted_wall
 from ingest.insights.line_costs.call_costs import CallCosts
 from ingest.insights.line_costs.costs import CostKind, StackCost, with_sample_counts
@@ -43,6 +45,8 @@ class Table(NamedTuple):
     title: str
     rows: list[RowText]
     shares: list[float]  #: each row's fraction of the whole
+    sites: Sequence[CallSite] = ()  #: the line of each row
+    handler: HandlerLabels | None = None
 
 
 class Summary(NamedTuple):
@@ -64,13 +68,42 @@ def summarize(program: ProgramCosts, sources: SourceTexts, size: SummarySize) ->
     if outside := _outside_cpu(program):
         tables.append(_TableBuilder(sources, size.rows_of_several if handlers else size.rows).of_cpu_time(outside))
     if program.peak.total_bytes:
-        tables.append(builder.of_memory(program.peak))
+        tables.append(builder.of_memory(program.peak, program.own_code._replace(packages=program.peak.packages)))
     notes = []
     if hidden := len(handlers[size.handlers :]):
         notes.append(f"Routes and tasks with less time: {hidden}.")
     if any(row.figure.startswith("~") for table in tables for row in table.rows):
         notes.append("~ marks a figure that rests on fewer than ten samples, and may be far off.")
     return Summary(tables, notes)
+
+
+def program_times(program: ProgramCosts) -> tuple[list[HandlerLabels], list[StackTime]]:
+    """Return the runs of a program or else its routes and tasks, and all of its time by stack.
+
+    The stacks of each of several handlers begin with a frame that names it.
+    """
+    handlers = [
+        handler
+        for handler, calls in program.calls.items()
+        if calls.durations.calls and (calls.kind == RUN_KIND[1] or not program.has_run)
+    ]
+    by_call, times = program.samples_by_call(), []
+    for handler in handlers:
+        groups = by_call.get(handler, [])
+        in_tasks = [group for group in program.samples_of(handler) if group not in groups]  # they count for themselves
+        duration_ns = max(
+            program.calls[handler].duration_ns - round(_total(_costs(in_tasks, names.WALL, CostKind.WAIT))), 0
+        )
+        costs = _call_costs(groups, duration_ns, 1)
+        parts = costs.breakdown(1, duration_ns).costs
+        root = ((handler.title, "", 0),) if len(handlers) > 1 else ()
+        found = stack_times(parts, costs.cpu, (group.stacks for group in groups), program.own_code)
+        times += [time._replace(stack=(*time.stack, *root)) for time in found]
+    if not program.has_run:
+        outside = by_call.get(None, [])
+        cpu = _cpu_costs(outside, 1)
+        times += stack_times(() if handlers else cpu, cpu, (group.stacks for group in outside), program.own_code)
+    return handlers, times
 
 
 def _rank(calls: HandlerCalls) -> tuple[bool, int]:
@@ -80,7 +113,7 @@ def _rank(calls: HandlerCalls) -> tuple[bool, int]:
 
 def _outside_cpu(program: ProgramCosts) -> list[StackCost]:
     """Return the CPU time outside calls if it is worth a table. A run has that time as its own."""
-    if any(calls.kind == RUN_KIND[1] for calls in program.calls.values()):
+    if program.has_run:
         return []
     by_call = {handler: _cpu_costs(groups, 1) for handler, groups in program.samples_by_call().items()}
     outside = by_call.get(None, [])
@@ -111,7 +144,8 @@ class _TableBuilder(NamedTuple):
             }
             title = f"{handler.title}: {call_figures(figures, None)}"
         parts = costs.breakdown(divisor, duration_ns).costs
-        return self._table(title, parts, lambda row: time_row(time_document(row), duration_ns))
+        table = self._table(title, parts, lambda row: time_row(time_document(row), duration_ns))
+        return table._replace(handler=handler)
 
     def of_cpu_time(self, costs: Sequence[StackCost]) -> Table:
         total_ns = _total(costs)
@@ -119,10 +153,10 @@ class _TableBuilder(NamedTuple):
         title = f"{OUTSIDE_CALLS}: {_time(total_ns)} of CPU time"
         return self._table(title, shares, lambda row: share_row(share_document(row)))
 
-    def of_memory(self, peak: PeakMemory) -> Table:
+    def of_memory(self, peak: PeakMemory, own_code: OwnCode) -> Table:
         sums = StackSums(Quota())
         for (stack, _), (size,) in peak.samples.items():
-            sums.add(stack, {names.BYTES: size}, peak.packages)
+            sums.add(stack, {names.BYTES: size}, own_code.packages_of(stack))
         title = f"Peak memory of the largest process: {quantity(peak.total_bytes, 'bytes')}"
         return self._table(title, sums.costs(names.BYTES, CostKind.OTHER), lambda row: size_row(size_document(row)))
 
@@ -130,7 +164,8 @@ class _TableBuilder(NamedTuple):
         rows = paired_rows(costs, [], has_own_code(costs), lambda _costs: self.sources, max_rows=self.max_rows)
         rows.sort(key=lambda row: not row.now.site.file)  # the start of a test runner must not hide the user's lines
         whole = sum(row.now.total for row in rows) or 1
-        return Table(title, list(map(word, rows)), [max(row.now.total, 0) / whole for row in rows])
+        shares = [max(row.now.total, 0) / whole for row in rows]
+        return Table(title, list(map(word, rows)), shares, [row.now.site for row in rows])
 
 
 def _call_costs(groups: Sequence[HandlerSamples], duration_ns: int, calls: int) -> CallCosts:

@@ -266,13 +266,9 @@ def paired_rows(
     listed = {line for lines in sides for line in _largest(lines, max_rows)} | {
         line for line in sides[0] if line.is_at(wanted)
     }
-    functions: dict[tuple[str, str], tuple[list[LineCosts], list[LineCosts]]] = defaultdict(lambda: ([], []))
-    for side, lines in enumerate(sides):
-        for line in lines:  # a release may be installed in a folder of its own
-            functions[line.site.function, line.site.file.rpartition("/")[2]][side].append(line)
     rows = [
         row
-        for new, old in functions.values()
+        for new, old in _by_function(*sides)
         if not listed.isdisjoint((*new, *old))
         for row in _paired(new, old)
         if not listed.isdisjoint(row)
@@ -311,6 +307,19 @@ def _largest(lines: Sequence[LineCosts], max_rows: int) -> list[LineCosts]:
         for line in lines[:max_rows]
         if line.size >= least or max(map(line.part, (CostKind.QUERIES, CostKind.OUTGOING_CALLS))) >= 1
     ]
+
+
+def paired_lines(now: Sequence[LineCosts], before: Sequence[LineCosts]) -> list[LineRow]:
+    """Pair all lines of two sides, each of which has its largest lines first."""
+    return [row for new, old in _by_function(now, before) for row in _paired(new, old)]
+
+
+def _by_function(*sides: Sequence[LineCosts]) -> Iterable[tuple[list[LineCosts], list[LineCosts]]]:
+    functions: dict[tuple[str, str], tuple[list[LineCosts], list[LineCosts]]] = defaultdict(lambda: ([], []))
+    for side, lines in enumerate(sides):
+        for line in lines:  # a release may be installed in a folder of its own
+            functions[line.site.function, line.site.file.rpartition("/")[2]][side].append(line)
+    return functions.values()
 
 
 def _paired(new: Sequence[LineCosts], old: Sequence[LineCosts]) -> list[LineRow]:

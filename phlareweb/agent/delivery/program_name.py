@@ -141,6 +141,29 @@ def application_package(command: Sequence[str]) -> str:
     return "" if package in ("celery", "django") else package
 
 
+def launcher_name(command: Sequence[str]) -> str:
+    """Return the path or the name of the program that a command runs, unless that is a module or a ``.py`` file."""
+    invocation = _parse(unwrap(command))
+    return "" if invocation.option or invocation.script else invocation.target
+
+
+def command_package(command: Sequence[str], launcher_text: str) -> str:
+    """Return the package of the tool that a command runs, such as ``pylint``, or an empty string.
+
+    ``launcher_text`` is the beginning of the file :func:`launcher_name`. Servers, test runners and Django's commands
+    only run the user's code, so they have no such package.
+    """
+    invocation = _parse(unwrap(command))
+    if invocation.program in _RESIDENT_PROGRAMS | _TEST_RUNNERS | _WITH_COMMANDS:
+        return ""
+    if invocation.option == "-m":
+        return invocation.program
+    entry_point = re.search(
+        r"^from (\w+)[\w.]* import (\w+)$.*sys\.exit\(\2\b", launcher_text, re.MULTILINE | re.DOTALL
+    )
+    return entry_point[1] if entry_point else ""
+
+
 def project_folder(command: Sequence[str], folder: str) -> str:
     """Return the folder of the Python script that ``command`` runs, or else the working directory ``folder``."""
     script = _parse(unwrap(command)).script

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -37,13 +37,21 @@ class RunOptions:
     tenant: str = ""
     html: str = ""  #: the absolute path given with ``--html``, or empty
     has_url: bool = False  #: a server is configured, as opposed to looked for on this machine
+    save: str = ""  #: the absolute path given with ``--save``, or empty
+    against: str = ""  #: the absolute path of the saved run to compare with, or empty
+    history_key: str = ""  #: equal for the runs of one command in one folder
+    command_package: str = ""  #: the installed package behind the command, if it counts as the user's code
 
 
 def say(*lines: str) -> None:
     """Write lines to stderr, with control characters in function names and server messages escaped."""
-    text = "".join("".join(char if char.isprintable() else " " for char in line) + "\n" for line in lines)
     with suppress(OSError):
-        os.write(2, text.encode(errors="replace"))
+        os.write(2, printable_lines(lines).encode(errors="replace"))
+
+
+def printable_lines(lines: Iterable[str]) -> str:
+    """Join lines for a terminal, with a space for each control character."""
+    return "".join("".join(char if char.isprintable() else " " for char in line) + "\n" for line in lines)
 
 
 class Reporter:

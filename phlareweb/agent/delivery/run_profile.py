@@ -27,7 +27,8 @@ MAX_SAMPLES = 20_000
 MAX_CACHED_FILES = 20
 _SUFFIX = ".pb.gz"
 _CPU, _WALL, _MEMORY = "process_cpu", "wall", "memory"
-_EMPTY = ProcessProfile(ProfileSchema(_CPU, (("cpu", "nanoseconds"),), ("cpu", "nanoseconds")), 0, 0, {})
+CPU_TIME_SCHEMA = ProfileSchema(_CPU, (("cpu", "nanoseconds"),), ("cpu", "nanoseconds"))
+_EMPTY = ProcessProfile(CPU_TIME_SCHEMA, 0, 0, {})
 
 
 class RunProfile:

@@ -7,8 +7,10 @@ import hashlib
 import os
 import re
 import stat
+import struct
 import sys
 import warnings
+import zlib
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property, lru_cache
@@ -19,6 +21,7 @@ MAX_FILE_BYTES = 512 * 1024
 #: A longer function is split into excerpts of this many lines.
 MAX_EXCERPT_LINES = 60
 MAX_LINE_CHARS = 200
+CHECKSUM_BYTES = 4
 _TEMPLATE_SUFFIXES = (".html", ".htm", ".j2", ".jinja", ".jinja2")
 _MAX_LINK_DEPTH = 8
 _DIGEST_BYTES = 8
@@ -84,6 +87,11 @@ class SourceFile:
     def line(self, number: int) -> str:
         """Return the text of one line, or an empty string if the file does not have it."""
         return _shortened(self._lines[number - 1]) if 0 < number <= len(self._lines) else ""
+
+    def checksums(self) -> bytes:
+        """Return ``CHECKSUM_BYTES`` for each line, which ignore its indentation."""
+        values = list(map(zlib.crc32, map(bytes.strip, self._content.splitlines())))
+        return struct.pack(f"<{len(values)}I", *values)
 
     @cached_property
     def _lines(self) -> list[str]:

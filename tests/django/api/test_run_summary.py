@@ -101,7 +101,7 @@ def comparable(rows: list[RowText]) -> list[RowText]:
 @pytest.mark.generated
 @pytest.mark.parametrize("seed", range(10))
 def test_the_summary_agrees_with_the_server(tmp_path: Path, seed: int) -> None:
-    profiles, program = list(generated_profiles(Random(seed))), ProgramCosts(has_wall_stacks=False)
+    profiles, program = list(generated_profiles(Random(seed))), ProgramCosts()
     series = {"service_name": "shop", "process": "0"}
     times = {"from": START_MS - 1000, "until": START_MS + 100_000}
     for profile in profiles:

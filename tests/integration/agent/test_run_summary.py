@@ -112,6 +112,10 @@ class Launcher(NamedTuple):
         )
         return [sys.executable, "-SP", "-c", start, "run", *options, "--", sys.executable, *runner, "job.py"]
 
+    def show(self, *arguments: str) -> str:
+        command = [sys.executable, "-SP", "-c", "from phlareweb.entry import phlare; phlare()", "show", *arguments]
+        return subprocess.check_output(command, cwd=self.folder, env=self.variables, text=True)
+
     @property
     def variables(self) -> dict[str, str]:
         folders = ("XDG_CACHE_HOME", "IPYTHONDIR", "JUPYTER_RUNTIME_DIR", "JUPYTER_DATA_DIR")
@@ -169,6 +173,17 @@ def test_without_a_terminal_the_report_follows_one_line_about_the_server(launche
     assert done.stdout == ""
     assert "while time.thread_time() \\u003c began" in (launcher.folder / "run.html").read_text("utf-8")
     assert (launcher.folder / "pprof.html").read_bytes().startswith(b"\x1f\x8b")
+
+
+def test_a_run_is_compared_with_the_last_one_and_shown_again(launcher: Launcher) -> None:
+    first = launcher.run_without_terminal(PRELUDE + "busy(0.3)", "--against", "last", "--save", "first.run")
+    second = launcher.run_without_terminal(PRELUDE + "time.sleep(2)\nbusy(0.3)", "--against", "last")
+
+    assert first.stderr.startswith("phlare: no earlier run of this command")
+    assert launcher.show("first.run") in first.stderr
+    assert launcher.show("last", "--against", "last") in second.stderr
+    change = json.loads(launcher.show("last", "--against", "first.run", "--json"))["changes"][0]
+    assert (change["line"], change["text"], change["kind"], change["is_edited"]) == (7, "time.sleep(2)", "wait", True)
 
 
 def test_a_run_tells_waiting_for_a_core_from_other_waiting(launcher: Launcher) -> None:

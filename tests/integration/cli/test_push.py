@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import time
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from threading import Thread
@@ -10,7 +12,9 @@ from typing import Any
 
 import pytest
 
+from ingest.cli.run_summary.saved_run import encode_run
 from ingest.demo.library import load_recordings
+from tests.support.agent.run_reports import finished_run, saved_run_of
 from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import Cluster, wait_for
 
@@ -86,6 +90,15 @@ def test_a_retry_after_a_lost_response_is_deduplicated(
 
     assert profile_ids == [profile_ids[0]] * 3
     wait_for(lambda: total(phlare, service) == 15, 90, "the file counts once")
+
+
+def test_a_saved_run_is_pushed_as_the_cpu_time_of_its_service(phlare: Run, tmp_path: Path) -> None:
+    cpu = {(("main", "/app/job.py", line),): line * 10**9 for line in (1, 2)}
+    run = saved_run_of(finished_run(cpu, cpu_ns=cpu), start_ns=time.time_ns() - 10 * 10**9)
+    (file := tmp_path / "job.run").write_bytes(encode_run(replace(run, service="saved-run")))
+
+    assert phlare("push", str(file)).returncode == 0
+    assert total(phlare, "saved-run") == 3 * 10**9
 
 
 def test_push_reads_standard_input(phlare: Run) -> None:

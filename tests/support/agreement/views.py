@@ -49,7 +49,13 @@ WITHOUT_FIGURES: Mapping[str, Sequence[str]] = {
             "/accounts/password/",
         ),
     ),
-    "It sends or shows the user's own files and programs.": ("phlare run", "phlare attach", "phlare push", "/upload"),
+    "It sends or shows the user's own files and programs.": (
+        "phlare run",
+        "phlare show",
+        "phlare attach",
+        "phlare push",
+        "/upload",
+    ),
     "It shows findings and alerts, which `tests/support/histories` generates.": (
         *("/api/v1/attention", "/api/v1/incidents", "/api/v1/checks", "/api/v1/alerts/groups", "/incidents", "/alerts"),
         *("tab checks", "phlare findings", "phlare checks", "tool what_is_wrong"),

@@ -6,21 +6,24 @@ import json
 import re
 import time
 from collections import Counter
+from itertools import takewhile
 from pathlib import Path
 from random import Random
 
 import pytest
 
+from ingest.cli.run_summary.call_tree import call_tree
 from ingest.cli.run_summary.flame_graphs import flame_graph
+from ingest.cli.run_summary.layout import report_lines
+from ingest.cli.run_summary.line_paths import line_paths, self_times
+from ingest.cli.run_summary.own_code import OwnCode
 from ingest.cli.run_summary.program_costs import MAX_HANDLERS, ProgramCosts
-from ingest.cli.run_summary.report import RunReport
 from ingest.cli.run_summary.stack_sums import Quota, StackSums
 from ingest.insights.line_costs.costs import CostKind
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.run_profile import MAX_SAMPLES
-from phlareweb.agent.delivery.source_files import SourceRequest
-from tests.support.agent.run_reports import finished_run
+from tests.support.agent.run_reports import finished_run, saved_run_of
 
 LIBRARY = "/env/lib/python3.12/site-packages/"
 IMPORTER = ("_find_and_load", "<frozen importlib._bootstrap>", 1176)
@@ -28,9 +31,7 @@ SECOND = 10**9
 
 
 def summary_of(wall: dict[Stack, int], start_ns: int = 0) -> list[str]:
-    report = RunReport(start_ns, has_page=False)
-    report.add(finished_run(wall), SourceRequest(0, 0, 0))
-    return report.lines()[1:]
+    return report_lines(saved_run_of(finished_run(wall), start_ns=start_ns))[1:]
 
 
 @pytest.mark.parametrize(
@@ -64,6 +65,70 @@ def test_the_library_call_is_the_public_function_in_which_the_line_spends_most()
     ]
 
 
+def test_the_row_of_a_shared_helper_names_the_lines_at_which_its_callers_divide() -> None:
+    helper, main = (("send", "/app/job.py", 2), ("api", "/app/job.py", 5)), ("<module>", "/app/job.py", 20)
+    callers = {("stock", "/app/job.py", 9): 3000, ("prices", "/app/job.py", 7): 400, ("ping", "/app/job.py", 11): 100}
+    assert summary_of({(*helper, caller, main): ms * 10**6 for caller, ms in callers.items()}) == [
+        "  3.5 s send (job.py:2): waiting 3.5 s",
+        "      3 s called from stock (job.py:9)",
+        "      400 ms called from prices (job.py:7)",
+    ]
+
+
+def test_a_program_without_a_dominant_line_begins_with_a_tree_without_pass_through_lines() -> None:
+    def site(function: str, line: int) -> tuple[str, str, int]:
+        return function, "/app/tool.py", line
+
+    start = (site("main", 2), IMPORTER, site("<module>", 1))
+    logging = (site("render", 20), site("to_text", 15), site("convert", 10), *start)
+    wall = {(site("write", 100 + n), *logging): 2 * SECOND for n in range(20)}
+    wall |= {(site("read", 200 + n), site("convert", 9), *start): SECOND for n in range(50)}
+    # No single path to this line is large enough to be listed.
+    wall |= {(site("token", 30), site("peek", 300 + n), site("convert", 9), *start): SECOND for n in range(10)}
+
+    assert summary_of(wall)[:5] == [
+        "Lines with all that they call:",
+        "  60 %   1 min convert (tool.py:9)",
+        "  10 %    10 s   token (tool.py:30)",
+        "  40 %    40 s convert (tool.py:10)",
+        "Innermost lines:",
+    ]
+
+
+def test_the_package_behind_the_command_counts_unless_it_runs_the_users_code() -> None:
+    tool, library = ("check", f"{LIBRARY}linter/checks.py", 4), ("parse", f"{LIBRARY}parser.py", 8)
+    wall = {(library, tool): 2 * SECOND, (tool, ("hook", "/app/plugin.py", 3), tool): SECOND}
+
+    [table] = saved_run_of(finished_run(wall), command_package="linter").summary.tables
+
+    assert [(row.figure, row.place) for row in table.rows] == [
+        ("2 s", "check (checks.py:4)"),
+        ("1 s", "hook (plugin.py:3)"),
+    ]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_stacks_of_a_saved_run_add_up_to_the_rows_of_its_table(seed: int) -> None:
+    rng = Random(seed)
+    frames = [(name, file, line) for name in "ab" for file in ("/app/a.py", f"{LIBRARY}b.py") for line in (1, 2)]
+    wall, cpu = (
+        {tuple(rng.choices(frames, k=rng.randint(1, 5))): rng.randint(1, 99) * 10**7 for _ in range(40)}
+        for _ in range(2)
+    )
+
+    run = saved_run_of(finished_run(wall, unsampled_ns=SECOND, cpu_ns=cpu))
+
+    [table], paths = run.long_summary.tables, line_paths(run.stacks, run.own_code).duration
+    assert (sum(paths.values()), run.cpu_ns) == pytest.approx((sum(wall.values()) + SECOND, sum(cpu.values())))
+    shares = {site: share for site, share in zip(table.sites, table.shares, strict=True) if site.file}
+    assert {site: self_times(paths)[site] / run.duration_ns for site in shares} == pytest.approx(shares) != {}
+    tree = call_tree(paths, 100)
+    for at, row in enumerate(tree):
+        below = takewhile(lambda other: other.depth > row.depth, tree[at + 1 :])  # noqa: B023
+        assert sum(child.time_ns for child in below if child.depth == row.depth + 1) <= row.time_ns
+        assert row.time_ns <= sum(time_ns for path, time_ns in paths.items() if row.line in path)
+
+
 def test_a_file_that_has_changed_since_the_start_has_no_text(tmp_path: Path) -> None:
     (path := tmp_path / "job.py").write_text("import time\n\ttime.sleep(1)\n")
     wall: dict[Stack, int] = {(("<module>", str(path), 2),): SECOND}
@@ -88,14 +153,14 @@ def test_full_sums_lose_detail_but_no_time(seed: int) -> None:
 
 @pytest.mark.slow
 def test_endless_new_routes_and_stacks_take_bounded_memory() -> None:
-    program, uploads, routes = ProgramCosts(has_wall_stacks=True), 50, 1000
+    program, uploads, routes = ProgramCosts(), 50, 1000
     for upload in range(uploads):
         numbers = range(upload * routes, (upload + 1) * routes)
         samples = {(((f"f{n}", "/app/a.py", n),), (("route", f"/{n % (2 * MAX_HANDLERS)}"),)): [7, 1] for n in numbers}
         program.add([ProcessProfile(schemas.WALL, 0, 1, samples)], ())
 
     groups = [group for groups in program.samples_by_call().values() for group in groups]
-    stacks = [values[0] for group in groups for values in group.wall_stacks.values()]
+    stacks = [values[0] for group in groups for values in group.stacks.values()]
     assert len(groups) <= MAX_HANDLERS
     assert len(stacks) <= MAX_SAMPLES
     assert sum(stacks) == 7 * uploads * routes
@@ -112,7 +177,7 @@ def test_each_frame_of_the_graph_has_the_time_of_its_stacks_and_lies_within_its_
         for depth in range(len(stack) + 1):
             expected[("total", *(name for name, _, _ in reversed(stack)))[: depth + 1]] += value
 
-    graph = json.loads(json.dumps(flame_graph("CPU time", "nanoseconds", stacks, ())))
+    graph = json.loads(json.dumps(flame_graph("CPU time", "nanoseconds", stacks, OwnCode())))
 
     found: dict[tuple[str, ...], int] = {}
     callers = [(0, 10**9, ())]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.agent.delivery.program_name import application_package, program_name, run_name
+from phlareweb.agent.delivery.program_name import application_package, command_package, program_name, run_name
 
 
 @pytest.mark.parametrize(
@@ -116,3 +116,19 @@ def test_no_name_depends_on_arguments_or_on_the_spelling_of_options() -> None:
         command = f"python {option} {program} {argument}".split()
         names = program_name(command, "/project"), run_name(command)
         assert (names, application_package(command)) == (programs[program], ""), command
+
+
+@pytest.mark.parametrize(
+    ("command", "launcher", "package"),
+    [
+        ("python -m pylint shop", "", "pylint"),
+        ("uv run python -m sphinx.cmd.build docs", "", "sphinx"),
+        ("sphinx-build docs", "import sys\nfrom sphinx.cmd.build import main\nif ...:\n    sys.exit(main())", "sphinx"),
+        ("./tool", "from requests import get\nget(url)", ""),
+        ("python job.py", "", ""),
+        ("python -m pytest", "", ""),
+        ("gunicorn shop.wsgi", "from gunicorn.app.wsgiapp import run\nsys.exit(run())", ""),
+    ],
+)
+def test_the_package_behind_a_command_is_that_of_a_tool(command: str, launcher: str, package: str) -> None:
+    assert command_package(command.split(), launcher) == package
