@@ -5,6 +5,7 @@ Started by :mod:`ingest.adapters.files.reader_processes` as ``python -m <module>
 
 from __future__ import annotations
 
+import gc
 import os
 import resource
 import signal
@@ -33,6 +34,9 @@ def serve_calls(functions: Sequence[Callable[..., Any]], seconds: int, most_byte
     # Redirect stdout to stderr, so that output from libraries cannot corrupt the results.
     calls, results = sys.stdin.buffer, os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
+    # A call creates up to millions of objects that live until it ends, so collections during it would free nothing.
+    gc.freeze()
+    gc.disable()
     while True:
         try:
             function = by_name[receive(calls).decode()]
@@ -48,3 +52,4 @@ def serve_calls(functions: Sequence[Callable[..., Any]], seconds: int, most_byte
             os.kill(os.getpid(), signal.SIGKILL)  # the process state can no longer be trusted
         signal.setitimer(signal.ITIMER_PROF, 0)
         del result
+        gc.collect()

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import cache
 
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
@@ -30,18 +31,18 @@ _RUN_ON = re.compile(
 
 def read_groups(data: bytes, tree: StackTree, factor: int) -> None:
     """Add each line's count, multiplied by ``factor``, to its stack. Raises ConversionError if a line has no count."""
-    nodes: dict[bytes, int] = {}
+    node_of = _node_finder(tree)
     for number, stack, count in counted_lines(data):
         if count is None:
             raise malformed(f"line {number} has no count; if no line has one, send format=lines")
-        tree.add(_node(tree, stack, nodes), count * factor)
+        tree.add(node_of(stack), count * factor)
 
 
 def read_lines(data: bytes, tree: StackTree, factor: int) -> None:
     """Add ``factor`` to the stack of each line."""
-    nodes: dict[bytes, int] = {}
+    node_of = _node_finder(tree)
     for _, line in lines_of(data):
-        tree.add(_node(tree, line, nodes), factor)
+        tree.add(node_of(line), factor)
 
 
 def lines_of(data: bytes) -> Iterator[tuple[int, bytes]]:
@@ -97,12 +98,7 @@ def _check_missing_newlines(line: bytes) -> None:
         )
 
 
-def _node(tree: StackTree, stack: bytes, nodes: dict[bytes, int]) -> int:
-    """Return the tree node of a stack. ``nodes`` is a cache, because files repeat stacks."""
-    node = nodes.get(stack)
-    if node is None:
-        node = ROOT
-        for name in stack.decode().split(";"):
-            node = tree.child(node, tree.frame(name))
-        nodes[stack] = node
-    return node
+def _node_finder(tree: StackTree) -> Callable[[bytes], int]:
+    """Return a function that gives the tree node of a stack. It has caches, because files repeat stacks and frames."""
+    frame_of = cache(tree.frame)
+    return cache(lambda stack: tree.descend(ROOT, map(frame_of, stack.decode().split(";"))))

@@ -26,7 +26,21 @@ _MAX_DEPTH = 8
 _MAX_LONG_DIGITS = 16
 #: Allowed key lengths: (file, line, name), or the sampling profiler's marker.
 _KEY_PARTS = (3, 1)
+_KEY_TYPES = frozenset({str, int, bool})
 _END = object()
+
+_REFERENCE, _LONG, _BYTES, _DICT = b"rls{"
+_CONSTANTS = {ord("N"): None, ord("T"): True, ord("F"): False, ord("0"): _END}
+_TEXTS, _TUPLES = frozenset(b"zZaAut"), frozenset(b"()")
+_INT32, _UINT8, _DIGIT = struct.Struct("<i"), struct.Struct("<B"), struct.Struct("<H")
+_NUMBERS = frozenset(b"ig")
+#: The number that follows a type byte: the value itself, an index or a length.
+_OPERANDS = {
+    _REFERENCE: struct.Struct("<I"),
+    ord("g"): struct.Struct("<d"),
+    **dict.fromkeys(b"ilsaAut(", _INT32),
+    **dict.fromkeys(b"zZ)", _UINT8),
+}
 
 
 class MarshalReader:
@@ -41,103 +55,87 @@ class MarshalReader:
         """Return the value. Raises ConversionError for unsupported types, or for nesting deeper than pstats
         files have.
         """
-        value = self._value(0)
+        try:
+            (value,) = self._values(1, 0)
+        except (IndexError, struct.error):
+            raise self._damage_error("the file is cut off") from None
         if value is _END:
             raise self._damage_error("a value is missing")
         return value
 
-    def _value(self, depth: int) -> Any:
-        if depth > _MAX_DEPTH:
+    def _values(self, count: int, depth: int) -> list[Any]:
+        """Read ``count`` values, or fewer if the last is ``_END``. Most are numbers, which need no further call."""
+        if count and depth > _MAX_DEPTH:
             raise self._damage_error("values are nested too deep")
-        code = self._read_bytes(1)[0]
-        kind = chr(code & ~_REFERABLE)
-        if kind == "r":
-            return self._reference()
-        # A container gets its reference index before its contents do.
-        index = len(self._known)
-        if code & _REFERABLE:
-            self._known.append(_END)
-        value = self._simple(kind)
-        if value is _END and kind != "0":
-            value = self._container(kind, depth)
-        if code & _REFERABLE:
-            self._known[index] = value
-        return value
+        data, known, values = self._data, self._known, []
+        for _ in range(count):
+            code = data[self._position]
+            kind = code & ~_REFERABLE
+            self._position += 1
+            value: Any = 0
+            if layout := _OPERANDS.get(kind):
+                (value,) = layout.unpack_from(data, self._position)
+                self._position += layout.size
+            if kind in _NUMBERS:
+                if code & _REFERABLE:
+                    known.append(value)
+            elif kind == _REFERENCE:
+                if value >= len(known) or (value := known[value]) is _END:
+                    raise self._damage_error("a reference points to a value that was not read earlier")
+            elif code & _REFERABLE:
+                # A container gets its reference index before its contents do.
+                index = len(known)
+                known.append(_END)
+                value = known[index] = self._other(kind, value, depth)
+            else:
+                value = self._other(kind, value, depth)
+            values.append(value)
+            if value is _END:
+                break
+        return values
 
-    def _reference(self) -> Any:
-        index = self._number("<I")
-        if index >= len(self._known) or self._known[index] is _END:
-            raise self._damage_error("a reference points to a value that was not read earlier")
-        return self._known[index]
-
-    def _simple(self, kind: str) -> Any:
-        """Read a scalar, or return ``_END`` if ``kind`` is not a scalar type."""
-        match kind:
-            case "N":
-                return None
-            case "T" | "F":
-                return kind == "T"
-            case "i":
-                return self._number("<i")
-            case "l":
-                return self._long()
-            case "g":
-                return self._number("<d")
-            case "s":
-                return self._read_bytes(self._number("<i"))
-            case "z" | "Z":
-                return self._text(self._number("<B"))
-            case "a" | "A" | "u" | "t":
-                return self._text(self._number("<i"))
-        return _END
-
-    def _container(self, kind: str, depth: int) -> Any:
-        match kind:
-            case "(":
-                return self._tuple(self._number("<i"), depth)
-            case ")":
-                return self._tuple(self._number("<B"), depth)
-            case "{":
-                return self._dict(depth)
-        raise self._damage_error(f"a value has the marshal type {kind!r}, which does not occur in pstats files")
+    def _other(self, kind: int, length: int, depth: int) -> Any:
+        """Read the rest of a value that is neither a reference nor a number of fixed size."""
+        if kind in _TUPLES:
+            return self._tuple(length, depth)
+        if kind in _TEXTS:
+            return name_of(self._read_bytes(length))
+        if kind in _CONSTANTS:
+            return _CONSTANTS[kind]
+        if kind == _DICT:
+            return self._dict(depth)
+        if kind == _LONG:
+            return self._long(length)
+        if kind == _BYTES:
+            return self._read_bytes(length)
+        raise self._damage_error(f"a value has the marshal type {chr(kind)!r}, which does not occur in pstats files")
 
     def _tuple(self, count: int, depth: int) -> tuple[Any, ...]:
         if not 0 <= count <= len(self._data) - self._position:
             raise self._damage_error("a tuple is longer than the file")
-        values = tuple([self._value(depth + 1) for _ in range(count)])
-        if any(value is _END for value in values):
+        values = self._values(count, depth + 1)
+        if count and values[-1] is _END:
             raise self._damage_error("a value is missing")
-        return values
+        return tuple(values)
 
     def _dict(self, depth: int) -> dict[Any, Any]:
         pairs: dict[Any, Any] = {}
-        while (key := self._value(depth + 1)) is not _END:
-            value = self._value(depth + 1)
+        while len(pair := self._values(2, depth + 1)) == 2:
+            key, value = pair
             if value is _END:
                 raise self._damage_error("a value is missing")
             # Hashing nested keys could take exponential time, because values can share references.
-            if (
-                not isinstance(key, tuple)
-                or len(key) not in _KEY_PARTS
-                or not all(isinstance(part, str | int) for part in key)
-            ):
+            if type(key) is not tuple or len(key) not in _KEY_PARTS or not _KEY_TYPES.issuperset(map(type, key)):
                 raise self._damage_error("a key is not (file, line, name)")
             pairs[key] = value
         return pairs
 
-    def _long(self) -> int:
-        count = self._number("<i")
+    def _long(self, count: int) -> int:
         if abs(count) > _MAX_LONG_DIGITS:
             raise self._damage_error("a number is too long")
-        value: int = sum((self._number("<H") & 0x7FFF) << 15 * index for index in range(abs(count)))
+        digits = _DIGIT.iter_unpack(self._read_bytes(abs(count) * _DIGIT.size))
+        value: int = sum((digit & 0x7FFF) << 15 * index for index, (digit,) in enumerate(digits))
         return -value if count < 0 else value
-
-    def _text(self, length: int) -> str:
-        return name_of(self._read_bytes(length))
-
-    def _number(self, layout: str) -> Any:
-        (value,) = struct.unpack(layout, self._read_bytes(struct.calcsize(layout)))
-        return value
 
     def _read_bytes(self, count: int) -> bytes:
         end = self._position + count

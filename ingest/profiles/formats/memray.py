@@ -14,6 +14,7 @@ from __future__ import annotations
 import csv
 import io
 from collections.abc import Iterable
+from functools import cache, partial
 
 import msgspec
 
@@ -66,6 +67,7 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
     if not separator:
         raise malformed(f"none of the first {TITLE_LINES} lines is a header with memray's column names")
     tree = StackTree((_OBJECTS, _SPACE), limits)
+    frame_of = cache(partial(_frame, tree))
     table = "\n" * number + "\n".join(lines[number:])  # preserves line numbers for error messages
     rows = csv.reader(io.StringIO(table, newline=""), delimiter=separator, skipinitialspace=True)
     try:
@@ -82,9 +84,7 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
                     f"line {rows.line_num} has no thread, so it is not an allocation; remove any summary "
                     "rows from the file"
                 )
-            node = ROOT
-            for frame in reversed(stack.split("|")) if stack else ():
-                node = tree.child(node, _frame(tree, frame))
+            node = tree.descend(ROOT, map(frame_of, reversed(stack.split("|")))) if stack else ROOT
             tree.add(node, _number(objects, rows.line_num), _number(size, rows.line_num))
     except csv.Error as error:
         raise malformed(f"line {rows.line_num} cannot be read: {error}") from None
@@ -106,13 +106,12 @@ def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list
     """Convert a gprof2dot export to a profile of live bytes."""
     file = decode_json(data, _Gprof2dot)
     tree = StackTree((_SPACE,), limits)
-    frames = [tree.frame(function.name, function.module) for function in file.functions]
+    frames = {index: tree.frame(function.name, function.module) for index, function in enumerate(file.functions)}
     for event in file.events:
-        node = ROOT
-        for index in reversed(event.callchain):
-            if not 0 <= index < len(frames):
-                raise malformed(f"function {index} is outside the {len(frames)} functions of the file")
-            node = tree.child(node, frames[index])
+        try:
+            node = tree.descend(ROOT, map(frames.__getitem__, reversed(event.callchain)))
+        except KeyError as error:
+            raise malformed(f"function {error} is outside the {len(frames)} functions of the file") from None
         if len(event.cost) != 1:
             raise malformed("each event in the file must have exactly one cost value")
         tree.add(node, event.cost[0])

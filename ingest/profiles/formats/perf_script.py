@@ -17,14 +17,16 @@ shares.
 
 from __future__ import annotations
 
+import io
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import cache
+from itertools import starmap
 
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import malformed
-from ingest.profiles.formats.folded import lines_of
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.kinds import Meaning
 from ingest.profiles.formats.perf_events import CLOCK_EVENTS, counted_by, cpu_event_of
@@ -50,6 +52,11 @@ _SHOWN_CHARS = 100
 _MAX_SECONDS_DIGITS = 10
 _SAMPLES, _EVENTS = SampleType("samples", "count"), SampleType("events", "count")
 _UNKNOWN, _INLINED = "[unknown]", "inlined"
+#: Capacity of the cache of parsed lines.
+_CACHED_LINES = 1 << 17
+
+#: Function and binary.
+_Frame = tuple[str, str]
 
 
 @dataclass(slots=True)
@@ -60,7 +67,7 @@ class _Sample:
     period: int  #: 1 if the output has no periods
     event: str
     rest: str  #: the remainder of the sample's line
-    frames: list[str] = field(default_factory=list)  #: leaf first
+    frames: list[_Frame] = field(default_factory=list)  #: leaf first
 
 
 def convert_perf_script(
@@ -72,17 +79,18 @@ def convert_perf_script(
     ``hints`` apply to the CPU time profile or, if the file has only one event, to that event's profile.
     """
     trees: dict[str, StackTree] = {}
+    frame_of: dict[str, Callable[[str, str], int]] = {}
     periods: dict[str, set[int]] = defaultdict(set)
     timed_samples: dict[str, dict[tuple[str, str], list[tuple[int, int]]]] = defaultdict(lambda: defaultdict(list))
     for sample in _samples(data):
         tree = trees.get(sample.event)
         if tree is None:
             tree = trees[sample.event] = StackTree((_SAMPLES, _EVENTS), limits)
+            frame_of[sample.event] = cache(tree.frame)
         node = tree.named_child(ROOT, sample.program)
-        if not sample.frames and _FRAME.fullmatch(sample.rest):
-            sample.frames.append(sample.rest)
-        for text in reversed(sample.frames):
-            node = tree.child(node, tree.frame(*_function_and_binary(text)))
+        if not sample.frames and (frame := _function_and_binary(sample.rest)):
+            sample.frames.append(frame)
+        node = tree.descend(node, starmap(frame_of[sample.event], reversed(sample.frames)))
         tree.add(node, 1, sample.period)
         periods[counted_by(sample.event)].add(sample.period)
         if tracks is not None:
@@ -161,8 +169,14 @@ def _nanoseconds(seconds: str) -> int:
 
 def _samples(data: bytes) -> Iterator[_Sample]:
     sample: _Sample | None = None
-    for number, line in lines_of(data):
-        if line.startswith(b"#"):
+    # Nearly all lines are frames that occurred before.
+    known_frames: dict[bytes, _Frame] = {}
+    for number, raw_line in enumerate(io.BytesIO(data), 1):
+        if sample and (frame := known_frames.get(raw_line)):
+            sample.frames.append(frame)
+            continue
+        line = raw_line.strip()
+        if not line or line.startswith(b"#"):
             continue
         text = line.decode()
         # Try the sample pattern first. The sample line of a program named dd or cc1 would also match the frame pattern,
@@ -170,20 +184,24 @@ def _samples(data: bytes) -> Iterator[_Sample]:
         if found := (b": " in line or b":\t" in line) and SAMPLE_LINE.match(line):
             if sample:
                 yield sample
-            program, thread, seconds, period, event = (part.decode() for part in found.groups(b"1"))
+            program, thread, seconds, period, event = map(bytes.decode, found.groups(b"1"))
             sample = _Sample(program, thread, seconds, int(period), event, line[found.end() :].decode().strip())
-        elif sample and _FRAME.fullmatch(text):
-            sample.frames.append(text)
+        elif sample and (frame := _function_and_binary(text)):
+            sample.frames.append(frame)
+            if len(known_frames) < _CACHED_LINES:
+                known_frames[raw_line] = frame
         elif not sample or not _SOURCE_LINE.fullmatch(text):
             raise malformed(f"line {number} is neither a sample nor a frame of perf script: {text[:_SHOWN_CHARS]!r}")
     if sample:
         yield sample
 
 
-def _function_and_binary(text: str) -> tuple[str, str]:
-    """Return the function and binary of a frame. An unknown function is named after its binary, in brackets."""
+def _function_and_binary(text: str) -> _Frame | None:
+    """Parse a frame, or return None if ``text`` is none. An unknown function is named after its binary, in brackets."""
     found = _FRAME.fullmatch(text)
-    name, binary = (found[1] or _UNKNOWN, found[2]) if found else (text, "")
+    if found is None:
+        return None
+    name, binary = found[1] or _UNKNOWN, found[2]
     if binary in (_UNKNOWN, _INLINED):
         binary = ""
     if name == _UNKNOWN and binary:

@@ -6,6 +6,8 @@ the executing line. The time between two samples is attributed to the stack of t
 
 from __future__ import annotations
 
+from functools import cache, partial
+
 import msgspec
 
 from ingest.profiles.formats.converted import ConvertedProfile
@@ -35,11 +37,9 @@ def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> lis
     session = decode_json(data, _Session)
     meaning = hints.meaning_of_times("wall", _ns(session.min_interval))
     tree = StackTree((meaning.sample_type,), limits)
+    frame_of = cache(partial(_frame, tree))
     for stack, seconds in session.frame_records:
-        node = ROOT
-        for identifier in stack:
-            node = tree.child(node, _frame(tree, identifier))
-        tree.add(node, _ns(seconds) * meaning.factor)
+        tree.add(tree.descend(ROOT, map(frame_of, stack)), _ns(seconds) * meaning.factor)
     time_ns = hints.timestamp_ns(_ns(session.start_time))
     pprof = tree.pprof(meaning.period_type, meaning.period, time_ns, _ns(session.duration))
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]

@@ -38,6 +38,7 @@ _BINARY_VERSION, _JSONL_VERSION = 1, 0
 _ZSTD = 1
 _REPEAT, _FULL, _SUFFIX, _POP_PUSH = range(4)
 _THREAD_BYTES = 12
+_MAX_VARINT_BYTES = 10
 #: The sampling modes, indexed by the low three bits of the configuration field.
 _MODES = {2: "cpu", 3: "gil", 5: "exception"}
 #: The profiler starts the program from this file, and leaves its frames out of all reports.
@@ -64,13 +65,14 @@ class _ByteReader:
         return self._data[start : self._position]
 
     def varint(self) -> int:
-        value = 0
-        for shift in range(0, 64, 7):
-            (byte,) = self.read(1)
+        value = shift = 0
+        for byte in self._data[self._position : self._position + _MAX_VARINT_BYTES]:
+            self._position += 1
             value |= (byte & 0x7F) << shift
             if byte < 0x80:
                 return value
-        raise malformed("a number is longer than 64 bits")
+            shift += 7
+        raise malformed("a number is longer than 64 bits" if shift >= 64 else "a record is cut off")
 
     def index(self, size: int) -> int:
         index = self.varint()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import cache, partial
 from itertools import pairwise
 
 import msgspec
@@ -309,14 +310,12 @@ def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:
     unit_ns = _scale(profile.unit, part.meaning)
     # Most samples repeat a stack.
     nodes: dict[tuple[int, ...], int] = {}
+    frame_of = cache(partial(_frame, part))
     elapsed = 0
     for stack, weight in zip(profile.samples, profile.weights, strict=True):
         node = nodes.get(stack, -1)
         if node < 0:
-            node = ROOT
-            for index in stack:
-                node = part.tree.child(node, _frame(part, index))
-            nodes[stack] = node
+            node = nodes[stack] = part.tree.descend(ROOT, map(frame_of, stack))
         value = _whole(weight, unit_ns) * part.meaning.factor
         if value:
             part.tree.add(node, value)

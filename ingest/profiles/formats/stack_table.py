@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterable, Sequence
+from itertools import chain
 
 import numpy as np
 
@@ -15,7 +16,7 @@ from ingest.profiles.pprof.message import (
     SampleColumns,
     StringTable,
 )
-from ingest.profiles.stacks.columns import MAPPING_HAS_FUNCTIONS, SampleType
+from ingest.profiles.stacks.columns import I64, MAPPING_HAS_FUNCTIONS, U32, SampleType
 
 _NO_TYPE = SampleType("", "")
 
@@ -74,12 +75,19 @@ class StackTable:
             self._labels.extend((self._string(name), self._string(value)))
         self._label_offsets.append(len(self._labels) // 2)
 
+    def extend(self, stacks: U32, lengths: I64, values: Iterable[Sequence[int]]) -> None:
+        """Add samples without labels. ``stacks`` has their concatenated frames, each stack leaf first."""
+        self._values.extend(chain.from_iterable(values))
+        self._offsets.frombytes((len(self._refs) + np.cumsum(lengths)).tobytes())
+        self._refs.frombytes(stacks.tobytes())
+        self._label_offsets.extend(self._label_offsets[-1:] * len(lengths))
+
     def message(
         self, period_type: SampleType = _NO_TYPE, period: int = 0, time_ns: int = 0, duration_ns: int = 0
     ) -> PprofMessage:
         """Return the samples as a pprof message with a single mapping, which is marked as symbolized."""
-        functions = np.array(list(self._functions), np.int64).reshape(-1, 3)
-        locations = np.array(list(self._locations), np.int64).reshape(-1, 2)
+        functions = np.fromiter(chain.from_iterable(self._functions), np.int64).reshape(-1, 3)
+        locations = np.fromiter(chain.from_iterable(self._locations), np.int64).reshape(-1, 2)
         labels = np.array(self._labels, np.uint32).reshape(-1, 2)
         u32, u64, count = np.uint32, np.uint64, len(locations)
         return PprofMessage(

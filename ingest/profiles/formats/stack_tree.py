@@ -10,13 +10,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
 
+import numpy as np
+
 from ingest.profiles.formats.errors import ConversionError, malformed, too_large
 from ingest.profiles.formats.stack_table import MAX_VALUE, StackTable
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.deep_stacks import TRUNCATED_FRAME, retained_frames
 from ingest.profiles.pprof.message import PprofMessage, encode_message
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.stacks.columns import SampleType
+from ingest.profiles.stacks.columns import I64, U32, SampleType
 
 ROOT = 0
 
@@ -90,6 +92,14 @@ class StackTree:
             self._root_ends.append(child if depth <= self._at_root else self._root_ends[node])
         return child
 
+    def descend(self, node: int, frames: Iterable[int]) -> int:
+        """Return the node that is reached from ``node`` through ``frames``, which are ordered outermost first."""
+        known_child = self._children.get
+        for frame in frames:
+            # Most nodes exist already, and no child is the root. This loop runs for every frame of a file.
+            node = known_child(node << 32 | frame) or self.child(node, frame)
+        return node
+
     def named_child(self, node: int, name: str) -> int:
         """Return the child of ``node`` for a frame that has only a name."""
         return self.child(node, self.frame(name))
@@ -147,8 +157,10 @@ class StackTree:
         self, period_type: SampleType = _NO_TYPE, period: int = 0, time_ns: int = 0, duration_ns: int = 0
     ) -> PprofMessage:
         """Return the profile as columns."""
-        references = sum(min(self._depths[node], self._max_depth) for node in self._values)
-        if references > self._limits.max_profile_size_bytes:
+        nodes = np.fromiter(self._values, np.int64, len(self._values))
+        depths = np.array(self._depths)[nodes]
+        lengths = np.minimum(depths, self._max_depth)
+        if (references := int(lengths.sum())) > self._limits.max_profile_size_bytes:
             # Each frame reference takes at least one byte.
             raise too_large(
                 f"the stacks of the file have {references} frames together, more than the "
@@ -158,12 +170,31 @@ class StackTree:
             self.frame(TRUNCATED_FRAME)
         table = StackTable(self._types)
         frames = [
-            table.frame(name, filename, *(line if 0 <= line <= _MAX_INDEX else 0 for line in lines))
-            for name, filename, *lines in self._frame_keys
+            table.frame(
+                name, filename, line if 0 <= line <= _MAX_INDEX else 0, start if 0 <= start <= _MAX_INDEX else 0
+            )
+            for name, filename, line, start in self._frame_keys
         ]
-        for node, values in self._values.items():
-            table.add([frames[frame] for frame in self._leaf_first(node)], values)
+        stacks = np.array(frames, np.uint32)[self._stacks(nodes, depths, lengths)]
+        table.extend(stacks, lengths, self._values.values())
         return table.message(period_type, period, time_ns, duration_ns)
+
+    def _stacks(self, nodes: I64, depths: I64, lengths: I64) -> U32:
+        """Return the concatenated stacks that end in ``nodes``, each leaf first and with its length in ``lengths``."""
+        stacks = np.empty(lengths.sum(), np.uint32)
+        positions = np.cumsum(lengths) - lengths
+        is_deep = depths > lengths
+        for node, position in zip(nodes[is_deep].tolist(), positions[is_deep].tolist(), strict=True):
+            stacks[position : position + self._max_depth] = self._leaf_first(node)
+        # All other stacks are walked together, one frame per step.
+        parents, frame_of = np.array(self._parents), np.array(self._frame_of, np.uint32)
+        is_open = ~is_deep & (nodes != ROOT)
+        while len(nodes := nodes[is_open]):
+            positions = positions[is_open]
+            stacks[positions] = frame_of[nodes]
+            nodes, positions = parents[nodes], positions + 1
+            is_open = nodes != ROOT
+        return stacks
 
     def _leaf_end(self, node: int) -> list[int]:
         """Return the frames that a deep stack keeps at its leaf, and one more."""

@@ -6,8 +6,10 @@ prefix is dropped.
 
 from __future__ import annotations
 
+import io
 import re
 from collections.abc import Callable, Iterator
+from functools import cache
 
 from ingest.profiles.formats.frame_layouts import Place
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
@@ -24,10 +26,9 @@ class ThreadStacks:
         """
         self._tree = tree
         self._thread = thread
-        self._several = len({match[0] for match in thread.finditer(data)}) > 1
-        self._read = read
+        self._several = len({match[0] for match in map(thread.match, io.BytesIO(data)) if match}) > 1
         self._nodes: dict[bytes, int] = {}
-        self._frames: dict[str, int] = {}
+        self._frame = cache(lambda text: tree.frame(*read(text)))
 
     def __len__(self) -> int:
         """Return the number of stacks."""
@@ -51,13 +52,4 @@ class ThreadStacks:
             frames = stack[thread.end() + 1 :]
             for name in thread[0].split(b";") if self._several else ():
                 node = self._tree.named_child(node, name.decode())
-        if frames:
-            for text in frames.decode().split(";"):
-                node = self._tree.child(node, self._frame(text))
-        return node
-
-    def _frame(self, text: str) -> int:
-        index = self._frames.get(text)
-        if index is None:
-            index = self._frames[text] = self._tree.frame(*self._read(text))
-        return index
+        return self._tree.descend(node, map(self._frame, frames.decode().split(";"))) if frames else node

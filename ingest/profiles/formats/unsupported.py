@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+from ingest.profiles.formats.text import SNIFF_BYTES
+
 RECORD_PYTHON_STACKS = "record stacks with phlare run, py-spy record or python -m profiling.sampling run --binary"
 _OF_MEMRAY = "a memray recording; export it with memray transform csv"
 _OF_GPERFTOOLS = "from gperftools; convert it with pprof -proto PROGRAM FILE > profile.pb.gz"
@@ -85,5 +87,5 @@ def describe(data: bytes) -> str:
     text = data[:1000].lstrip(b" \t\r\n")
     return next(
         (what for begin, what in _BEGINNINGS if data.startswith(begin)),
-        next((what for pattern, what in _PATTERNS if pattern.match(data) or pattern.match(text)), ""),
+        next((what for pattern, what in _PATTERNS if pattern.match(data, 0, SNIFF_BYTES) or pattern.match(text)), ""),
     )
