@@ -7,6 +7,7 @@ store these ids, so changing a rule splits a library's history at the time of th
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Final
 
 #: The library of frames that cannot be attributed by name, file or binary.
@@ -19,6 +20,8 @@ LANGUAGES: Final = {
 }  # fmt: skip
 #: Only the start of a name and the end of a path are examined, since that is where the library appears.
 _MAX_CHARS: Final = 512
+#: Capacity of the cache of results, at about 400 bytes each. One page reads the same functions several times.
+_CACHED_FUNCTIONS: Final = 8192
 #: Java packages are cut to this many components, as in ``org.apache.kafka`` and ``java.util.regex``.
 _JAVA_PARTS: Final = 3
 
@@ -52,11 +55,16 @@ _KERNEL: Final = re.compile(r"\[?(?:kernel|vmlinu[xz])\b")
 
 def library_of(name: str, file: str = "", binary: str = "") -> str:
     """Return the library of a function, given its name, source file and binary. Any of them may be empty."""
-    name, file = name[:_MAX_CHARS], file[-_MAX_CHARS:].replace("\\", "/")
+    return _library_of(name[:_MAX_CHARS], file[-_MAX_CHARS:], binary[-_MAX_CHARS:])
+
+
+@lru_cache(_CACHED_FUNCTIONS)
+def _library_of(name: str, file: str, binary: str) -> str:
+    file = file.replace("\\", "/")
     if written := _FILE_IN_NAME.fullmatch(name):
         file = file or (written["before"] or written["behind"] or written["script"]).replace("\\", "/")
         name = written["function"] or name
-    return _by_file(name, file) or _by_name(name) or _native(name, binary[-_MAX_CHARS:])
+    return _by_file(name, file) or _by_name(name) or _native(name, binary)
 
 
 def language_and_name(library: str) -> tuple[str, str]:

@@ -28,6 +28,7 @@ from ingest.profiles.stacks.projection import subset
 from ingest.profiles.stacks.projection_kernels import project_nodes
 from ingest.storage.parts.function_kernels import function_sums, outermost
 from ingest.storage.parts.part import Rows, RowSource
+from ingest.storage.parts.sample_kernels import cell_totals
 from ingest.storage.parts.series_table import group_rows_by
 
 #: An Arrow table with :data:`SCHEMA`. If the table is not grouped by a key column, that column has empty strings.
@@ -118,8 +119,8 @@ class GroupedSamples:
     @classmethod
     def of_rows(cls, service: I64, offset: I64, count: I64, node: U32, value: I64) -> GroupedSamples:
         """Sum the samples of some rows, given each row's service, first sample and sample count."""
-        at = np.repeat(offset - np.cumsum(count) + count, count) + np.arange(count.sum())
-        return cls.together([cls(np.repeat(service << 32, count) | node[at], value[at])])
+        sum_service, sum_node, total = cell_totals(node, value, offset, count, service)
+        return cls.together([cls(sum_service << 32 | sum_node, total)])
 
     @classmethod
     def together(cls, each: Sequence[GroupedSamples]) -> GroupedSamples:
