@@ -50,6 +50,7 @@ MODULES = (
     "shortfalls",
     "services",
     "first_page",
+    "breadth",
     "accuracy",
     "waits",
 )

@@ -1,0 +1,171 @@
+"""CPU time of every command, page, upload format, export and MCP tool, on a small input and on ten times that.
+
+Run ``python -m tests.bench breadth``. Each size gets a new server with three replicas, the demo's history and generated
+profiles. A figure is the CPU time of all server processes and of the command, as the median of rounds with different
+inputs. The table at the end is sorted by cost. With ``--beside``, two servers take turns.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import resource
+import statistics
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from functools import cache, partial
+from pathlib import Path
+from typing import NamedTuple
+
+import psutil
+
+from ingest.profiles.formats.detect import FileFormat
+from tests.bench.breadth.cases import Case, CaseFailedError, Inputs, Installation, commands, requests, upload
+from tests.bench.breadth.files import WRITERS, call_tree
+from tests.bench.checkouts import checkouts, running
+from tests.bench.side_by_side import formatted
+from tests.bench.size import sized
+from tests.support.cluster.cluster import wait_for
+
+
+class Size(NamedTuple):
+    stacks: int  #: of a generated profile
+    interval_seconds: int  #: between the demo's profiles
+
+
+SIZES = sized({"small": Size(1500, 150), "large": Size(15_000, 15)}, {"small": Size(50, 300)})
+_OURS, _OTHER = "this checkout", "other checkout"
+#: A server counts as idle below this share of a core.
+_IDLE_CORES = 0.1
+
+#: Milliseconds of CPU time, by case and then by size and checkout.
+Costs = dict[str, dict[tuple[str, str], float]]
+
+
+def server_seconds(installation: Installation) -> float:
+    """Return the CPU time of a server's processes, including those that have exited."""
+    root, seconds = psutil.Process(installation.cluster.supervisor_pid), 0.0
+    for process in (root, *root.children(recursive=True)):
+        with suppress(psutil.NoSuchProcess, OSError):
+            # The process's own clock, as from `clock_getcpuclockid`, is finer than the 10 ms of `cpu_times`.
+            seconds += time.clock_gettime(~process.pid << 3 | 2) + sum(process.cpu_times()[2:4])
+    return seconds
+
+
+def cpu_ms(installation: Installation, work: Callable[[], object]) -> float:
+    """Return the CPU time that the server and any command spend while ``work`` runs."""
+
+    def seconds() -> float:
+        return server_seconds(installation) + sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+
+    before = seconds()
+    work()
+    return 1000 * (seconds() - before)
+
+
+def wait_until_idle(installation: Installation) -> None:
+    """Wait for the checks of the demo's history, whose CPU time would count for the cases."""
+
+    def is_idle() -> bool:
+        has_findings = json.loads(installation.request("/api/v1/attention"))["judged_ms"]
+        return has_findings and cpu_ms(installation, partial(time.sleep, 1)) < 1000 * _IDLE_CORES
+
+    wait_for(is_idle, 600, "the server is idle")
+
+
+def fill(installations: Mapping[str, Installation], size: Size) -> dict[str, float]:
+    """Run the demo for each checkout, and return its CPU time."""
+    costs = {}
+    for checkout, installation in installations.items():
+        started = time.monotonic()
+        demo = partial(installation.run, "phlareweb", "demo", f"--interval={size.interval_seconds}")
+        costs[checkout] = cpu_ms(installation, demo)
+        seconds = round(time.monotonic() - started, 1)
+        print(json.dumps({"name": f"duration of the demo, {checkout}", "value": seconds, "unit": "s"}), flush=True)
+    return costs
+
+
+def generated_inputs(size: Size, seed: int, number: int) -> Inputs:
+    tree = call_tree(size.stacks, f"{seed} {number}")
+    return Inputs(number, cache(lambda file_format: WRITERS[file_format](tree)))
+
+
+def measure(case: Case, installations: Mapping[str, Installation], rounds: Sequence[Inputs]) -> dict[str, float]:
+    """Return a case's median cost in each checkout in which it succeeds."""
+    costs: dict[str, list[float]] = {checkout: [] for checkout in installations}
+    for inputs in rounds:
+        for checkout in sorted(costs, reverse=bool(inputs.number % 2)):
+            installation = installations[checkout]
+            try:
+                costs[checkout].append(cpu_ms(installation, case.prepare(installation, inputs)))
+            except CaseFailedError as error:
+                print(f"{case.name} failed in {checkout}: {error}", file=sys.stderr)
+                del costs[checkout]
+    return {checkout: statistics.median(values) for checkout, values in costs.items()}
+
+
+def measure_size(name: str, options: argparse.Namespace, costs: Costs) -> None:
+    """Add the cost of each selected case to ``costs``."""
+    size = SIZES[name]
+    with tempfile.TemporaryDirectory() as scratch, ExitStack() as servers:
+        installations = {
+            label: Installation(checkout, servers.enter_context(running(checkout, Path(scratch, str(at), "data"), 1)))
+            for at, (label, checkout) in enumerate(checkouts(options).items())
+        }
+        costs["phlareweb demo"] |= {(name, checkout): cost for checkout, cost in fill(installations, size).items()}
+        rounds = [generated_inputs(size, options.seed, number) for number in range(options.rounds)]
+        for installation in installations.values():
+            for inputs in rounds:
+                upload(FileFormat.PPROF, installation, inputs)()
+            if sized(True, False):
+                wait_until_idle(installation)
+        # A trial has no time for every command.
+        for case in (*requests(installations[_OURS]), *list(commands())[:: sized(1, 6)]):
+            if re.search(options.only, case.name):
+                measured = measure(case, installations, rounds)
+                costs[case.name] |= {(name, checkout): cost for checkout, cost in measured.items()}
+
+
+def show(costs: Costs, sizes: Sequence[str]) -> None:
+    """Print each figure, and then a table. The most expensive case comes first."""
+    rows = []
+    for name, cost in sorted(costs.items(), key=lambda item: -item[1].get((sizes[-1], _OURS), 0)):
+        cells = []
+        for size in sizes:
+            ours, other = cost.get((size, _OURS)), cost.get((size, _OTHER))
+            if ours is None:
+                cells.append("failed")
+                continue
+            figure = {"name": f"{name}, {size}", "value": round(ours, 1), "unit": "ms"}
+            print(
+                json.dumps(figure | ({"other": round(other, 1), "ratio_to": round(ours / other, 2)} if other else {}))
+            )
+            cells.append(formatted(ours) + (f" ({ours / other:.2f} of {formatted(other)})" if other else ""))
+        rows.append(f"| {name} | {' | '.join(cells)} |")
+    print(f"\n| CPU time, ms | {' | '.join(sizes)} |", "| --- |" + " ---: |" * len(sizes), *rows, sep="\n")
+
+
+def main() -> None:
+    """Print all figures. Exits with 1 if a case fails in this checkout."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--beside", type=Path, help="another checkout, with its .venv")
+    parser.add_argument("--seed", type=int, default=1, help="of the generated profiles")
+    parser.add_argument("--rounds", type=int, default=sized(3, 1))
+    parser.add_argument("--only", default="", metavar="REGEX", help="measure the demo and the cases that match")
+    parser.add_argument("--size", choices=SIZES, help="measure only this size")
+    options = parser.parse_args()
+    sizes = [options.size] if options.size else list(SIZES)
+    costs: Costs = defaultdict(dict)
+    for size in sizes:
+        measure_size(size, options, costs)
+    show(costs, sizes)
+    sys.exit(any((size, _OURS) not in cost for cost in costs.values() for size in sizes))
+
+
+if __name__ == "__main__":
+    main()
