@@ -27,8 +27,8 @@ from ingest.models import BlockRecord
 from ingest.operations.identity import RESTORE_MARK, DatabaseIdentity, MismatchError
 from ingest.operations.types import Actor
 from ingest.storage.files.fs import unescape_component
-from ingest.wiring import processes
 from ingest.wiring.ingester import build_ingester
+from ingest.wiring.redis_clients import REDIS_TIMEOUT_SECONDS
 from ring.core.hashring import Snapshot
 from ring.core.states import REPORTING
 from ring.errors import NotReadyError
@@ -190,7 +190,7 @@ def _up_lock() -> Path:
 
 def _load_ring() -> tuple[Snapshot, int] | None:
     """Return the ring and its current time, or None if Redis is unavailable."""
-    config, seconds = settings.RING, processes.REDIS_TIMEOUT_SECONDS
+    config, seconds = settings.RING, REDIS_TIMEOUT_SECONDS
     client = redis_client(settings.REDIS_URL, seconds, seconds)
     try:
         loaded = RedisRingStore(client, config.name).load().view

@@ -10,17 +10,18 @@ import redis
 from django.conf import settings
 
 from ingest.adapters.catalogue.storages_bucket import check_block_storage
-from ingest.adapters.cluster import service_checks
+from ingest.adapters.cluster import service_checks, storage_checks
 from ingest.adapters.cluster.ingester_status import report_from_status
 from ingest.adapters.cluster.ring_view import InstanceCard
 from ingest.adapters.db.database import release_connection
+from ingest.adapters.redis.keys import TICK_TTL_SECONDS
 from ingest.application.health_status import START_SECONDS, get_health_watch, uptime_seconds
 from ingest.operations.duties import tick_patience_seconds
 from ingest.operations.health import Component, ComponentCheck, HealthChecks
 from ingest.operations.ingester_health import KIND, IngesterObservation, judge_ingester
 from ingest.querier.ports import BUCKET
 from ingest.wiring import processes
-from ingest.wiring.queues import TICK_TTL_SECONDS
+from ingest.wiring.redis_clients import queue_clients
 from ingest.wiring.singleton import singleton
 from ring.core.desc import MAIN_REDIS
 
@@ -33,7 +34,7 @@ def get_health_checks() -> HealthChecks:
         ComponentCheck("redis", "service", partial(service_checks.check_redis, client)),
         *(
             ComponentCheck(f"redis {name}", "service", partial(service_checks.check_redis, other))
-            for name, other in processes.queue_clients().items()
+            for name, other in queue_clients().items()
             if name != MAIN_REDIS
         ),
         ComponentCheck("database", "service", _check_database),
@@ -54,7 +55,7 @@ def get_health_checks() -> HealthChecks:
 
 
 def _check_database() -> str:
-    detail = service_checks.check_database()
+    detail = storage_checks.check_database()
     mismatch = get_health_watch().facts.storage.mismatch
     if mismatch is not None and not mismatch.is_about_bucket:
         raise LookupError(mismatch.message)

@@ -1,10 +1,9 @@
-"""Collects the facts of the health status: continuously in web processes, and once in commands."""
+"""Collects the facts of the health status continuously, in web processes."""
 
 from __future__ import annotations
 
 import os
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -12,43 +11,33 @@ from functools import partial
 import redis
 from django.conf import settings
 
-from ingest.adapters.catalogue.storages_bucket import check_block_storage
 from ingest.adapters.cluster.health_probes import HealthLogLeader, HealthProbe
-from ingest.adapters.cluster.ingester_status import PeriodicWork, listen
-from ingest.adapters.cluster.outcome_buckets import read_buckets, share_outcomes
-from ingest.adapters.cluster.query_reports import read_reports
-from ingest.adapters.cluster.service_checks import check_database, read_storage_facts
-from ingest.adapters.tenants import tenant_records
-from ingest.adapters.tenants.tenant_records import SHARD_SIZE
-from ingest.adapters.tenants.tenant_settings import TenantSettings
-from ingest.adapters.write_path.redis_memory import RedisMemory
-from ingest.adapters.write_path.redis_shards import RedisShardMonitor, with_queue_redises
+from ingest.adapters.cluster.ingester_status import PeriodicWork
+from ingest.adapters.cluster.outcome_buckets import share_outcomes
+from ingest.adapters.cluster.storage_checks import read_storage_facts
+from ingest.adapters.redis.keys import TICK_TTL_SECONDS
+from ingest.adapters.write_path.redis_shards import with_queue_redises
 from ingest.application.access import access_problems
+from ingest.application.health_check import checked_shards, service_checks
 from ingest.application.running_queries import exchange_reports
 from ingest.clock import unix_ms
 from ingest.jit import compilation
 from ingest.operations.duties import tick_patience_seconds
-from ingest.operations.duty_status import DutyStatus
-from ingest.operations.facts import HealthFacts, IngesterReport, Service, Shards, StorageFacts
-from ingest.operations.health import ComponentCheck, Health, HealthChecks
-from ingest.operations.health_status import HealthState, HealthStatus, faulty_subjects, judge, judge_without
+from ingest.operations.facts import HealthFacts, Service, StorageFacts
+from ingest.operations.health_status import HealthState, faulty_subjects, judge_without
 from ingest.operations.outages import PERIOD_SECONDS as SERVICE_PERIOD_SECONDS
 from ingest.operations.outages import Outages
-from ingest.operations.outcomes import HEALTH_BUCKETS, RecentOutcomes, judge_outcomes
-from ingest.operations.query_load import QueryLoad
+from ingest.operations.outcomes import RecentOutcomes, judge_outcomes
 from ingest.operations.storage_monitor import StorageMonitor
 from ingest.operations.types import RingAction
 from ingest.operations.watch import PERIOD_SECONDS, HealthWatch
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.wiring import processes
 from ingest.wiring.outcomes import RECORDER
-from ingest.wiring.queues import TICK_TTL_SECONDS
 from ingest.wiring.singleton import singleton
 from ingest.wiring.tenants import get_tenant_settings
 from ring.core.desc import RingDesc
 from ring.core.hashring import Snapshot
-from ring.core.roster import NO_ROSTER
-from ring.redis_store import RedisRingStore
 
 #: For this long after a process starts, missing components are assumed to be starting too.
 START_SECONDS = 60.0
@@ -65,9 +54,6 @@ def uptime_seconds() -> float:
 @singleton
 def _get_started_seconds() -> float:
     return time.monotonic()
-
-
-# ------------------------------------------------------------------------------------------------------- web process
 
 
 @singleton
@@ -119,7 +105,7 @@ def _get_health_probe() -> HealthProbe:
     return HealthProbe(
         processes.get_ring(),
         processes.get_redis(),
-        Outages(_service_checks(), time.monotonic, unix_ms),
+        Outages(service_checks(), time.monotonic, unix_ms),
         PeriodicWork(TICK_TTL_SECONDS, tick_patience_seconds(settings.INGEST)),
         settings.INGEST.max_queue_messages,
     )
@@ -127,7 +113,7 @@ def _get_health_probe() -> HealthProbe:
 
 @singleton
 def _get_storage_monitor() -> StorageMonitor:
-    poll = partial(read_storage_facts, processes.get_redis(), processes.get_rollback_guard())
+    poll = partial(read_storage_facts, processes.get_redis(), processes.get_rollback_guard().observe)
     return StorageMonitor(poll, _storage_period_seconds)
 
 
@@ -141,7 +127,7 @@ def _collect_facts() -> HealthFacts:
     facts = replace(
         with_queue_redises(found, processes.get_queue_redises(), settings.INGEST.max_queue_messages),
         is_redis_full=processes.redis_rejection()() is not None,
-        shards=_shards(tenants),
+        shards=checked_shards(tenants),
         unprepared=tuple(unprepared),
         is_young=uptime_seconds() < START_SECONDS,
         storage=storage.facts(),
@@ -170,87 +156,3 @@ def _storage_period_seconds(last: StorageFacts) -> float:
     if replace(last, quarantined=(), quarantined_tenants=(), overdue=()) != StorageFacts():  # these may last for days
         return PERIOD_SECONDS / 2
     return PERIOD_SECONDS if settings.BUCKET_IS_LOCAL else SERVICE_PERIOD_SECONDS
-
-
-# ----------------------------------------------------------------------------------------------------------- command
-
-
-def check_once() -> HealthStatus:
-    """Run every check once and return the health status."""
-    return judge(collect_once())
-
-
-def collect_once() -> HealthFacts:
-    """Run every check once and return the facts.
-
-    This function is meant for commands, so it starts no long-lived threads.
-    """
-    storage = StorageMonitor(
-        partial(read_storage_facts, processes.get_redis(), processes.get_rollback_guard()), lambda _: None
-    )
-    down = [component.name for component in _service_checks().components() if component.health is Health.DOWN]
-    outages: dict[Service, int | None] = dict.fromkeys(map(Service, down))
-    tenants = TenantSettings(settings.LIMITS, tenant_records, notes_default=False)
-    if Service.DATABASE not in outages:
-        tenants.refresh()
-    client, config = processes.get_redis(), settings.RING
-    ring, ring_ms, is_full = Snapshot(RingDesc(), config.rules), unix_ms(), False
-    reports: Mapping[str, IngesterReport] = {}
-    duties: tuple[DutyStatus, ...] = ()
-    query_load = QueryLoad()
-    several, roster, outcomes = None, NO_ROSTER, RecentOutcomes()
-    try:
-        stored = RedisRingStore(client, config.name).load()
-        loaded, roster = stored.view, stored.roster
-        ring, ring_ms = Snapshot(loaded.ring, config.rules), loaded.ring_ms
-        statuses = listen(client, ring.instances, settings.INGEST.max_queue_messages)
-        reports = statuses.reports
-        outcomes = judge_outcomes(list(read_buckets(client, HEALTH_BUCKETS).values()))
-        outages |= PeriodicWork(TICK_TTL_SECONDS, tick_patience_seconds(settings.INGEST), listens_anew=False).away(
-            statuses, unix_ms()
-        )
-        duties = statuses.duties(outages)
-        query_load = read_reports(client)
-        if settings.QUEUE_REDIS_URLS:
-            several = RedisShardMonitor(processes.queue_clients(), settings.REDIS_MAX_MEMORY_BYTES, lambda: loaded.ring)
-            several.poll()
-        else:
-            memory = RedisMemory(client, settings.REDIS_MAX_MEMORY_BYTES, tuple)
-            memory.poll()
-            is_full = memory.rejection() is not None
-    except redis.RedisError:
-        outages[Service.REDIS] = None
-    facts = HealthFacts(
-        ring,
-        ring_ms,
-        config.silence_ms,
-        reports,
-        outages,
-        is_full,
-        _shards(tenants),
-        storage=storage.facts(),
-        roster=roster,
-        outcomes=outcomes,
-        duties=duties,
-        query_queues=query_load.queues,
-    )
-    return with_queue_redises(facts, several, settings.INGEST.max_queue_messages)
-
-
-# ----------------------------------------------------------------------------------------------------------- details
-
-
-def _service_checks() -> HealthChecks:
-    checks = [(Service.DATABASE, check_database), (Service.BUCKET, check_block_storage)]
-    return HealthChecks([ComponentCheck(name.value, "service", check) for name, check in checks], time.monotonic)
-
-
-def _shards(known: TenantSettings) -> Shards:
-    """Return the shuffle shard that the health check tests for writability.
-
-    With multi-tenancy, the whole ring is tested.
-    """
-    if not settings.INGEST.multitenancy_enabled:
-        return Shards(DEFAULT_TENANT, known.write_size(DEFAULT_TENANT) or 0)
-    sizes = [known.write_size(""), *(own.get(SHARD_SIZE) for own in known.overrides().values())]
-    return Shards(has_others=any(sizes))

@@ -27,7 +27,7 @@ from ingest.adapters.read_path.query_metrics import WorkOrigin
 from ingest.alerting.rules.alert_groups import group_alerts
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import RetryLaterError
-from ingest.application.health_status import check_once
+from ingest.application.health_check import collect_once
 from ingest.application.rule_groups import expression_result, groups_of
 from ingest.clock import unix_ms
 from ingest.inbox.types import METRICS_PUSH, PushStatus
@@ -41,6 +41,7 @@ from ingest.insights.findings.scope import CheckSources
 from ingest.insights.findings.watch import SLICE_SECONDS, CheckRun
 from ingest.jobs import incidents
 from ingest.operations.duties import Duty
+from ingest.operations.health_status import judge
 from ingest.operations.job_lane import JobKey, JobLane
 from ingest.operations.periodic import CoalescingRunner
 from ingest.profiles.call_types import OUTGOING_CALLS
@@ -269,7 +270,7 @@ def _loses_uploads(tenant: str) -> bool:
 @lru_cache(maxsize=1)
 def _stores_all_pushes(_tick: float) -> bool:
     """Return whether the cluster is storing all pushes. The result is cached for one tick, for all tenants."""
-    return check_once().pushes is Coverage.ALL
+    return judge(collect_once(processes.get_rollback_guard().observe)).pushes is Coverage.ALL
 
 
 def interval_ms() -> int:

@@ -10,7 +10,7 @@ from django.conf import settings
 
 from ingest.adapters.cluster.duty_records import record_tick
 from ingest.adapters.cluster.service_checks import probe_block_reads
-from ingest.adapters.redis.keys import TICK_KEY, read_queue
+from ingest.adapters.redis.keys import TICK_KEY, TICK_TTL_SECONDS, read_queue
 from ingest.adapters.redis.task_publisher import send_task
 from ingest.clock import unix_ms
 from ingest.operations.duties import enabled_duties, tick_patience_seconds
@@ -20,7 +20,7 @@ from ingest.wiring.processes import (
     get_redis,
     get_ring,
 )
-from ingest.wiring.queues import TICK_TTL_SECONDS, get_orphans
+from ingest.wiring.queues import get_orphans
 
 log = structlog.get_logger(__name__)
 

@@ -37,14 +37,12 @@ from ingest.profiles.backlog import backlog_margin_ns
 from ingest.query_executor.messages import PROTOCOL_VERSION
 from ingest.storage.files.fs import escape_component
 from ingest.wiring.processes import (
-    REDIS_TIMEOUT_SECONDS,
     get_catalogue,
     get_limits,
     get_redis,
     get_write_times,
-    named_redis,
-    queue_clients,
 )
+from ingest.wiring.redis_clients import REDIS_TIMEOUT_SECONDS, named_redis, queue_clients
 from ingest.wiring.singleton import singleton
 from ring.core.desc import MAIN_REDIS
 from ring.lease import LeaseHolder, NameLease

@@ -7,12 +7,10 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any
 
-import redis
 from django.conf import settings
 from django.core.files.storage import FileSystemStorage, storages
 
@@ -31,7 +29,6 @@ from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.read_path.workers import BlockWorker
 from ingest.adapters.read_path.write_times import WriteTimes
 from ingest.adapters.redis.keys import acks_key, new_name
-from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.redis.redis_pipeline import POLL_SECONDS
 from ingest.adapters.write_path.metrics import count_read
 from ingest.adapters.write_path.redis_acks import AckReader
@@ -57,19 +54,16 @@ from ingest.querier.history import History
 from ingest.querier.ports import MinimizedReads
 from ingest.querier.rollups import RollupQuerier
 from ingest.querier.service import Querier
-from ingest.wiring import tenants
+from ingest.wiring import redis_clients, tenants
 from ingest.wiring.outcomes import AckRecorder
+from ingest.wiring.redis_clients import REDIS_TIMEOUT_SECONDS, main_redis, named_redis, queue_clients
 from ingest.wiring.singleton import singleton
 from ingest.wiring.symbolization import get_native_names
 from ring.client import RingClient
 from ring.core.desc import MAIN_REDIS
 
-#: Socket timeout for Redis. It is longer than any command takes, except for long blocking reads.
-REDIS_TIMEOUT_SECONDS = 5.0
 #: Timeout for checking the distributors' shared limits. It is short, because pushes wait for the check.
 LIMITS_TIMEOUT_SECONDS = 0.25
-#: Timeout for polling a Redis server that has only queues. Pages wait for the poll, which is attempted twice.
-MONITOR_TIMEOUT_SECONDS = 2.0
 #: Idle time after which the connection that subscribes to ring changes is health-checked.
 RING_CHECK_SECONDS = 5
 #: Disk space for local copies of blocks from a remote bucket.
@@ -80,39 +74,10 @@ BLOCK_CACHE_BYTES = 2 << 30
 
 
 @singleton
-def get_redis() -> redis.Redis:
-    """Return the shared Redis client. Use it only for commands that return well within its timeout."""
-    return _redis(REDIS_TIMEOUT_SECONDS)
-
-
-def _redis(timeout_seconds: float, **options: Any) -> redis.Redis:
-    return named_redis(MAIN_REDIS, timeout_seconds, **options)
-
-
-def named_redis(name: str, timeout_seconds: float, **options: Any) -> redis.Redis:
-    """Return a new client for the Redis server ``name``: the main server, or an additional server for push queues."""
-    if name == MAIN_REDIS:
-        url, socket_options = settings.REDIS_URL, settings.REDIS_SOCKET_OPTIONS
-    else:
-        url, socket_options = settings.QUEUE_REDIS_URLS[name], settings.QUEUE_REDIS_SOCKET_OPTIONS[name]
-    return redis_client(url, timeout_seconds, min(timeout_seconds, REDIS_TIMEOUT_SECONDS), **socket_options, **options)
-
-
-def queue_clients() -> Mapping[str, redis.Redis]:
-    """Return one monitoring client for each Redis server that may have push queues, keyed by server name."""
-    return {MAIN_REDIS: get_redis(), **_get_other_queue_clients()}
-
-
-@singleton
-def _get_other_queue_clients() -> Mapping[str, redis.Redis]:
-    return {name: named_redis(name, MONITOR_TIMEOUT_SECONDS) for name in settings.QUEUE_REDIS_URLS}
-
-
-@singleton
 def get_ring() -> RingClient:
     """Return this process's view of the ring, which a background thread refreshes."""
     # This client mostly listens, so it needs health checks to notice a failover.
-    redis_of_ring = _redis(REDIS_TIMEOUT_SECONDS, health_check_interval=RING_CHECK_SECONDS)
+    redis_of_ring = main_redis(REDIS_TIMEOUT_SECONDS, health_check_interval=RING_CHECK_SECONDS)
     client = RingClient(redis_of_ring, settings.RING)
     client.start()
     # Requests arrive as soon as the process listens, and would otherwise see an empty ring.
@@ -120,7 +85,8 @@ def get_ring() -> RingClient:
     return client
 
 
-# Defined in a separate module, because lightweight processes need them too.
+# Defined in separate modules, because lightweight processes need them too.
+get_redis = redis_clients.get_redis
 get_limits = tenants.get_limits
 get_tenant_settings = tenants.get_tenant_settings
 
@@ -137,7 +103,7 @@ def get_write_times() -> WriteTimes:
     An ingester's commit waits until the tracker has recorded the write, but succeeds even if recording fails.
     """
     timeout_seconds = LIMITS_TIMEOUT_SECONDS if settings.ROLE == "ingester" else REDIS_TIMEOUT_SECONDS
-    return WriteTimes(_redis(timeout_seconds), time.monotonic)
+    return WriteTimes(main_redis(timeout_seconds), time.monotonic)
 
 
 @singleton
@@ -169,7 +135,7 @@ def get_distributor() -> Distributor:
         SeriesLimiter(get_shared_limits(), time.monotonic),
         get_shared_limits(),
         hash_seed=secrets.randbits(63),
-        totals=RedisTotals(_redis(REDIS_TIMEOUT_SECONDS)),
+        totals=RedisTotals(main_redis(REDIS_TIMEOUT_SECONDS)),
     )
 
 
@@ -177,7 +143,7 @@ def get_distributor() -> Distributor:
 def get_shared_limits() -> RedisLimits:
     """Return the tenant limits that all distributors share."""
     # Pushes wait for this client, and proceed if it times out.
-    return RedisLimits(_redis(LIMITS_TIMEOUT_SECONDS))
+    return RedisLimits(main_redis(LIMITS_TIMEOUT_SECONDS))
 
 
 def redis_rejection() -> Callable[[], Rejection | None]:

@@ -9,11 +9,9 @@ from django.conf import settings
 from ingest.adapters.write_path.orphans import Orphans
 from ingest.adapters.write_path.redis_queues import RedisQueues
 from ingest.distributor.reroute import AbsenceWatch, Rerouter
-from ingest.wiring.processes import get_batcher, get_placement, get_ring, queue_clients
+from ingest.wiring.processes import get_batcher, get_placement, get_ring
+from ingest.wiring.redis_clients import queue_clients
 from ingest.wiring.singleton import singleton
-
-#: TTL of the heartbeat that each periodic run leaves.
-TICK_TTL_SECONDS = 3600
 
 
 def get_queues() -> dict[str, RedisQueues]:

@@ -28,13 +28,16 @@ class PhlareAgentConfig(AppConfig):
 
     def ready(self) -> None:
         """Install the profiler."""
+        # The server's own settings report the problems of all its variables.
+        is_server = hasattr(settings, "PHLARE_ENVIRONMENT")
+        if is_server and not os.environ.get("PHLARE_AGENT_URL"):
+            return  # loading the profiler would slow down each of its commands
         from phlareweb.agent import process
 
         application = with_role(os.environ.get("DJANGO_SETTINGS_MODULE", "django").partition(".")[0], sys.orig_argv)
         config, problems = process.configuration(application, str(getattr(settings, "BASE_DIR", "")))
 
-        # The server's own settings report the problems of all its variables.
-        problems = [] if hasattr(settings, "PHLARE_ENVIRONMENT") else problems
+        problems = [] if is_server else problems
         notices = [problem for problem in problems if problem.id in _NOTICES]
 
         @register

@@ -7,6 +7,7 @@ to the data directory, or else to the user's cache folder.
 
 from __future__ import annotations
 
+import atexit
 import gc
 import importlib.util
 import os
@@ -30,10 +31,11 @@ def rarely_collect() -> None:
 
 
 def prepare(arguments: Sequence[str]) -> None:
-    """If the command is ``up``, configure fast imports for it and its child processes."""
+    """Configure fast imports for a command, and for the child processes of ``up``."""
+    rarely_collect()
+    atexit.register(gc.freeze)  # the collections at exit would visit every imported object
     if arguments[:1] != ["up"]:
         return
-    rarely_collect()
     if data_dir := _option(arguments, "--data-dir"):
         # The settings are read before the command parses its options, so pass the directory in the environment.
         os.environ["PHLARE_DATA_DIR"] = str(Path(data_dir).expanduser().absolute())

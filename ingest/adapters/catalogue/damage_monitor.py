@@ -9,10 +9,11 @@ from typing import Final
 
 import redis
 
+from ingest.adapters.catalogue.block_quarantine import add_block
 from ingest.adapters.catalogue.unreadable_blocks import (
-    add_block,
     clear_unreadable,
     note_unreadable,
+    quarantined_jobs,
     readable_rows,
     unreadable,
 )
@@ -27,15 +28,6 @@ from ingest.storage.files.errors import AccessDeniedError, ObjectNotFoundError
 
 #: Average rate at which blocks that are still damaged are downloaded again, to bound the cost of a long outage.
 _RECHECK_BYTES_PER_SECOND: Final = 1 << 20
-
-
-def quarantined_blocks() -> dict[str, str]:
-    """Return the tenant of each visible block that compaction has given up on. Raises django.db.DatabaseError."""
-    return {row.ulid: row.tenant for sources in _quarantined_jobs().values() for row in readable_rows(sources)}
-
-
-def _quarantined_jobs() -> dict[int, list[str]]:
-    return dict(CompactionJob.objects.filter(state=JobState.ASIDE).values_list("id", "sources"))
 
 
 class DamageMonitor:
@@ -71,10 +63,10 @@ class DamageMonitor:
             else:
                 if is_unlisted:
                     add_block(self._bucket, block.folder)
-                repaired = [job for job, sources in _quarantined_jobs().items() if sources == [block.ulid]]
+                repaired = [job for job, sources in quarantined_jobs().items() if sources == [block.ulid]]
                 CompactionJob.objects.filter(id__in=repaired, state=JobState.ASIDE).delete()  # to be planned again
                 clear_unreadable(self._client, block.ulid)
-        jobs = _quarantined_jobs()
+        jobs = quarantined_jobs()
         suspects = [sources[0] for job, sources in jobs.items() if len(sources) == 1 and job not in self._checked_jobs]
         for row in readable_rows(suspects):
             if reason := self._verify(f"{row.prefix}/{row.ulid}")[0]:

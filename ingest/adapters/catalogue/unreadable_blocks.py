@@ -1,4 +1,4 @@
-"""Tracks damaged blocks in Redis, and quarantines them.
+"""Tracks damaged blocks in Redis.
 
 Each damaged block is recorded as a note of the form ``name reason``. The name is the block's ULID, or its folder if the
 block is not in the catalogue. Notes are added by queries, by workers, and by the ``verify`` and ``backup`` commands.
@@ -14,16 +14,11 @@ from typing import Any, Final
 import redis
 from django.conf import settings
 
-from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
-from ingest.adapters.catalogue.identity_records import record_change_or_defer
-from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.redis.keys import UNREADABLE_KEY
+from ingest.maintenance.compaction.plan import JobState
 from ingest.maintenance.retention.plan import BlockState
-from ingest.models import BlockRecord, MetricBlockRecord
+from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord
 from ingest.operations.facts import DamagedBlock
-from ingest.storage.block.meta import META_FILE, QUARANTINE_FILE
-from ingest.storage.files.bucket import Bucket
-from ingest.storage.files.errors import ObjectNotFoundError
 
 #: How long a note lasts unless it is renewed.
 NOTE_TTL_SECONDS: Final = 3600.0
@@ -66,46 +61,11 @@ def readable_rows(ulids: Collection[str]) -> list[BlockRecord | MetricBlockRecor
     return [row for records in every for row in records.objects.filter(ulid__in=ulids, state=BlockState.KEPT)]
 
 
-def quarantine(bucket: Bucket, ulid: str) -> bool:
-    """Exclude a block from all queries without deleting its files. Return whether the block exists.
-
-    The block's ``meta.json`` is renamed, because every server version ignores a folder without that file. Raises
-    BucketError and DatabaseError.
-    """
-    for records in (BlockRecord, MetricBlockRecord):
-        row = records.objects.filter(ulid=ulid).first()
-        if row is not None:
-            _rename(bucket, f"{row.prefix}/{ulid}", META_FILE, QUARANTINE_FILE)
-            row.delete()
-            record_change_or_defer(bucket, [f"{row.prefix}/{ulid}"])
-            return True
-    key = next((key for key in bucket.list("") if key.endswith(f"/{ulid}/{META_FILE}")), None)
-    if key is not None:
-        _rename(bucket, key.rpartition("/")[0], META_FILE, QUARANTINE_FILE)
-    return key is not None
+def quarantined_blocks() -> dict[str, str]:
+    """Return the tenant of each visible block that compaction has given up on. Raises django.db.DatabaseError."""
+    return {row.ulid: row.tenant for sources in quarantined_jobs().values() for row in readable_rows(sources)}
 
 
-def put_back(bucket: Bucket, ulid: str) -> bool:
-    """Undo :func:`quarantine`. Return False if the block was not quarantined."""
-    ending = f"/{ulid}/{QUARANTINE_FILE}"
-    key = next((key for key in bucket.list("") if key.endswith(ending)), None)
-    if key is None:
-        return False
-    _rename(bucket, key.rpartition("/")[0], QUARANTINE_FILE, META_FILE)
-    add_block(bucket, key.rpartition("/")[0])
-    return True
-
-
-def add_block(bucket: Bucket, folder: str) -> None:
-    """Add a repaired block to the catalogue, unless it has a row. Raises BucketError and DatabaseError."""
-    if added := add_unlisted(bucket, OrmCatalogue(), [f"{folder}/{META_FILE}"]).added:
-        record_change_or_defer(bucket, added)
-
-
-def _rename(bucket: Bucket, folder: str, old: str, new: str) -> None:
-    """Rename a file of a block. Does nothing if the file is missing."""
-    try:
-        bucket.put(f"{folder}/{new}", bucket.get(f"{folder}/{old}"))
-    except ObjectNotFoundError:
-        return
-    bucket.delete(f"{folder}/{old}")
+def quarantined_jobs() -> dict[int, list[str]]:
+    """Return the source blocks of each job that compaction has given up on. Raises django.db.DatabaseError."""
+    return dict(CompactionJob.objects.filter(state=JobState.ASIDE).values_list("id", "sources"))

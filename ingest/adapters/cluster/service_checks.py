@@ -9,23 +9,15 @@ import time
 from typing import Any, Final
 
 import redis
-from django.db import OperationalError, connection
+from django.db import connection
 
-from ingest.adapters.catalogue.damage_monitor import quarantined_blocks
-from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.orm_compaction import OrmCompaction
-from ingest.adapters.catalogue.overdue_data import read_overdue
-from ingest.adapters.catalogue.rollback_guard import RollbackGuard
-from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.catalogue.unreadable_blocks import unreadable
-from ingest.adapters.db.database import release_connection, renew, rows_of
 from ingest.adapters.read_path.redis_sources import RedisSources
 from ingest.adapters.redis.clocks import MIN_SKEW_SECONDS, redis_seconds, shown_difference
 from ingest.adapters.redis.keys import BLOCKS_QUEUE, TICK_KEY, read_queue
-from ingest.adapters.tenants import tenant_records
 from ingest.maintenance.compaction.plan import JobState
 from ingest.operations.causes import damaged_blocks_cause
-from ingest.operations.facts import StorageFacts
 from ingest.operations.health import WAIT_SECONDS
 from ingest.querier.ports import BUCKET
 from ingest.query_executor.messages import ReadOp, ReadRequest
@@ -38,21 +30,6 @@ _PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)
 _MAX_WAITING_READS: Final = 20
 #: The same for periodic probes. Only a queue without a consumer gets this long.
 _MAX_ABANDONED_READS: Final = 10_000
-#: The locks that block reads of our tables, by transactions that began over two seconds ago. The start of another
-#: user's transaction is hidden, so such a lock counts as soon as a statement waits for it.
-_LONG_TABLE_LOCKS: Final = """
-    SELECT class.relname, held.pid FROM pg_locks AS held
-    JOIN pg_class AS class ON class.oid = held.relation
-    LEFT JOIN pg_stat_activity AS session ON session.pid = held.pid
-    WHERE held.mode = 'AccessExclusiveLock' AND class.relkind = 'r' AND class.relname ~ '^(ingest|auth|django)_'
-        AND held.database = (SELECT oid FROM pg_database WHERE datname = current_database())
-        AND pg_table_is_visible(class.oid)
-        AND coalesce(
-            session.xact_start < now() - interval '2 seconds',
-            EXISTS (SELECT FROM pg_locks AS waiter WHERE waiter.relation = held.relation AND NOT waiter.granted)
-        )
-    ORDER BY held.granted DESC LIMIT 1
-"""
 #: Maximum length of a detail, in characters.
 _MAX_DETAIL: Final = 500
 
@@ -64,39 +41,6 @@ def check_redis(client: redis.Redis) -> str:
     bound = int(info.get("maxmemory", 0))
     version = info.get("valkey_version") or info.get("redis_version", "")
     return f"version {version}, {used} used" + (f" of {quantity(bound, 'bytes')}" if bound else "")
-
-
-def check_database() -> str:
-    """Query the database and return its product name. Raises DatabaseError, also if one of our tables is locked."""
-    try:
-        if connection.vendor == "postgresql" and (locks := rows_of(_LONG_TABLE_LOCKS)):
-            table, session = locks[0]
-            raise OperationalError(
-                f"The table {table} is locked by the session with pid {session}, perhaps a migration. Wait for it, or "
-                f"end it with SELECT pg_terminate_backend({session})."
-            )
-        tenant_records.revision()
-        return str(connection.display_name)
-    finally:
-        connection.close()  # the connection belongs to this thread
-
-
-def read_storage_facts(client: redis.Redis, guard: RollbackGuard) -> StorageFacts:
-    """Return the state of the stored data, and update ``guard``. Raises BucketError and django.db.DatabaseError."""
-    try:
-        renew()
-        pairing = read_pairing(blocks_bucket())
-        guard.observe(pairing)
-        try:
-            damaged, overdue = tuple(unreadable(client)), read_overdue(client)
-        except redis.RedisError:
-            damaged, overdue = (), ()
-        tenant_of = quarantined_blocks()
-    finally:
-        release_connection()
-    quarantined = tuple(sorted(tenant_of.keys() - {block.ulid for block in damaged}))
-    tenants = tuple(tenant_of[ulid] for ulid in quarantined)
-    return StorageFacts(pairing.mismatch, pairing.is_behind, damaged, quarantined, overdue, tenants)
 
 
 def check_damaged_blocks(client: redis.Redis) -> str:

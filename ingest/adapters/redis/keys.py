@@ -64,6 +64,8 @@ INBOX_PREFIX = f"{_PREFIX}phlare:inbox:"
 TURNS_KEY = f"{_PREFIX}phlare:turns"
 FOREGROUND_KEY = f"{_PREFIX}phlare:foreground"
 TICK_KEY = f"{_PREFIX}phlare:tick"
+#: TTL of the heartbeat that each periodic run leaves there.
+TICK_TTL_SECONDS = 3600
 DUTIES_KEY = f"{_PREFIX}phlare:duties"
 QUERY_REPORTS_KEY = f"{_PREFIX}phlare:query-reports"
 AUDIT_PREFIX = f"{_PREFIX}phlare:audit:"

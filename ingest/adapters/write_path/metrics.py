@@ -7,7 +7,7 @@ the ingester's name.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import cache
 
 from prometheus_client import Counter, Gauge
@@ -64,9 +64,6 @@ _RULE_DELAY = Gauge(
     "Time for which the oldest rule group that is waiting or running has been due.",
     multiprocess_mode="mostrecent",
 )
-_REDIS_SHARE = Gauge(
-    "phlare_redis_memory_share", "Redis memory in use, as a fraction of its limit.", multiprocess_mode="mostrecent"
-)
 _DISK_FREE = Gauge(
     "phlare_disk_free_bytes",
     "Free space of an ingester's disk or of a local bucket, without what must stay free.",
@@ -78,12 +75,6 @@ _DISK_GROWTH = Gauge(
 )
 #: The gauges of disks that this process has set.
 _shown_disks: set[tuple[Gauge, str]] = set()
-_QUEUED = Gauge(
-    "phlare_ingester_queue_messages",
-    "Push messages waiting in the queue.",
-    ["ingester"],
-    multiprocess_mode="mostrecent",
-)
 _GAUGES = {
     field: Gauge(f"phlare_ingester_{field}", text, ["ingester"], multiprocess_mode="mostrecent")
     for field, text in {
@@ -192,13 +183,6 @@ def count_hint(ingester: str, skipped: str = "") -> None:
         _HINTS_SKIPPED.labels(ingester, skipped).inc()
     else:
         _HINTS_SENT.labels(ingester).inc()
-
-
-def show_redis(share: float, depths: Mapping[str, int]) -> None:
-    """Set the gauges for Redis memory and queue lengths. ``depths`` maps each ingester to its push queue length."""
-    _REDIS_SHARE.set(share)
-    for ingester, depth in depths.items():
-        _QUEUED.labels(ingester).set(depth)
 
 
 def show_status(status: IngesterStatus) -> None:

@@ -13,7 +13,7 @@ import redis
 import structlog
 
 from ingest.adapters.redis.keys import write_queue
-from ingest.adapters.write_path.metrics import show_redis
+from ingest.adapters.write_path.redis_metrics import show_redis
 from ingest.polling_thread import PollingThread
 from ingest.profiles.reasons import Reason, Rejection
 

@@ -10,8 +10,8 @@ from functools import partial
 
 import redis
 
-from ingest.adapters.write_path.metrics import show_redis
 from ingest.adapters.write_path.redis_memory import RedisMemory
+from ingest.adapters.write_path.redis_metrics import show_redis
 from ingest.operations.facts import HealthFacts, RedisFault, RedisFaultKind
 from ring.core.desc import MAIN_REDIS, RingDesc
 

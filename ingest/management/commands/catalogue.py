@@ -9,9 +9,9 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 from tqdm import tqdm
 
+from ingest.adapters.catalogue.block_quarantine import put_back, quarantine
 from ingest.adapters.catalogue.identity_records import upload_bucket
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.adapters.catalogue.unreadable_blocks import put_back, quarantine
 from ingest.application import installation
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, MetricBlockRecord

@@ -260,7 +260,7 @@ class Command(BaseCommand):
 
 def _facts() -> HealthFacts:
     """Run the health check once. Its modules are imported lazily, so that the probe starts quickly."""
-    from ingest.application.health_status import collect_once
+    from ingest.application.health_check import collect_once
 
     return collect_once()
 

@@ -12,7 +12,7 @@ from django.test import Client
 from ingest.adapters.db.orm_audit import OrmAuditLog
 from ingest.models import AuditEntry
 from ingest.operations.types import ActionOutcome, Actor, RingAction
-from ingest.wiring import processes
+from ingest.wiring.redis_clients import main_redis
 from ring.core.desc import Instance, RingDesc
 from ring.core.hashring import Snapshot
 from ring.core.replication import RingRules
@@ -120,7 +120,7 @@ def test_an_unavailable_store_is_a_server_error(client: Client, scene: RingAdmin
 
 def test_a_history_that_cannot_be_read_is_unavailable(client: Client, settings, tmp_path) -> None:  # type: ignore[no-untyped-def]
     settings.REDIS_URL = f"unix://{tmp_path / 'absent.sock'}"
-    with override(redis=processes._redis(1.0)):
+    with override(redis=main_redis(1.0)):
         response = client.get("/api/v1/ring/history")
     assert response.status_code == 503
     assert response.json()["reason"] == "ingester_unavailable"

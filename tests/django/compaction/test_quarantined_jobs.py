@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from ingest.adapters.catalogue.damage_monitor import quarantined_blocks
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
+from ingest.adapters.catalogue.unreadable_blocks import quarantined_blocks
 from ingest.adapters.cluster.service_checks import check_compaction
 from ingest.models import BlockRecord, CompactionJob
 from tests.support.storage.merging import block_of

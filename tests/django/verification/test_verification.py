@@ -11,9 +11,9 @@ import pytest
 from django.core.management import call_command
 from django.core.management.base import CommandError
 
+from ingest.adapters.catalogue.block_quarantine import put_back, quarantine
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.adapters.catalogue.orm_verification import OrmVerification, expected_columns
-from ingest.adapters.catalogue.unreadable_blocks import put_back, quarantine
 from ingest.maintenance.retention.plan import BlockState, StateDelays
 from ingest.maintenance.verification.service import Verifier
 from ingest.management.commands import verify

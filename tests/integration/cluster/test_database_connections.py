@@ -16,7 +16,7 @@ import pytest
 from django.db import DatabaseError
 from django.db.utils import ConnectionHandler
 
-from ingest.adapters.cluster import service_checks
+from ingest.adapters.cluster import storage_checks
 from ingest.adapters.db import database as database_helpers
 from phlareweb.config import service_urls
 from phlareweb.postgresql import base, timeouts
@@ -201,14 +201,14 @@ def test_the_health_check_names_the_session_that_locks_a_table(
     databases: Databases, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     wrapper = connect(databases.direct)
-    monkeypatch.setattr(service_checks, "connection", wrapper)
+    monkeypatch.setattr(storage_checks, "connection", wrapper)
     monkeypatch.setattr(database_helpers, "connections", {"default": wrapper})
-    monkeypatch.setattr(service_checks.tenant_records, "revision", lambda: None)
+    monkeypatch.setattr(storage_checks.tenant_records, "revision", lambda: None)
     execute(wrapper, "CREATE TABLE ingest_locked ()")
 
     def problem() -> str:
         try:
-            service_checks.check_database()
+            storage_checks.check_database()
         except DatabaseError as error:
             return str(error)
         return ""

@@ -14,8 +14,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.multiprocess import MultiProcessCollector
 
 from ingest.adapters.cluster.service_checks import check_periodic_runs
-from ingest.adapters.redis.keys import TICK_KEY
-from ingest.wiring.queues import TICK_TTL_SECONDS
+from ingest.adapters.redis.keys import TICK_KEY, TICK_TTL_SECONDS
 from tests.support.cluster.cluster import ROOT, clean_environment
 from tests.support.cluster.prepared import prepare
 from tests.support.hosts.wrong_clock import wrong_clock

@@ -11,6 +11,15 @@ HEAVY = ("numpy", "numba", "llvmlite", "pyarrow", "boto3", "prompt_toolkit", "in
 SETUP = "import django; django.setup()"
 
 
+def loaded_by(code: str, modules: tuple[str, ...], **variables: str) -> str:
+    """Return the printed list of those ``modules`` that a new process has loaded after running ``code``."""
+    report = f"; import sys; print([name for name in {modules!r} if name in sys.modules])"
+    environment = {**os.environ, "DJANGO_SETTINGS_MODULE": "phlareweb.settings", **variables}
+    ended = subprocess.run([sys.executable, "-c", code + report], env=environment, capture_output=True, text=True)
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout.strip()
+
+
 @pytest.mark.parametrize(
     "code",
     [
@@ -25,13 +34,10 @@ SETUP = "import django; django.setup()"
     ],
 )
 def test_lightweight_processes_import_no_heavy_modules(code, tmp_path):
-    report = f"; import sys; print([name for name in {HEAVY!r} if name in sys.modules])"
-    environment = {
-        **os.environ,
-        "DJANGO_SETTINGS_MODULE": "phlareweb.settings",
-        "PHLARE_DATA_DIR": str(tmp_path),
-        "PHLARE_ROLE": "beat",
-    }
-    ended = subprocess.run([sys.executable, "-c", code + report], env=environment, capture_output=True, text=True)
-    assert ended.returncode == 0, ended.stderr
-    assert ended.stdout.strip() == "[]"
+    assert loaded_by(code, HEAVY, PHLARE_DATA_DIR=str(tmp_path), PHLARE_ROLE="beat") == "[]"
+
+
+def test_a_command_checks_health_without_the_storage_engine_or_the_profiler(tmp_path):
+    code = SETUP + "; import ingest.management.commands.ring, ingest.application.health_check"
+    unneeded = ("numba", "pyarrow", "celery", "phlareweb.agent.process")
+    assert loaded_by(code, unneeded, PHLARE_DATA_DIR=str(tmp_path)) == "[]"
