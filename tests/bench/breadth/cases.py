@@ -32,6 +32,8 @@ print(json.dumps([paths, list(tab_contents(HttpRequest(), is_script=False))]))
 """
 #: The URLs among the pages that only receive forms, or need access control.
 _FORMS = ("/aside", "/destinations", "/accounts/")
+#: The commands whose exit code is a verdict on the data.
+_WITH_VERDICT = ("compare", "doctor")
 
 
 class CaseFailedError(Exception):
@@ -75,7 +77,7 @@ class Installation:
             text=True,
             check=False,
         )
-        if done.returncode:
+        if done.returncode and not (arguments[0] in _WITH_VERDICT and done.stdout):
             raise CaseFailedError(f"exit code {done.returncode}: {(done.stdout + done.stderr)[-300:]}")
         return done.stdout
 
@@ -173,7 +175,7 @@ def _client_arguments(inputs: Inputs) -> dict[str, list[str]]:
 _SERVER_ARGUMENTS = {
     "tokens": ["list"],
     "tenant": ["show", "anonymous"],
-    "rules": ["list"],
+    "rules": ["show"],
     "verify": [],
     "deletions": ["list"],
     "retention": ["preview"],
