@@ -1,7 +1,7 @@
 """Builds and checks the abi3 wheels for glibc and musl on x86-64 and AArch64, into the folder ``FOLDER``.
 
 Zig cross-compiles the extension, so any 64-bit Linux machine builds all four without a container or an emulator.
-``FOLDER/server`` gets one more wheel, with compiled kernels and bundled scripts. Numba cannot cross-compile, so that
+``FOLDER/server`` gets one more wheel, with compiled kernels and static files. Numba cannot cross-compile, so that
 wheel is for the architecture and the Python that run this script.
 """
 
@@ -20,6 +20,7 @@ from pathlib import Path
 
 from ingest.jit import kernel_cache
 from phlareweb.web.bundling import write_bundles
+from phlareweb.web.static_files import pack_collected
 
 ROOT = Path(__file__).resolve().parents[2]
 #: Zig's target for each platform tag.
@@ -84,17 +85,21 @@ def build_wheel(sdist: Path, headers: Path, platform: str, folder: Path) -> Path
 
 
 def add_prebuilt(server: Path) -> None:
-    """Add this checkout's compiled kernels and bundled scripts to the server's folder in a package."""
+    """Add this checkout's compiled kernels, bundled scripts and collected static files to a package's server folder."""
     subprocess.run([sys.executable, "manage.py", "compile_kernels"], cwd=ROOT, check=True)
     for module in kernel_cache.kernel_modules():
         if (cached := kernel_cache.folder(kernel_cache.source_file(module))) is None:
             sys.exit("No folder for the kernel cache is writable: set NUMBA_CACHE_DIR.")
         shutil.copytree(cached, server / kernel_cache.SHIPPED / cached.name, ignore=shutil.ignore_patterns("*.tmp*"))
     write_bundles(server / "static", server / "prebuilt" / "bundles")
+    with tempfile.TemporaryDirectory() as data_dir:
+        environment = os.environ | {"PHLARE_DATA_DIR": data_dir}
+        subprocess.run([sys.executable, "manage.py", "collect_static"], cwd=ROOT, env=environment, check=True)
+        pack_collected(Path(data_dir, "static"), server / "prebuilt" / "static")
 
 
 def build_server_wheel(wheel: Path, output: Path) -> Path:
-    """Add the kernels and the bundles to a copy of ``wheel``, and write it to the empty folder ``output``."""
+    """Add the prebuilt files to a copy of ``wheel``, and write it to the empty folder ``output``."""
     with tempfile.TemporaryDirectory() as folder:
         run_tool("wheel", "unpack", "--dest", folder, wheel)
         [unpacked] = Path(folder).iterdir()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import os
 import re
+import shutil
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 from pathlib import Path
@@ -24,12 +25,14 @@ from whitenoise.middleware import WhiteNoiseMiddleware
 from whitenoise.responders import StaticFile
 from whitenoise.storage import CompressedManifestStaticFilesStorage
 
+from phlareweb.host.home import HOME
 from phlareweb.web.bundling import BUNDLES, ON_DEMAND, can_bundle, shipped_or_bundled
 
 if TYPE_CHECKING:
     from phlareweb.web.shared_static import SharedStatic
 
 _STAMP = "collected"
+_SHIPPED = HOME / "prebuilt" / "static"
 #: Matches the content-hashed name of a collected file.
 _HASHED = re.compile(r"[\w./@-]{1,200}\.[0-9a-f]{12}(?:\.\w{1,10})?", re.ASCII)
 #: The version of the storage layout. Changing it causes all files to be collected again.
@@ -74,7 +77,7 @@ class StaticFilesMiddleware(WhiteNoiseMiddleware):
         super().__init__(get_response)
         self._shared: SharedStatic | None = None
         if settings.ROLE == "web" and settings.STATIC_SHARING_ENABLED:
-            # Imported lazily, because the supervisor imports this module and does not need the Redis client.
+            # Imported lazily, because `up` imports this module and does not need the Redis client.
             from phlareweb.web.shared_static import connect
 
             self._shared = connect()
@@ -124,6 +127,24 @@ def is_collected() -> bool:
         return _stamp().read_text(encoding="ascii") == sources_digest()
     except OSError:
         return False
+
+
+def unpack_shipped() -> bool:
+    """Replace the collected files with those of the server's wheel. Return False if there are no current ones."""
+    archive = _SHIPPED / f"{sources_digest()}.zip"
+    if not archive.is_file():
+        return False
+    shutil.rmtree(settings.STATIC_ROOT, ignore_errors=True)
+    shutil.unpack_archive(archive, settings.STATIC_ROOT)
+    return True
+
+
+def pack_collected(collected: Path, target: Path) -> None:
+    """Write the archive for :func:`unpack_shipped` into the folder ``target``. Removes the stamp of ``collected``."""
+    stamp = collected / _STAMP
+    digest = stamp.read_text(encoding="ascii")
+    stamp.unlink()  # files must not count as collected before all are unpacked
+    shutil.make_archive(str(target / digest), "zip", collected)
 
 
 def write_stamp() -> None:

@@ -20,5 +20,6 @@ class Command(BaseCommand):
         if static_files.is_collected():
             self.stdout.write("The static files are collected.")
             return
-        call_command("collectstatic", interactive=False, clear=True, verbosity=0, skip_checks=True)
+        if not static_files.unpack_shipped():
+            call_command("collectstatic", interactive=False, clear=True, verbosity=0, skip_checks=True)
         static_files.write_stamp()

@@ -50,6 +50,26 @@ def test_collected_files_have_a_content_hash_and_are_gzipped(sources: Path, sett
     assert {found, f"/static/{NAME}"} <= set(middleware.files)
 
 
+def test_shipped_files_are_unpacked_only_if_they_are_current(
+    sources: Path, settings: Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call_command("collect_static")
+    shipped_address = address()
+    (settings.STATIC_ROOT / "from-the-wheel").touch()
+    static_files.pack_collected(settings.STATIC_ROOT, tmp_path / "shipped")
+    monkeypatch.setattr(static_files, "_SHIPPED", tmp_path / "shipped")
+    settings.STATIC_ROOT = tmp_path / "installed"
+
+    call_command("collect_static")
+    assert address() == shipped_address
+    assert (settings.STATIC_ROOT / "from-the-wheel").exists()
+
+    (sources / NAME).write_text("export const two = 2;\n")
+    call_command("collect_static")
+    assert address() not in (shipped_address, f"/static/{NAME}")
+    assert not (settings.STATIC_ROOT / "from-the-wheel").exists()
+
+
 @pytest.mark.parametrize("change", ["content", "new file", "gone"])
 def test_outdated_collected_files_are_not_used(sources: Path, change: str) -> None:
     call_command("collect_static")
