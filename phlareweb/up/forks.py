@@ -108,7 +108,7 @@ def execute(
 class _PrestartedServer(NamedTuple):
     """A fork server that was started early and is not in use yet."""
 
-    process: subprocess.Popen[bytes]
+    process: subprocess.Popen[bytes] | ForkedProcess
     requests: socket.socket
     environment: Mapping[str, str]
 
@@ -129,8 +129,42 @@ def end_ahead() -> None:
     """Kill the prestarted fork server if it is unused."""
     while _ahead:
         process, requests, _ = _ahead.pop()
-        with requests, process:  # leaving the ``with`` block waits for the process to exit
-            process.kill()
+        with requests, process.stdout or contextlib.nullcontext():
+            os.kill(process.pid, signal.SIGKILL)
+            process.wait()
+
+
+class HandedOverServer(NamedTuple):
+    """A prestarted fork server, in a form that survives an ``exec`` of its parent."""
+
+    pid: int
+    output: int  #: a file descriptor, like ``requests``
+    requests: int
+    unknown_variables: list[str]  #: those that were set or changed after its start
+
+
+def hand_over_ahead() -> HandedOverServer | None:
+    """Prepare the prestarted fork server, if any, for :func:`take_over_ahead` after an ``exec``."""
+    if not _ahead or _ahead[0].process.stdout is None:
+        return None
+    process, requests, environment = _ahead[0]
+    descriptors = _ahead[0].process.stdout.fileno(), requests.fileno()
+    for descriptor in descriptors:
+        os.set_inheritable(descriptor, True)
+    return HandedOverServer(process.pid, *descriptors, list(_beyond(os.environ, environment)))
+
+
+def take_over_ahead(server: HandedOverServer | None) -> None:
+    """Continue with the fork server that this process started before its ``exec``."""
+    if server is None:
+        return
+    for descriptor in (server.output, server.requests):
+        os.set_inheritable(descriptor, False)
+    requests = socket.socket(fileno=server.requests)
+    requests.settimeout(PATIENCE_SECONDS)
+    process = ForkedProcess(server.pid, open(server.output, "rb", buffering=0))  # noqa: SIM115  closed when it exits
+    known = {name: value for name, value in os.environ.items() if name not in server.unknown_variables}
+    _ahead.append(_PrestartedServer(process, requests, known))
 
 
 def _connection() -> tuple[socket.socket, socket.socket]:
@@ -191,7 +225,7 @@ class Forks:
             os.close(writer)
         return ForkedProcess(pid, open(reader, "rb", buffering=0))
 
-    def _claim_prestarted(self, environment: Mapping[str, str]) -> subprocess.Popen[bytes] | None:
+    def _claim_prestarted(self, environment: Mapping[str, str]) -> ForkedProcess | subprocess.Popen[bytes] | None:
         """Return the prestarted fork server, or None if no server was prestarted or the server uses a different kernel
         cache.
         """

@@ -107,6 +107,16 @@ class Process:
     environment: Mapping[str, str] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, slots=True)
+class Launch:
+    """What the checks of ``up`` have decided."""
+
+    options: Options
+    reloads: bool
+    log: Path | None  #: if set, routine lines go only to this file
+    lock: int  #: the file descriptor that has the lock on the data directory
+
+
 def plan(options: Options) -> list[Process]:
     """Return the processes to run, in display order."""
     # With the embedded Redis, the installation has no other processes that could still run an earlier version.

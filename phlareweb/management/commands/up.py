@@ -5,12 +5,10 @@ from __future__ import annotations
 import fcntl
 import json
 import os
-import random
 import shlex
 import shutil
 import socket
 import sys
-import time
 from argparse import ArgumentParser
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -40,17 +38,9 @@ from phlareweb.config.env import Environment
 from phlareweb.config.logs import logging_config
 from phlareweb.host import disk_reserve, server_settings
 from phlareweb.host.data_dir import admin_token_path, redis_socket
-from phlareweb.host.local_servers import LocalServer, recorded
 from phlareweb.up import probes, redis_server
-from phlareweb.up.backoff import Backoff
-from phlareweb.up.children import Children
-from phlareweb.up.console import Console
-from phlareweb.up.forks import Forks, end_ahead
-from phlareweb.up.machine import Supervision
-from phlareweb.up.plan import Options, Probe, Process, plan, ring_environment, shared_environment
-from phlareweb.up.sources import SourceWatch
-from phlareweb.up.supervisor import Supervisor
-from phlareweb.up.terminal import Terminal
+from phlareweb.up.plan import Launch, Options, ring_environment
+from phlareweb.up.supervision import supervise_lightly
 from phlareweb.web.access_start import HOW_TO_GET_IN, access_for
 from phlareweb.web.static_files import is_collected
 from ring.core.findings import Severity, placement_findings, zones_given_up
@@ -60,14 +50,7 @@ from ring.errors import RingStoreError
 
 MAX_INGESTERS = 64
 MAX_PORT = 65_535
-#: The folders that ``--reload`` watches.
-SOURCE_FOLDERS = ("phlareweb", "ring", "ingest", "templates")
 _ACCESS_VARIABLE = "PHLARE_ACCESS_ENABLED"
-_NEXT_STEPS = (
-    "Next, in another terminal:",
-    "  phlareweb demo                 load the profiles of an example shop",
-    "  phlare run -- python app.py    profile your own program",
-)
 
 
 class Command(BaseCommand):
@@ -76,8 +59,8 @@ class Command(BaseCommand):
     help = "Start everything on this machine and keep it running until Ctrl-C."
     #: Our checks run in handle(), once the data directory is set. The others would import the whole web application.
     requires_system_checks: list[str] = []
-    #: The factory for the fork server's client.
-    forks: Callable[[], Forks] = Forks
+    #: Runs the server once the checks have passed, and returns the exit code.
+    supervise: Callable[[Launch], int] = staticmethod(supervise_lightly)
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--bind", default=settings.BIND, help="address to listen on (default: %(default)s)")
@@ -128,7 +111,7 @@ class Command(BaseCommand):
         for sentence in _placement_warnings(options):
             self.stdout.write(f"Note: {sentence}")
         is_first_start = not (options.run_dir / "up.lock").exists()
-        with _lock(options.run_dir):
+        with _lock(options.run_dir) as lock:
             if (why := _why_not_free(options.bind, options.port)) is not None:
                 raise CommandError(
                     f"Cannot listen on {options.bind}, port {options.port}: {why}. Choose another with --port."
@@ -158,13 +141,8 @@ class Command(BaseCommand):
                 self.stdout.write(f"Starting, with the data in {options.data_dir}")
             self.stdout.flush()
             log = options.run_dir / "up.log" if _is_calm(arguments["verbosity"]) else None
-            forks = self.forks() if options.can_fork else None
-            if forks is None:
-                end_ahead()
-            with recorded(
-                LocalServer(options.url, str(options.data_dir), str(settings.BASE_DIR), ring_environment(options))
-            ):
-                code = _supervisor(plan(options), options, arguments["reload"], forks, log).run()
+            connection.close()
+            code = self.supervise(Launch(options, arguments["reload"], log, lock))
         if code:
             sys.exit(code)
 
@@ -348,8 +326,8 @@ def _redis_command(data_dir: Path) -> tuple[str, ...]:
 
 
 @contextmanager
-def _lock(run_dir: Path) -> Iterator[None]:
-    """Take an exclusive lock on the data directory. The kernel releases it even if the process crashes."""
+def _lock(run_dir: Path) -> Iterator[int]:
+    """Lock the data directory, and yield the lock's file descriptor. The kernel releases it even after a crash."""
     run_dir.mkdir(parents=True, exist_ok=True)
     with open(run_dir / "up.lock", "a+", encoding="ascii") as file:
         try:
@@ -364,7 +342,7 @@ def _lock(run_dir: Path) -> Iterator[None]:
         file.truncate(0)
         file.write(f"{os.getpid()}\n")
         file.flush()
-        yield
+        yield file.fileno()
 
 
 def _why_not_free(bind: str, port: int) -> str | None:
@@ -404,58 +382,3 @@ def _is_calm(verbosity: int) -> bool:
     """Return whether to hide routine log lines: on a terminal, unless the operator has asked for logs."""
     wants_logs = verbosity > 1 or any(map(os.environ.get, ("PHLARE_LOG_LEVEL", "PHLARE_LOG_FORMAT")))
     return sys.stdout.isatty() and not wants_logs
-
-
-def _supervisor(
-    processes: list[Process], options: Options, reloads: bool, forks: Forks | None, log: Path | None
-) -> Supervisor:
-    """Build the supervisor. With ``log``, routine lines go only to that file."""
-    names = [process.rules.name for process in processes]
-    is_terminal = sys.stdout.isatty() and "NO_COLOR" not in os.environ
-    write = _write_to_terminal if log is None else Terminal(_write_to_terminal, log).write
-    console = Console(write, names, use_colour=is_terminal, clock=time.monotonic)
-    return Supervisor(
-        processes,
-        Supervision([process.rules for process in processes], Backoff(), random.random),
-        Children(settings.BASE_DIR, console.output, forks),
-        console,
-        {**os.environ, **shared_environment(options)},
-        {
-            Probe.RUNS: lambda: True,
-            Probe.STARTED: lambda: True,
-            Probe.FORKS: lambda: forks is not None and forks.is_loaded(),
-            Probe.KERNELS: _has_first_kernels,
-            Probe.REDIS: lambda: probes.redis_responds(redis_socket(options.data_dir)),
-            Probe.WEB: probes.Background(lambda: probes.web_has_started(options.url, options.web_workers)),
-        },
-        lambda: _ready_text(options.url, log),
-        SourceWatch(settings.BASE_DIR / name for name in SOURCE_FOLDERS) if reloads else None,
-    )
-
-
-def _has_first_kernels() -> bool:
-    """Return whether ingesters can start.
-
-    The kernels that ingesters need first must be compiled, and the compiler process must still be running. If that
-    process had died, each ingester would compile the remaining kernels itself.
-    """
-    return not kernel_cache.missing(compilation.first_kernel_modules()) and compilation.is_under_way()
-
-
-def _ready_text(url: str, log: Path | None) -> str:
-    """Return the message to print once all processes are running."""
-    health = probes.health_of(url)
-    if health is None or health["pushes"] != "none":
-        lines = [f"phlareweb is ready at {url}", *_NEXT_STEPS]
-    else:
-        lines = [f"phlareweb runs at {url}. {health['summary']}"]
-    return "\n".join([*lines, *([f"Logs are in {log}; --verbosity 2 shows them here."] if log else [])])
-
-
-def _write_to_terminal(data: bytes) -> None:
-    """Write process output to stdout. A closed pipe must not stop the server."""
-    try:
-        sys.stdout.buffer.write(data)
-        sys.stdout.buffer.flush()
-    except BrokenPipeError:
-        sys.stdout = open(os.devnull, "w", encoding="utf-8")  # noqa: SIM115  lives as long as the process

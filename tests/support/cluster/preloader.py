@@ -30,6 +30,7 @@ from phlareweb.up import fork_server, preload
 from phlareweb.up.fork_exit import run_and_end
 from phlareweb.up.forks import FORK_SERVER, ForkedProcess, Forks, bury_strangers
 from phlareweb.up.launch import die_with_parent
+from phlareweb.up.supervision import supervise
 
 #: Maximum size of a request, which is mostly the environment.
 _MAX_BYTES = 128 * 1024
@@ -145,7 +146,10 @@ def _become_up(arguments: Sequence[str], environment: Mapping[str, str]) -> None
     from phlareweb.management.commands.up import Command  # it reads the settings
 
     command = Command()
-    command.forks = lambda: PreloadedForkClient(waiting)
+    # Replacing the process would lose the preloaded fork server.
+    command.supervise = lambda launch: supervise(
+        launch, PreloadedForkClient(waiting) if launch.options.can_fork else None
+    )
     command.run_from_argv(sys.argv)
 
 
