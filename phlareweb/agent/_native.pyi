@@ -1,7 +1,7 @@
 """The compiled part of the profiler. Its sources are in the folder ``native``."""
 
 from collections.abc import Callable
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from types import FrameType
 from typing import Any
 
@@ -109,14 +109,29 @@ def begin_run() -> None:
 def is_in_run() -> bool:
     """See ``Recorder.is_in_run``."""
 
-def observe_wakeups(method: Callable[..., Any], /) -> Callable[..., Any]:
-    """Return a stand-in for ``call_soon`` or ``call_soon_threadsafe``. Raises OSError."""
+def observe_wakeups(method: Callable[..., Any], name: str, /) -> Callable[..., Any]:
+    """Return a stand-in for a loop's method. Raises OSError.
+
+    ``name`` is asyncio's ``call_soon`` or ``call_soon_threadsafe``, or Trio's ``reschedule`` or ``task_exited``.
+    """
+
+def join_context(context: Context, /) -> None:
+    """Continue the caller's path in the finished task that had this context."""
+
+def capture_greenlet_link() -> object:
+    """See ``GreenletWatcher.capture_greenlet_link``."""
+
+def note_main_greenlet(context: Context, /) -> None:
+    """Note that the calling thread switches greenlets. Only the one with this context continues the thread's path."""
+
+def describe_application(standard_library: bytes, packages: bytes, /) -> None:
+    """Set the folder of Python's modules, and the installed packages that are the application, as ``/shop/api/``."""
 
 def wake_loop_thread() -> None:
     """Note that the running callback stops its loop, so that the thread's path continues that of the callback."""
 
 def end_loop(has_returned: bool, /) -> None:
-    """Note that the thread's loop has ended. If it has returned without ``stop``, the path continues in its last task."""
+    """Note that the thread's loop has ended. After a return without ``stop``, its last task has the path."""
 
 def join_worker(thread: int, since_ns: int, /) -> int:
     """Continue the caller's path in the last job of a pool's thread, if that ended after the monotonic ``since_ns``.
@@ -139,8 +154,13 @@ def begin_task_wait() -> object:
 def end_task_wait(outer: object, /) -> None:
     """Restore the thread's state from before :func:`begin_task_wait`."""
 
-def watch_loop(loop: object, is_running: Callable[[], bool] | None, period_ns: int, is_in_callback: bool, /) -> None:
-    """Poll the calling thread's event loop for long callbacks. The caller keeps both objects alive meanwhile."""
+def watch_loop(
+    loop: object, is_running: Callable[[], bool] | None, tasks: set[Any] | None, period_ns: int, is_in_callback: bool, /
+) -> None:
+    """Poll the calling thread's event loop for long callbacks. The caller keeps the objects alive meanwhile.
+
+    ``tasks`` are sampled like those of asyncio.
+    """
 
 def unwatch_loop(thread: int, /) -> None:
     """Stop polling a thread."""

@@ -63,7 +63,7 @@ def _hook_wakeups(loop_class: Any) -> None:
 
     for name in ("call_soon", "call_soon_threadsafe"):
         if hasattr(type(method := getattr(loop_class, name)), "__get__"):  # a mock does not expect `self`
-            setattr(loop_class, name, _native.observe_wakeups(method))
+            setattr(loop_class, name, _native.observe_wakeups(method, name))
     wrap(loop_class, "stop", before=wake_thread)
 
 

@@ -6,7 +6,9 @@ import posix
 import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from os import close  # bound early, so that the program's mock is not called
+from contextvars import Context
+from os import close, fsencode  # bound early, so that the program's mock is not called
+from os.path import dirname
 from typing import Any
 
 from phlareweb.agent import _native, spans
@@ -18,6 +20,7 @@ from phlareweb.agent.decoding.symbols import is_profiler_frame
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.errors import is_own_error
+from phlareweb.agent.greenlets import Greenlets
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.imports import import_sample
 from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
@@ -32,7 +35,8 @@ from phlareweb.agent.schemas import POLLS_PER_THRESHOLD
 from phlareweb.agent.spans import current_span
 from phlareweb.agent.stack_links import task_link
 from phlareweb.agent.stacks import stack_of
-from phlareweb.agent.tasks import TaskNames, follow_rename
+from phlareweb.agent.tasks import follow_rename
+from phlareweb.agent.trio_runs import TrioRuns
 
 _MAX_STATEMENTS = 10_000
 #: Suspended tasks are sampled once in this many wall-clock periods, because that needs the GIL.
@@ -58,13 +62,16 @@ class NativeRecorder(Recorder):
         channel: Channel,
         import_hooks: ImportHooks,
         loops: RunningLoops,
-        tasks: TaskNames,
+        greenlets: Greenlets,
         ensure_started: Callable[[], None],
     ) -> None:
         """Raises OSError if the C extension does not support this interpreter."""
         if (layout := LAYOUTS.get(sys.version_info[:2])) is None:
             raise OSError("this version of Python is not supported yet")
         _native.open(layout, current, current_span, current_call, task_link)
+        _native.describe_application(
+            fsencode(dirname(threading.__file__) + "/"), fsencode(f"/{'/'.join(config.packages)}/")
+        )
         _native.hook_calls(
             _CallLabelIds(loops),
             DefinitionIds(_MAX_STATEMENTS, "there are more than {} SQL statements: further ones are not shown"),
@@ -81,10 +88,12 @@ class NativeRecorder(Recorder):
         self.capture_link, self.run_linked = _native.capture_link, _native.run_linked
         self.is_in_run = _native.is_in_run
         self._config, self._channel, self._import_hooks = config, channel, import_hooks
-        self._loops, self._tasks = loops, tasks
+        self._loops, self._greenlets = loops, greenlets
+        self.capture_greenlet_link = _native.capture_greenlet_link
         self._cpu_period_ns = 10**9 // config.sample_rate_hz
         # Unless it is the main profile, wall time gets a fifth of the rate.
         self._wall_period_ns = self._cpu_period_ns * (1 if config.clock is Clock.WALL else 5)
+        self._stall_poll_ns = config.stall_ms * 10**6 // POLLS_PER_THRESHOLD
         self._loop_checks: dict[int, object] = {}  #: by thread; the extension borrows them
         self._outer_waits: dict[int, object] = {}  #: by thread, while it runs a loop
         self._has_hooks = self._watches_asyncio = False
@@ -109,15 +118,16 @@ class NativeRecorder(Recorder):
             describe_templates()
             self._import_hooks.register(spans.MODULE, lambda _module: _native.expect_spans())
             install_hooks(self._config, self._import_hooks)
+            self._import_hooks.register("trio._core._run", TrioRuns(self._stall_poll_ns, self._watch_tasks).hook)
+            if self._channel.may_be_run:  # a library may switch greenlets without a hub, as Playwright does
+                self._import_hooks.register("greenlet", lambda _module: self._greenlets.add_thread())
             _native.hook_kills(posix.kill, posix.killpg, self._channel.report_kill)
             _native.hook_sys_exit(sys.exit, self._channel.note_exit_call)
             if _native.hook_exit():
                 self.send_exit_status = _native.send_exit_status
         self._watches_asyncio = False
         self._loops.restart(self)
-        self._tasks.on_first_greenlet = self._watch_tasks
-        if self._tasks.greenlets:
-            self._watch_tasks()
+        self._greenlets.restart(self)
 
     flush = staticmethod(_native.flush)
     stop = staticmethod(_native.stop)
@@ -138,7 +148,7 @@ class NativeRecorder(Recorder):
         # A loop that started unnoticed also stops unnoticed. uvloop's own method runs no Python code.
         compiled: Any = getattr(sys.modules.get("uvloop.loop"), "Loop", ())
         is_running = compiled.is_running.__get__(loop) if is_in_callback and isinstance(loop, compiled) else None
-        _native.watch_loop(loop, is_running, self._config.stall_ms * 10**6 // POLLS_PER_THRESHOLD, is_in_callback)
+        _native.watch_loop(loop, is_running, None, self._stall_poll_ns, is_in_callback)
         self._loop_checks[threading.get_native_id()] = is_running
         if not is_in_callback:
             self._outer_waits[threading.get_native_id()] = _native.begin_task_wait()
@@ -154,13 +164,18 @@ class NativeRecorder(Recorder):
         if (outer := self._outer_waits.pop(thread, None)) is not None:
             _native.end_task_wait(outer)
 
+    def watch_greenlets(self, main_context: Context, /) -> None:
+        """See :class:`GreenletWatcher`."""
+        _native.note_main_greenlet(main_context)
+        self._watch_tasks()
+
     def _watch_tasks(self) -> None:
         module = vars(self._loops.asyncio.tasks) if self._loops.asyncio else {}
         # nest_asyncio replaces all of asyncio's own references to the compiled class.
         if (compiled_task := getattr(sys.modules.get("_asyncio"), "Task", None)) is not None:
             _native.hook_task_names(compiled_task, follow_rename)
         tasks = getattr(module.get("_scheduled_tasks", module.get("_all_tasks")), "data", None)
-        greenlets = vars(self._tasks.greenlets)["data"]
+        greenlets = vars(self._greenlets.known)["data"]
         _native.watch_tasks(
             _TASK_PERIODS * self._wall_period_ns, compiled_task, module.get("_PyTask"), tasks, greenlets
         )

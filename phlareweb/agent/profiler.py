@@ -23,6 +23,7 @@ from phlareweb.agent.delivery.profiles import LabelPairs, Stack
 from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
+from phlareweb.agent.greenlets import Greenlets
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
@@ -45,6 +46,7 @@ class ProcessProfiler:
         self.import_hooks = ImportHooks()
         self._loops = RunningLoops()
         self._tasks = TaskNames(self._loops)
+        self._greenlets = Greenlets()
         self.links = StackLinks()
         self._recorder: Recorder | None = None
         self._uncounted = CallCounter(is_counting=False)
@@ -64,7 +66,9 @@ class ProcessProfiler:
         self.import_hooks.register("concurrent.futures.thread", hook_thread_pools)
         self.import_hooks.register("asyncio", self._hook_asyncio)
         self.import_hooks.register("uvloop", lambda uvloop: self.links.hook_loop(uvloop.Loop))
-        self.import_hooks.register("gevent", self._tasks.hook_gevent)
+        self.import_hooks.register("gevent", self._greenlets.hook_gevent)
+        self.import_hooks.register("eventlet.greenthread", self._greenlets.hook_eventlet)
+        self.import_hooks.register("eventlet.hubs.hub", lambda module: self._greenlets.hook_hub(module.BaseHub))
 
     @property
     def is_running(self) -> bool:
@@ -226,7 +230,7 @@ class ProcessProfiler:
             from phlareweb.agent.native_recorder import NativeRecorder
 
             recorder: Recorder = NativeRecorder(
-                self.config, self._channel, self.import_hooks, self._loops, self._tasks, self.ensure_started
+                self.config, self._channel, self.import_hooks, self._loops, self._greenlets, self.ensure_started
             )
             recorder.start()
             return recorder
@@ -238,7 +242,9 @@ class ProcessProfiler:
             cause = f"cannot be used ({error})"
         from phlareweb.agent.fallback import recorder as fallback
 
-        recorder = fallback.FallbackRecorder(self.config, self._channel, self._loops, self._tasks, self.ensure_started)
+        recorder = fallback.FallbackRecorder(
+            self.config, self._channel, self._loops, self._greenlets, self.ensure_started
+        )
         recorder.start()
         report_once(f"the profiler's compiled part {cause}: {fallback.LIMITS}")
         return recorder

@@ -1,13 +1,11 @@
-"""Labels asyncio tasks and greenlets with their names."""
+"""Labels asyncio tasks with their names."""
 
 from __future__ import annotations
 
 import gc
 import sys
-from collections.abc import Callable
 from contextvars import Context
 from typing import Any
-from weakref import WeakSet
 
 from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.labels import NO_LABELS, ActiveLabels, current
@@ -21,11 +19,6 @@ class TaskNames:
 
     def __init__(self, loops: RunningLoops) -> None:
         self._loops = loops
-        self.greenlets: WeakSet[Any] = WeakSet()
-        # The set's own callback is Python code, which would lose an exception that arrives meanwhile.
-        vars(self.greenlets)["_remove"] = vars(self.greenlets)["data"].discard
-        #: Called once, when the next greenlet starts.
-        self.on_first_greenlet: Callable[[], None] | None = None
 
     def hook_asyncio(self, asyncio: Any) -> None:
         """Wrap asyncio's task creation to store each task's name in its context, where the sampler can read it."""
@@ -35,29 +28,9 @@ class TaskNames:
                 wrap(owner, "create_task", before=self._loops.discover)
         asyncio.create_task = asyncio.tasks.create_task
 
-    def hook_gevent(self, gevent: Any) -> None:
-        """Label each new greenlet with its name, using a callback that gevent provides."""
-
-        def on_spawn(greenlet: Any) -> None:
-            with suppress_own(Exception):
-                if greenlet.gr_context is None:
-                    context = greenlet.gr_context = Context()
-                    context.run(current.set, NO_LABELS.for_task(_name_of_greenlet(greenlet)))
-                self.greenlets.add(greenlet)
-                if (notify := self.on_first_greenlet) is not None:
-                    self.on_first_greenlet = None
-                    notify()
-
-        gevent.Greenlet.add_spawn_callback(on_spawn)
-
 
 def _labels_for_task(*, name: object) -> ActiveLabels:
     return current.get().for_task(public_name(name)) if type(name) is str else current.get()
-
-
-def _name_of_greenlet(greenlet: Any) -> str:
-    """Return a greenlet's name without reading its ``name`` property, which would assign a number as a side effect."""
-    return public_name(str(vars(greenlet)["name"])) if "name" in vars(greenlet) else "Greenlet-_"
 
 
 def follow_rename(task: Any) -> None:

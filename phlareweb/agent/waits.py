@@ -1,6 +1,6 @@
 """Guesses which of a call's threads or tasks the others wait for, where the call's critical path is not known.
 
-That is the case while a call is still running, under gevent, and without the C extension.
+That is the case while a call is still running, and without the C extension.
 """
 
 from __future__ import annotations
@@ -15,7 +15,12 @@ _COORDINATION_FILES = (
     "/asyncio/queues.py",
     "/gevent/thread.py",
 )
-_JOINING_FUNCTIONS = ("TaskGroup.__aexit__", "TaskGroup._aexit", "SyncToAsync.__call__")
+_JOINING_FUNCTIONS = (
+    "TaskGroup.__aexit__",
+    "TaskGroup._aexit",
+    "SyncToAsync.__call__",
+    "Nursery._nested_child_finished",
+)
 #: These wait for either tasks or plain futures.
 _WAITING_FUNCTIONS = ("_wait", "wait_for")
 

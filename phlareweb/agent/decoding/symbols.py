@@ -19,7 +19,7 @@ _CO_AWAITABLE = 0x80 | 0x100 | 0x200
 _PROFILER_FOLDER = "/phlareweb/agent/"
 _MAX_CACHED_STACKS = 2048
 #: A stack continues in a site if its last location has one of these as its function, and the site's id as its offset.
-_SITE_MARKER, _TASK_MARKER, _THREAD_MARKER = 0xFFFFFFFF, 0xFFFFFFFE, 0xFFFFFFFD
+_SITE_MARKER, _TASK_MARKER, _THREAD_MARKER, _GREENLET_MARKER = 0xFFFFFFFF, 0xFFFFFFFE, 0xFFFFFFFD, 0xFFFFFFFC
 #: The functions that run a step of a task. uvloop's own are compiled, and have no frames.
 _TASK_RUNNERS = ("Handle._run", TASK_STARTER)
 
@@ -76,13 +76,15 @@ class SymbolTable(dict[int, Frame | None]):
 
     def _decode(self, payload: bytes, is_site: bool) -> HashedStack:
         locations = memoryview(payload).cast("Q").tolist()
-        is_linked = bool(locations) and locations[-1] >> 32 >= _THREAD_MARKER
+        is_linked = bool(locations) and locations[-1] >> 32 >= _GREENLET_MARKER
         marker, site = divmod(locations.pop(), 1 << 32) if is_linked else (0, 0)
         frames = list(map(self.__getitem__, locations))
         if frames and frames[0] is None:
             frames[0] = self._frame(locations[0])
         if (awaiting := self._sites.get(site, ())) and marker == _THREAD_MARKER:
             awaiting = (WORKER_THREAD, *awaiting)
+        elif awaiting and marker == _GREENLET_MARKER:
+            awaiting = (CHILD_TASK, *awaiting)
         elif awaiting and marker == _TASK_MARKER:
             depth = self._task_depth(locations, is_site)
             frames, awaiting = (frames[:depth], (CHILD_TASK, *awaiting)) if depth or not frames else (frames, ())

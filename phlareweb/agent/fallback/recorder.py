@@ -25,12 +25,12 @@ from phlareweb.agent.fallback.frames import IS_FREE_THREADED, StackReader
 from phlareweb.agent.fallback.links import PythonLinks
 from phlareweb.agent.fallback.tasks import TaskSampler
 from phlareweb.agent.fallback.threads import ThreadSampler, clock_ns
+from phlareweb.agent.greenlets import Greenlets
 from phlareweb.agent.imports import import_sample
 from phlareweb.agent.labels import ActiveLabels, current
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.recorder import Recorder
 from phlareweb.agent.schemas import SampleKey, add_sample
-from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.unpatched import unpatched
 
 if TYPE_CHECKING:
@@ -63,10 +63,10 @@ class FallbackRecorder(Recorder):
         config: AgentConfig,
         channel: Channel,
         loops: RunningLoops,
-        tasks: TaskNames,
+        greenlets: Greenlets,
         ensure_started: Callable[[], None],
     ) -> None:
-        self._config, self._channel, self._loops, self._task_names = config, channel, loops, tasks
+        self._config, self._channel, self._loops, self._greenlets = config, channel, loops, greenlets
         self._ensure_started = ensure_started
         self._period_ns = 10**9 // config.sample_rate_hz
         self._gate, self._reader = CollectorGate(), StackReader()
@@ -77,7 +77,7 @@ class FallbackRecorder(Recorder):
 
     def start(self) -> None:
         self._channel.open()
-        self._tasks = TaskSampler(self._loops, self._task_names)
+        self._tasks = TaskSampler(self._loops, self._greenlets)
         self._calls = CallCounter(self._note_labels)
         links = PythonLinks(self._calls.cached_stack)
         self._threads = ThreadSampler(self._period_ns, self._reader, self._tasks, links)

@@ -16,11 +16,11 @@ from phlareweb.agent.errors import suppress_own
 from phlareweb.agent.fallback.calls import WorkLabels, work_labels
 from phlareweb.agent.fallback.frames import IS_FREE_THREADED
 from phlareweb.agent.fallback.links import linked_task_stack
+from phlareweb.agent.greenlets import Greenlets
 from phlareweb.agent.labels import suspended_task_name
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.schemas import add_sample
 from phlareweb.agent.stacks import cut, frame_of, stack_of
-from phlareweb.agent.tasks import TaskNames
 from phlareweb.agent.waits import wait_rank
 
 #: One sample walks at most about this many tasks, and these represent the others.
@@ -30,8 +30,8 @@ _MAX_TASKS = 50
 class TaskSampler:
     """The tasks of one process. Implements :class:`phlareweb.agent.loops.LoopWatcher`."""
 
-    def __init__(self, loops: RunningLoops, names: TaskNames) -> None:
-        self._loops, self._greenlets = loops, names.greenlets
+    def __init__(self, loops: RunningLoops, greenlets: Greenlets) -> None:
+        self._loops, self._greenlets = loops, greenlets.known
         self._by_thread: dict[int, Any] = {}  #: the running loops
         self._requested: set[int] = set()  #: the threads whose loop has yet to take its sample
         self._samples: deque[tuple[Stack, WorkLabels, int, int]] = deque()

@@ -7,7 +7,7 @@
 
 enum { CONTEXT_VARIABLES = 24, HAMT_ROOT = 16, BITMAP_NODE_BITMAP = 24, BITMAP_NODE_ITEMS = 32, ARRAY_NODE_ITEMS = 16 };
 
-enum { STATUS_ACTIVE = 0x10, MAX_GENERATOR_FRAME = 128 };
+enum { STATUS_ACTIVE = 0x10, MAX_GENERATOR_FRAME = 128, MAX_NESTED_CONTEXTS = 64 };
 
 enum { PAGE = 4096 /* the smallest */, READ_AHEAD = 256, WINDOWS = 16 };
 
@@ -90,6 +90,13 @@ uintptr_t peek_innermost_frame(PyThreadState *state) {
 
 uintptr_t peek_context(PyThreadState *state) {
     return peek_word((uintptr_t)state + layout.thread_context);
+}
+
+uintptr_t peek_root_context(uintptr_t context) {
+    uintptr_t previous;
+    for (int depth = 0; depth < MAX_NESTED_CONTEXTS && (previous = peek_word(context + CONTEXT_PREVIOUS)); depth++)
+        context = previous;
+    return context;
 }
 
 /* A context stores its variables in a hash array mapped trie. */

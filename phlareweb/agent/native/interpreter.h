@@ -14,6 +14,8 @@ extern struct layout {
 /* Offsets that are the same in all supported versions. */
 enum { OBJECT_TYPE = 8, OBJECT_SIZE = 16, BYTES_DATA = 32, FRAME_OBJECT_FRAME = 24, THREAD_NEXT = 8 };
 
+enum { CONTEXT_PREVIOUS = 16, CONTEXT_IS_ENTERED = 40 };
+
 enum { MAX_FRAME_LOCALS = 96 };
 
 enum frame_owner { OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
@@ -100,4 +102,5 @@ bool peek(uintptr_t address, void *target, size_t size);
 bool peek_frame(uintptr_t address, void *target, size_t size);
 uintptr_t peek_innermost_frame(PyThreadState *state);
 uintptr_t peek_context(PyThreadState *state);
+uintptr_t peek_root_context(uintptr_t context); /* the one that was current outside all calls of `Context.run` */
 uintptr_t peek_variable(uintptr_t context, struct variable variable); /* the value's address, or 0 */

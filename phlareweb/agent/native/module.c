@@ -1,4 +1,5 @@
 /* The module `phlareweb.agent._native`. `_native.pyi` documents its functions. */
+#include "application.h"
 #include "budget.h"
 #include "calls.h"
 #include "cpu.h"
@@ -99,6 +100,13 @@ FUNCTION(describe) {
     PyObject *object;
     if (!PyArg_ParseTuple(arguments, "IOI", &kind, &object, &id)) return NULL;
     if (kind < OBJECT_KINDS) describe(kind, object, id);
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(describe_application) {
+    const char *standard_library, *packages;
+    if (!PyArg_ParseTuple(arguments, "yy", &standard_library, &packages)) return NULL;
+    describe_application(standard_library, packages);
     return Py_NewRef(Py_None);
 }
 
@@ -241,7 +249,21 @@ FUNCTION(call_site) {
 }
 
 FUNCTION(capture_link) {
-    return capture_link();
+    return capture_link(LINK_OF_TASK);
+}
+
+FUNCTION(capture_greenlet_link) {
+    return is_recording ? capture_link(LINK_OF_GREENLET) : Py_NewRef(Py_None);
+}
+
+FUNCTION(note_main_greenlet) {
+    if (Py_TYPE(arguments) == python.context_type) note_main_greenlet(arguments);
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(join_context) {
+    if (is_recording) join_context(arguments);
+    return Py_NewRef(Py_None);
 }
 
 static PyObject *py_run_linked(PyObject *Py_UNUSED(module), PyObject *arguments, PyObject *keywords) {
@@ -262,7 +284,9 @@ FUNCTION(is_in_run) {
 }
 
 FUNCTION(observe_wakeups) {
-    return observe_wakeups(arguments);
+    PyObject *method;
+    const char *name;
+    return PyArg_ParseTuple(arguments, "Os", &method, &name) ? observe_wakeups(method, name) : NULL;
 }
 
 FUNCTION(wake_loop_thread) {
@@ -304,12 +328,13 @@ FUNCTION(end_task_wait) {
 }
 
 FUNCTION(watch_loop) {
-    PyObject *loop, *is_running;
+    PyObject *loop, *is_running, *tasks;
     long long period_ns;
     int is_in_callback;
-    if (!PyArg_ParseTuple(arguments, "OOLp", &loop, &is_running, &period_ns, &is_in_callback)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "OOOLp", &loop, &is_running, &tasks, &period_ns, &is_in_callback)) return NULL;
     if (!is_recording) return Py_NewRef(Py_None);
-    watch_loop(loop, is_running == Py_None ? NULL : is_running, period_ns, is_in_callback);
+    watch_loop(loop, is_running == Py_None ? NULL : is_running, PySet_CheckExact(tasks) ? tasks : NULL, period_ns,
+               is_in_callback);
     if (!atomic_exchange(&is_polling_loops, true)) wake_hidden_thread(&sampling_thread);
     return Py_NewRef(Py_None);
 }
@@ -432,6 +457,7 @@ static PyMethodDef methods[] = {
     METHOD(probe, METH_NOARGS),
     METHOD(define, METH_VARARGS),
     METHOD(describe, METH_VARARGS),
+    METHOD(describe_application, METH_VARARGS),
     METHOD(add_renderer, METH_O),
     METHOD(hook_calls, METH_VARARGS),
     METHOD(open_log, METH_NOARGS),
@@ -448,10 +474,13 @@ static PyMethodDef methods[] = {
     METHOD(count_query, METH_FASTCALL),
     METHOD(call_site, METH_NOARGS),
     METHOD(capture_link, METH_NOARGS),
+    METHOD(capture_greenlet_link, METH_NOARGS),
+    METHOD(note_main_greenlet, METH_O),
+    METHOD(join_context, METH_O),
     METHOD(run_linked, METH_VARARGS | METH_KEYWORDS),
     METHOD(begin_run, METH_NOARGS),
     METHOD(is_in_run, METH_NOARGS),
-    METHOD(observe_wakeups, METH_O),
+    METHOD(observe_wakeups, METH_VARARGS),
     METHOD(wake_loop_thread, METH_NOARGS),
     METHOD(end_loop, METH_O),
     METHOD(join_worker, METH_VARARGS),

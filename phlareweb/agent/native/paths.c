@@ -1,7 +1,7 @@
 /* Follows the critical path of each call: the chain of waits and work that ended when the call ended.
  *
- * A *strand* is a thread, an asyncio task or a scheduled callback. Each strand of a call has a *trail*: the number of
- * the latest wall sample on the path that leads to it. A sample is logged with the number that it replaces in its
+ * A *strand* is a thread, a greenlet, a task or a scheduled callback. Each strand of a call has a *trail*: the number
+ * of the latest wall sample on the path that leads to it. A sample is logged with the number that it replaces in its
  * strand's trail. A strand that wakes or starts another one of the same call hands its trail over, which cuts off the
  * samples of the other's wait. A timer, a socket or another call has no such trail, so that wait stays on the path.
  *
@@ -12,8 +12,13 @@
  * the blocked thread, and say whether the task has been woken since its previous sample. They also say when the running
  * callback was scheduled, from which the uploader infers the loop's iterations.
  *
- * A thread is identified by its id. A task or callback is identified by the address of its context, so the trails of
- * a context are removed when it is freed.
+ * A *reader* is a task that waits in library code, and wakes other tasks without ending, as the one that reads a
+ * client's connection does. Its samples show only the line that started it, so it hands nothing over, like a socket.
+ *
+ * Greenlets are woken by their hub, for causes that cannot be seen. Each therefore keeps its own waits.
+ *
+ * A thread and its main greenlet are identified by the thread's id. Any other strand is identified by the address of
+ * its context, so the trails of a context are removed when it is freed.
  */
 #include "paths.h"
 
@@ -37,6 +42,12 @@ struct trail {
     int64_t task_cycle;   /* the latest cycle of the task sampler that this path has been counted in */
     int64_t finished_at;  /* when the thread's job for the call ended; 0 while it runs, and for other strands */
     uint64_t woken_after; /* the value of `last_sample` when the strand was last woken or started */
+    uint64_t ran_after;   /* likewise, or when it last woke another strand */
+    /* The latest samples on the path: of a thread or a task that waits in the application, and of a task that waits in
+     * a library. The second is forgotten when the path returns to the application. */
+    uint64_t application_sample, library_sample;
+    uint64_t earlier_application_sample; /* `application_sample` when the strand was last woken or started */
+    bool has_library_task_ended;         /* since `library_sample` */
 };
 
 /* A set-associative table. A strand has several trails while it is in nested calls. */
@@ -44,8 +55,6 @@ static struct bucket {
     _Atomic uintptr_t strands[WAYS]; /* 0: the trail is free. Also read and cleared without the lock. */
     struct trail trails[WAYS];
 } *buckets;
-
-atomic_bool has_greenlets; /* they switch without a wake-up that could be seen, so no path is followed */
 
 static uint64_t writes, last_sample = UNKNOWN_SAMPLE;
 static uint64_t sampled_calls[1 << SAMPLED_BITS]; /* by id; after a collision, one call's path is unknown */
@@ -66,7 +75,7 @@ static void set_strand(struct bucket *bucket, int way, uintptr_t strand) {
 
 /* A program that has begun a call is no run. */
 static bool is_followed(uint64_t call) {
-    return call && !has_greenlets && (call != RUN_ID || !calls_begun);
+    return call && (call != RUN_ID || !calls_begun);
 }
 
 /* Returns a strand's trail in a call, or NULL. If `call` is 0, returns the trail that was written last. */
@@ -79,6 +88,12 @@ static struct trail *find_trail(uintptr_t strand, uint64_t call) {
         if (!found || trail->written > found->written) found = trail;
     }
     return found && is_followed(found->call) ? found : NULL;
+}
+
+static void note_wake_up(struct trail *trail) {
+    trail->written = ++writes;
+    trail->woken_after = trail->ran_after = last_sample;
+    trail->earlier_application_sample = trail->application_sample;
 }
 
 static struct trail *set_trail(uintptr_t strand, struct trail trail) {
@@ -95,8 +110,7 @@ static struct trail *set_trail(uintptr_t strand, struct trail trail) {
     /* A pool's thread keeps the trails of its finished jobs, which must not displace those of other strands. */
     int way = same >= 0 ? same : own >= MAX_TRAILS_PER_STRAND ? oldest_own : unused >= 0 ? unused : oldest;
     set_strand(bucket, way, strand);
-    trail.written = ++writes;
-    trail.woken_after = last_sample;
+    note_wake_up(&trail);
     bucket->trails[way] = trail;
     return &bucket->trails[way];
 }
@@ -129,16 +143,23 @@ struct position {
     enum loop_phase phase;
 };
 
-static struct position position_of(pid_t tid, PyThreadState *state) {
+/* Returns the thread or greenlet that runs a context. `thread` is NULL if the caller has not registered itself. */
+static uintptr_t running_strand(const struct thread *thread, uintptr_t context) {
+    if (!thread) return (uintptr_t)current_tid();
+    uintptr_t root = thread->main_context ? peek_root_context(context) : 0;
+    return root == thread->main_context ? (uintptr_t)thread->tid : root;
+}
+
+static struct position position_of(const struct thread *thread, PyThreadState *state) {
     uintptr_t context = peek_context(state);
     enum loop_phase phase = loop_phase_of(state, context);
-    return (struct position){phase == IN_CALLBACK ? context : (uintptr_t)tid, peek_call(context).identity.id, phase};
+    uintptr_t strand = phase == IN_CALLBACK ? context : running_strand(thread, context);
+    return (struct position){strand, peek_call(context).identity.id, phase};
 }
 
 static struct position own_position(void) {
-    struct thread *thread = this_thread();
     begin_peeking(READ_DIRECTLY);
-    return position_of(thread ? thread->tid : current_tid(), PyThreadState_Get());
+    return position_of(this_thread(), PyThreadState_Get());
 }
 
 /* Returns the trail that the running code hands over, or NULL. A pool's thread reports its result after it has left
@@ -204,15 +225,48 @@ void wake_new_context(PyObject *context) {
     log_unlock();
 }
 
-void wake_context(PyObject *context) {
-    log_lock();
-    struct trail *woken = find_trail((uintptr_t)context, 0);
-    if (woken) woken->woken_after = last_sample, woken->written = ++writes;
-    const struct trail *trail = waking_trail(own_position());
-    if (trail) {
-        uint64_t call = peek_call((uintptr_t)context).identity.id;
-        if (trail->call == (call ? call : RUN_ID)) hand_over(*trail, (uintptr_t)context);
+static bool is_reader(const struct trail *waker, const struct trail *woken) {
+    if (waker->library_sample <= waker->application_sample || waker->application_sample > woken->ran_after)
+        return false;
+    /* A client that is closed awaits the end of its reader. Since it started that task, it has had other waits. */
+    if (waker->has_library_task_ended) return woken->earlier_application_sample > waker->application_sample;
+    /* If no code is known to be the application's, the woken task's samples say no more than the waker's. */
+    return woken->application_sample && woken->application_sample >= waker->application_sample;
+}
+
+static void wake_from(struct position position, uintptr_t context, bool is_join) {
+    struct trail *woken = find_trail(context, 0), *waker = waking_trail(position);
+    uint64_t call = waker ? peek_call(context).identity.id : 0;
+    if (waker) {
+        waker->ran_after = last_sample;
+        waker->has_library_task_ended |= is_join;
     }
+    bool is_same_call = waker && waker->call == (call ? call : RUN_ID);
+    bool has_own_path = is_same_call && woken && woken->call == waker->call;
+    if (is_same_call && !(has_own_path && is_reader(waker, woken))) {
+        struct trail trail = *waker;
+        if (has_own_path) { /* a callback has none, and only passes the wake-up on */
+            trail.has_library_task_ended = false;
+            if (woken->application_sample > woken->library_sample) trail.library_sample = NO_SAMPLE;
+        }
+        hand_over(trail, context);
+    } else if (woken) {
+        note_wake_up(woken);
+    }
+}
+
+void wake_context(PyObject *context, bool is_join) {
+    log_lock();
+    wake_from(own_position(), (uintptr_t)context, is_join);
+    log_unlock();
+}
+
+/* Such a task has no link. If it ran only library code, the line that waits for it says more than its stack. */
+void wake_context_after(PyObject *context, PyObject *finished) {
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    struct position position = {(uintptr_t)finished, peek_call((uintptr_t)finished).identity.id, IN_CALLBACK};
+    wake_from(position, (uintptr_t)context, false);
     log_unlock();
 }
 
@@ -222,7 +276,8 @@ void wake_loop_thread(void) {
     log_lock();
     struct position position = own_position();
     const struct trail *trail = position.phase == IN_CALLBACK ? waking_trail(position) : NULL;
-    if (trail && find_trail((uintptr_t)current_tid(), trail->call)) hand_over(*trail, (uintptr_t)current_tid());
+    uintptr_t runner = trail ? running_strand(thread, position.strand) : 0;
+    if (trail && find_trail(runner, trail->call)) hand_over(*trail, runner);
     log_unlock();
 }
 
@@ -354,13 +409,16 @@ static struct event *extend(struct trail *trail, pid_t tid, uint16_t detail) {
 
 /* A callback without a trail serves a socket or a timer. It must not get one, or it would hand that over. */
 void trace_thread_sample(struct thread *thread, const struct event *sample) {
-    struct position position = position_of(thread->tid, thread->state);
+    struct position position = position_of(thread, thread->state);
     if (position.call != sample->call.id) return;
     struct trail *trail = open_trail(position);
     if (!trail && position.phase != IN_CALLBACK && is_followed(position.call))
         trail = set_trail(position.strand, (struct trail){.call = position.call, .sample = UNKNOWN_SAMPLE});
     if (!trail || !extend(trail, thread->tid, thread->tid == run_thread ? IS_MAIN_THREAD : 0)) return;
-    if (position.phase == IN_CALLBACK) thread->wall.callback_sample = trail->sample;
+    if (position.phase == IN_CALLBACK)
+        thread->wall.callback_sample = trail->sample;
+    else
+        trail->application_sample = trail->sample;
 }
 
 void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link,
@@ -373,11 +431,24 @@ void trace_task_sample(uintptr_t context, const struct event *sample, struct sta
     if (!trail || trail->task_cycle == (int64_t)sample->reference) return;
     trail->task_cycle = (int64_t)sample->reference;
     struct event *step = extend(trail, running.blocked_thread, trail->sample > trail->woken_after ? CONTINUES_WAIT : 0);
-    if (step) step->count = (int64_t)(running.call ? running.woken_after : last_sample);
+    if (!step) return;
+    step->count = (int64_t)(running.call ? running.woken_after : last_sample);
+    if (has_application_frame())
+        trail->application_sample = trail->sample;
+    else
+        trail->library_sample = trail->sample;
+    trail->has_library_task_ended = false;
+}
+
+void trace_greenlet_sample(uintptr_t strand, const struct event *sample) {
+    struct trail *trail = open_trail((struct position){strand, sample->call.id, NO_LOOP});
+    if (!trail || trail->task_cycle == (int64_t)sample->reference) return;
+    trail->task_cycle = (int64_t)sample->reference;
+    extend(trail, 0, strand == (uintptr_t)run_thread ? IS_MAIN_THREAD : 0);
 }
 
 struct running_callback skip_running_task(const struct thread *thread, int64_t cycle) {
-    struct position position = position_of(thread->tid, thread->state);
+    struct position position = position_of(thread, thread->state);
     struct trail *trail = open_trail(position);
     if (trail) trail->task_cycle = cycle;
     if (!trail || position.phase != IN_CALLBACK) return (struct running_callback){0};

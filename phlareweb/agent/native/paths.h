@@ -3,12 +3,13 @@
 #include "stacks.h"
 #include "threads.h"
 
-extern atomic_bool has_greenlets;
-
 /* The following need the GIL. */
 bool paths_open(void);
-void begin_run(void);                     /* in the main thread */
-void wake_context(PyObject *context);     /* the running code schedules a task or callback in it */
+void begin_run(void); /* in the main thread */
+/* The running code schedules a task or callback in a context. `is_join` says that the cause is the end of a task. */
+void wake_context(PyObject *context, bool is_join);
+/* Likewise, for a scheduler that reports the end of a task after it has left that task's context. */
+void wake_context_after(PyObject *context, PyObject *finished);
 bool has_waking_trail(void);              /* whether that can have an effect */
 void wake_new_context(PyObject *context); /* a copy of the current one, in which the call may have been left */
 void wake_loop_thread(void);              /* the running callback stops its loop */
@@ -39,9 +40,10 @@ struct running_callback {
 
 /* The following need the lock and `begin_peeking`. A sample must be the latest event of the log. */
 void trace_thread_sample(struct thread *thread, const struct event *sample);
-/* `running` is other code of the task's call. */
+/* `running` is other code of the task's call. The sample's stack must be the one read last. */
 void trace_task_sample(uintptr_t context, const struct event *sample, struct stack_link link,
                        struct running_callback running);
+void trace_greenlet_sample(uintptr_t strand, const struct event *sample);
 /* The thread's samples cover this instant. */
 struct running_callback skip_running_task(const struct thread *thread, int64_t cycle);
 void log_run_end(void);

@@ -76,7 +76,7 @@ static struct stack_link own_link(void) {
 }
 
 static uint32_t site_of(const char *frame, struct stack_link link) {
-    uint64_t fingerprint = fingerprint_of(frame) + 2 * (uint64_t)link.site + link.is_task,
+    uint64_t fingerprint = fingerprint_of(frame) + LINK_KINDS * (uint64_t)link.site + link.kind,
              slot = fingerprint % SITE_SLOTS;
     while (sites[slot].id && sites[slot].fingerprint != fingerprint)
         slot = (slot + 1) % SITE_SLOTS;

@@ -3,10 +3,11 @@
  * A code object may be freed before the uploader decodes the log, so its names and line table are copied into the log
  * when it is first seen. A frame in an event is then 8 bytes: the function's id and the offset of its instruction. With
  * the id 0, the other half is the definition of a template's line, or 0 for the frames that were cut from a deep stack.
- * With the id SITE_MARKER, TASK_MARKER or THREAD_MARKER, it is the site in which the stack continues.
+ * With SITE_MARKER or one of the ids just below it, it is the site in which the stack continues.
  */
 #include "stacks.h"
 
+#include "application.h"
 #include "budget.h"
 #include "definitions.h"
 
@@ -32,10 +33,8 @@ enum { LONG_LIVED_INTERVALS = 2 };
 /* Under a budget, this many intervals count as one. Each of the few samples would otherwise read all its code. */
 enum { BUDGETED_INTERVALS = 10 };
 
-/* As in `decoding/symbols.py`. */
+/* As in `decoding/symbols.py`. A link's marker is this minus its kind. */
 #define SITE_MARKER UINT32_MAX
-#define TASK_MARKER (UINT32_MAX - 1)
-#define THREAD_MARKER (UINT32_MAX - 2)
 
 enum { LINK_BITS = 8, THREAD_LINK_BITS = 12 };
 
@@ -45,6 +44,7 @@ struct function {
     uint32_t id;
     int32_t first_traceable, size;     /* in bytes of instructions */
     uint16_t long_lived_from, read_in; /* values of `intervals` */
+    bool is_application;
 };
 
 PyTypeObject *call_type;
@@ -73,6 +73,7 @@ static struct iovec code_addresses[MAX_FRAMES];
 static char codes[MAX_FRAMES][CODE_HEADER];
 static struct stack_link callers;
 static uint64_t locations[MAX_FRAMES + 1];
+static const struct event *latest_text;
 
 void add_renderer(PyObject *code) {
     int index = 0;
@@ -128,14 +129,15 @@ static bool log_text(enum event_kind kind, uintptr_t data, size_t size, int char
     struct event *event = log_append(kind, 0, size);
     if (!event) return false;
     event->value = character_size;
+    latest_text = event;
     return read_memory(data, event->payload, size);
 }
 
 bool log_string(enum event_kind kind, uintptr_t string) {
-    if (!string) return log_append(kind, 0, 0);
+    if (!string) return (latest_text = log_append(kind, 0, 0));
     char header[UNICODE_STATE + 4];
     if (!peek(string, header, sizeof header)) return false;
-    if (word_at(header, OBJECT_TYPE) != (uintptr_t)&PyUnicode_Type) return log_append(kind, 0, 0); /* a subclass */
+    if (word_at(header, OBJECT_TYPE) != (uintptr_t)&PyUnicode_Type) return log_string(kind, 0); /* a subclass */
     int state = int_at(header, UNICODE_STATE), character_size = state >> 2 & 7;
     size_t length = Py_MIN(word_at(header, OBJECT_SIZE), (uintptr_t)MAX_NAME);
     uintptr_t data = string + (state & UNICODE_ASCII ? layout.ascii_data : layout.unicode_data);
@@ -173,8 +175,10 @@ static bool update_function(uintptr_t address, const char *code) {
 
     function->long_lived_from = UINT16_MAX;
     uint32_t template = log_definition(description_of(OBJECT_TEMPLATE, address));
-    if (!log_string(EVENT_TEXT, name) || !log_string(EVENT_TEXT, file) || !log_line_table(lines)) return false;
-    struct event *event = log_append(EVENT_FUNCTION, 0, 0);
+    if (!log_string(EVENT_TEXT, name) || !log_string(EVENT_TEXT, file)) return false;
+    function->is_application =
+        is_application_file(latest_text->payload, latest_text->payload_size, (int)latest_text->value);
+    struct event *event = log_line_table(lines) ? log_append(EVENT_FUNCTION, 0, 0) : NULL;
     if (!event) return false;
     function->code = address;
     function->fingerprint = fingerprint;
@@ -230,7 +234,7 @@ static int resolve_frames(void) {
         uint32_t line = log_definition(frame->template_line);
         locations[resolved++] = line ? line : (uint64_t)function->id << 32 | (uint32_t)Py_MAX(offset, 0);
     }
-    uint64_t marker = !callers.depth ? SITE_MARKER : callers.is_task ? TASK_MARKER : THREAD_MARKER;
+    uint64_t marker = SITE_MARKER - callers.kind;
     if (callers.site) locations[resolved++] = marker << 32 | callers.site;
     return resolved;
 }
@@ -289,6 +293,12 @@ uint64_t hash_of_sample(const struct event *event) {
     for (const struct frame *frame = frames; frame < frames + Py_MIN(depth, MAX_FRAMES); frame++)
         hash = hash_bits(hash ^ hash >> 32 ^ frame->instruction, 64);
     return hash;
+}
+
+bool has_application_frame(void) {
+    for (const struct frame *frame = frames; frame < frames + Py_MIN(depth, MAX_FRAMES); frame++)
+        if (function_at(frame->code)->is_application) return true;
+    return false;
 }
 
 void link_stacks(uint32_t site) {

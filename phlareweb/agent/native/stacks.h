@@ -21,15 +21,18 @@ struct call_head {
 
 extern PyTypeObject *call_type;
 
+/* For a task, the site replaces the frames of the event loop. The others only add its frames. */
+enum link_kind { LINK_OF_WAITER, LINK_OF_TASK, LINK_OF_JOB, LINK_OF_GREENLET, LINK_KINDS };
+
 /* The stack that started a child task or a pool's job, see `stack_links.py`. Python holds it as a `bytes` object. */
 struct stack_link {
     uint64_t call;        /* or RUN_ID */
     PyThreadState *state; /* of the thread to which it applies; only compared */
     uint32_t site;        /* 0: no link */
     uint16_t depth;       /* the number of links in the whole stack */
-    uint16_t is_task;     /* the site replaces the frames of the event loop */
-    uintptr_t strand;     /* that captured it, see `paths.c` */
-    uint64_t sample;      /* that strand's trail at the time */
+    uint16_t kind;
+    uintptr_t strand; /* that captured it, see `paths.c` */
+    uint64_t sample;  /* that strand's trail at the time */
     int64_t captured_at;
 };
 
@@ -58,6 +61,7 @@ bool add_frames_from(uintptr_t frame); /* with all its callers */
 void add_link(struct stack_link link); /* the callers of the outermost frame */
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
 uint64_t hash_of_sample(const struct event *event); /* of its labels and stack, which must be the one read last */
+bool has_application_frame(void);                   /* in the stack that was logged last, apart from its link */
 
 bool is_in_span(PyThreadState *state);                           /* which may be NULL or belong to another thread */
 struct call_head peek_call(uintptr_t context);                   /* zeros if no call is running */

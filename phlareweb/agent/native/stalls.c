@@ -1,8 +1,8 @@
 /* Event-loop stalls: the sampling thread samples the stack of each callback that it sees twice in a row.
  *
- * asyncio and uvloop run every callback inside `Context.run`, and CPython counts a thread's context switches. While
- * that counter stands still and a context is entered, the loop is in one and the same callback. So the loop itself does
- * no work for this, and a loop that is saturated with short callbacks is not mistaken for a blocked one.
+ * asyncio, uvloop and Trio run every callback inside `Context.run`, and CPython counts a thread's context switches.
+ * While that counter stands still and a context is entered, the loop is in one and the same callback. So the loop
+ * itself does no work for this, and a loop that is saturated with short callbacks is not mistaken for a blocked one.
  *
  * The loops of a process that has long been idle are polled less often. A call or CPU work ends that at once, but a
  * callback that sleeps is seen late. Such a callback usually recurs, so the first one restores the rate for good.
@@ -13,9 +13,6 @@
 
 #define MAX_LOOPS 256
 #define PERIODS_PER_IDLE_POLL 4 /* `schemas.POLLS_PER_THRESHOLD`, so that a stall is still seen */
-
-/* Offsets in PyContext, the same in all supported versions. */
-enum { CONTEXT_PREVIOUS = 16, CONTEXT_IS_ENTERED = 40 };
 
 /* `stalls.StallCause` has the same values. */
 enum stall_cause { CAUSE_CODE, CAUSE_GARBAGE_COLLECTION, CAUSE_GIL };
@@ -30,7 +27,7 @@ static struct loop {
     /* Written with the GIL. */
     _Atomic pid_t tid; /* 0: the slot is free */
     PyThreadState *state;
-    PyObject *object, *is_running;
+    PyObject *object, *is_running, *tasks;
     atomic_bool has_stopped;
     uintptr_t idle_context; /* the thread's context between callbacks */
 
@@ -148,7 +145,8 @@ static struct loop *find_loop(pid_t tid) {
     return NULL;
 }
 
-void watch_loop(PyObject *object, PyObject *is_running, int64_t poll_period_ns, bool is_caller_in_callback) {
+void watch_loop(PyObject *object, PyObject *is_running, PyObject *tasks, int64_t poll_period_ns,
+                bool is_caller_in_callback) {
     struct loop *loop = find_loop(current_tid());
     if (!loop && !(loop = find_loop(0))) {
         if (loop_slots == MAX_LOOPS) return;
@@ -161,6 +159,7 @@ void watch_loop(PyObject *object, PyObject *is_running, int64_t poll_period_ns, 
     loop->idle_context = context;
     loop->object = object;
     loop->is_running = is_running;
+    loop->tasks = tasks;
     loop->has_stopped = false;
     period_ns = poll_period_ns;
     loop->tid = current_tid();
@@ -178,6 +177,15 @@ void check_loops(void) {
         loop->has_stopped = result != Py_True;
         Py_XDECREF(result);
         PyErr_Clear();
+    }
+}
+
+void for_each_task_of_loops(void (*function)(PyObject *task)) {
+    for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
+        PyObject *tasks = loop->tid ? loop->tasks : NULL, *task;
+        Py_hash_t hash;
+        for (Py_ssize_t position = 0; tasks && python.next_in_set(tasks, &position, &task, &hash) > 0;)
+            function(task);
     }
 }
 

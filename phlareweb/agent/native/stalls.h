@@ -12,10 +12,13 @@ enum loop_phase { NO_LOOP, BETWEEN_CALLBACKS, IN_CALLBACK };
 /* Of a thread whose current context is `context`. Needs `begin_peeking`. */
 enum loop_phase loop_phase_of(PyThreadState *state, uintptr_t context);
 void stalls_reset(void);
-/* The following need the GIL. The caller keeps both objects alive until it replaces or unwatches the loop. `is_running`
- * is NULL, or a compiled function of a loop that may stop without `unwatch_loop`. */
-void watch_loop(PyObject *object, PyObject *is_running, int64_t poll_period_ns, bool is_caller_in_callback);
+/* The following need the GIL. The caller keeps the objects alive until it replaces or unwatches the loop. `is_running`
+ * is NULL, or a compiled function of a loop that may stop without `unwatch_loop`. `tasks` is NULL, or the set of a
+ * loop whose tasks are not asyncio's. */
+void watch_loop(PyObject *object, PyObject *is_running, PyObject *tasks, int64_t poll_period_ns,
+                bool is_caller_in_callback);
 void unwatch_loop(pid_t tid);
 void check_loops(void);
+void for_each_task_of_loops(void (*function)(PyObject *task));
 bool runs_loop(PyThreadState *state);
 bool is_running_loop(PyObject *object);

@@ -1,4 +1,4 @@
-/* Wall-clock samples of suspended asyncio tasks and greenlets, which are in no thread's stack, and their links.
+/* Wall-clock samples of suspended tasks and greenlets, which are in no thread's stack, and their links.
  *
  * Their thread takes the GIL, so that the objects stand still. It only follows existing references: it creates no
  * object, frees none and runs no Python code. It therefore cannot trigger a garbage collection or call a mock.
@@ -34,9 +34,10 @@ static PyObject *waiter_descriptor;       /* Task._fut_waiter, which a subclass 
 static PyObject *coroutine_descriptor;    /* Task._coro, likewise */
 static PyObject *done_method;             /* Task.done, likewise */
 static PyObject *task_set, *greenlet_set; /* of weak references; or None */
+static atomic_bool has_spawned_greenlets;
 
 static struct {
-    PyObject *_coro, *_fut_waiter, *_state, *gr_frame, *gr_context, *name, *__qualname__;
+    PyObject *_coro, *_fut_waiter, *_state, *gr_frame, *gr_context, *parent, *name, *__qualname__, *main_greenlet;
 } names;
 
 /* Since Python 3.14, each thread state has a circular list of tasks, which are linked by their last two words. */
@@ -81,6 +82,7 @@ static int find_task_field(PyObject *value, void *argument) {
 
 /* Returns an attribute of one of asyncio's tasks, or NULL. `descriptor` is that of the compiled class. */
 static PyObject *task_attribute(PyObject *task, PyObject *descriptor, PyObject *name) {
+    if (!is_asyncio_task(task)) return NULL;
     if (!python.task_type || !PyObject_TypeCheck(task, python.task_type)) return stored_attribute(task, name);
     descrgetfunc get = (descrgetfunc)PyType_GetSlot(Py_TYPE(descriptor), Py_tp_descr_get);
     return borrowed(get(descriptor, task, NULL));
@@ -112,13 +114,13 @@ static bool represents_tasks(PyObject *future) {
 }
 
 /* All tasks of a call are chosen together, because they share its wall time. */
-static bool is_chosen(PyObject *task, PyObject *context) {
+static bool is_chosen(PyObject *task, PyObject *context, uint64_t stride) {
     log_lock();
     begin_peeking(READ_DIRECTLY);
     uint64_t call = peek_call((uintptr_t)context).identity.id;
     log_unlock();
     if (!(call ? cycle.call_weight_ns : cycle.other_weight_ns)) return false;
-    return hash_bits(hash_bits(call ? call : (uintptr_t)task, 64) ^ (uint64_t)cycle.at, 32) % cycle.stride == 0;
+    return hash_bits(hash_bits(call ? call : (uintptr_t)task, 64) ^ (uint64_t)cycle.at, 32) % stride == 0;
 }
 
 static bool is_busy(uint64_t call) {
@@ -141,13 +143,13 @@ static struct running_callback find_running_callback(PyObject *context) {
 }
 
 /* Returns NULL if the log is full. */
-static struct event *log_task(PyObject *context, PyObject *name, bool waits_for_tasks) {
+static struct event *log_task(PyObject *context, PyObject *name, bool waits_for_tasks, uint64_t stride) {
     if (!log_string(EVENT_NAME, (uintptr_t)name)) return NULL;
     struct event *event = end_stack(EVENT_TASK, 0, (uintptr_t)context);
     if (!event) return NULL;
     if (!event->call.id) cycle.stacks_hash += hash_of_sample(event);
-    event->value = (event->call.id ? cycle.call_weight_ns : cycle.other_weight_ns) * (int64_t)cycle.stride;
-    event->count = (int64_t)cycle.stride;
+    event->value = (event->call.id ? cycle.call_weight_ns : cycle.other_weight_ns) * (int64_t)stride;
+    event->count = (int64_t)stride;
     event->reference = (uint64_t)cycle.at;
     event->detail = (waits_for_tasks ? WAITS_FOR_TASKS : 0) | (is_busy(event->call.id) ? HAS_BUSY_THREAD : 0);
     return event;
@@ -175,7 +177,7 @@ static bool is_done(PyObject *task) {
 static void sample_task(PyObject *task) {
     if (is_done(task)) return;
     struct task_fields fields = fields_of(task);
-    if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context)) return;
+    if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context, cycle.stride)) return;
     PyObject *generator = generator_in(fields.coroutine);
     if (generator && is_executing(generator)) return;
     PyObject *future = task_attribute(task, waiter_descriptor, names._fut_waiter);
@@ -192,7 +194,7 @@ static void sample_task(PyObject *task) {
     struct stack_link link = peek_link(NULL, (uintptr_t)fields.context);
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
     struct event *event =
-        log_task(fields.context, Py_TYPE(task) == python.task_type ? fields.name : NULL, waits_for_tasks);
+        log_task(fields.context, Py_TYPE(task) == python.task_type ? fields.name : NULL, waits_for_tasks, cycle.stride);
     if (event && !is_suspended) event->detail |= HAS_BUSY_THREAD;
     if (event) trace_task_sample((uintptr_t)fields.context, event, link, running);
     log_unlock();
@@ -202,17 +204,49 @@ static int find_greenlet_name(PyObject *value, void *name) {
     return PyDict_CheckExact(value) && (*(PyObject **)name = PyDict_GetItem(value, names.name));
 }
 
+/* Needs `begin_peeking`. A greenlet that has the main one's context, as SQLAlchemy's do, works in its place. */
+static bool is_main_greenlet_suspended(const struct thread *thread) {
+    return thread->main_context && peek_root_context(peek_context(thread->state)) != thread->main_context;
+}
+
+/* Returns the strand of a main greenlet, or 0 if its thread's samples cover it. Needs `begin_peeking`. */
+static uintptr_t main_greenlet_strand(uintptr_t context) {
+    uintptr_t root = peek_root_context(context);
+    FOR_EACH_THREAD(thread) {
+        if (thread->main_context == root && is_main_greenlet_suspended(thread)) return (uintptr_t)thread->tid;
+    }
+    return 0;
+}
+
 static void sample_greenlet(PyObject *greenlet) {
     PyObject *frame = attribute(greenlet, names.gr_frame); /* None unless it is suspended */
     if (!frame || Py_TYPE(frame) != python.frame_type) return;
-    PyObject *context = attribute(greenlet, names.gr_context), *name = NULL;
-    if (!is_chosen(greenlet, context)) return;
-    visit_referents(greenlet, find_greenlet_name, &name);
+    /* A script's whole path is in its main greenlet, so that is sampled in every cycle. */
+    bool is_main = !attribute(greenlet, names.parent);
+    uint64_t stride = is_main ? 1 : cycle.stride;
+    PyObject *context = attribute(greenlet, names.gr_context), *name = is_main ? names.main_greenlet : NULL;
+    if (!is_chosen(greenlet, context, stride)) return;
+    if (!name) visit_referents(greenlet, find_greenlet_name, &name);
     log_lock();
+    begin_peeking(READ_SAFELY); /* a thread's state may be stale */
+    uintptr_t main_strand = is_main ? main_greenlet_strand((uintptr_t)context) : 0;
     begin_stack(READ_DIRECTLY);
-    if (add_frames_from(word_at(frame, FRAME_OBJECT_FRAME)))
-        log_task(context, name && PyUnicode_CheckExact(name) ? name : NULL, false);
+    if ((main_strand || !is_main) && add_frames_from(word_at(frame, FRAME_OBJECT_FRAME))) {
+        add_link(peek_link(NULL, (uintptr_t)context));
+        struct event *event = log_task(context, name && PyUnicode_CheckExact(name) ? name : NULL, false, stride);
+        if (event) trace_greenlet_sample(is_main ? main_strand : peek_root_context((uintptr_t)context), event);
+    }
     log_unlock();
+}
+
+static bool has_suspended_greenlets(void) {
+    bool is_found = has_spawned_greenlets;
+    log_lock();
+    begin_peeking(READ_SAFELY);
+    FOR_EACH_THREAD(thread)
+        is_found = is_found || is_main_greenlet_suspended(thread);
+    log_unlock();
+    return is_found;
 }
 
 static void count_task(PyObject *task) {
@@ -243,6 +277,7 @@ static void find_task_list(uintptr_t state) {
 }
 
 static void for_each_task(void (*function)(PyObject *)) {
+    for_each_task_of_loops(function);
     if (task_set) for_each_in_set(task_set, function);
     if (!python.task_type || Py_Version < 0x030E0000) return;
     uintptr_t state = (uintptr_t)python.first_thread(profiled_interpreter);
@@ -262,11 +297,12 @@ static void note_running_task(const struct thread *thread) {
 static void find_busy_calls(bool notes_running_tasks) {
     log_lock();
     FOR_EACH_THREAD(thread) {
-        bool may_be_busy = thread->meter.is_running || thread->wall.has_call || runs_loop(thread->state) ||
-                           cycle.at - thread->active_at < SECOND;
+        bool has_tasks = thread->main_context || runs_loop(thread->state);
+        bool may_be_busy =
+            has_tasks || thread->meter.is_running || thread->wall.has_call || cycle.at - thread->active_at < SECOND;
         if (!may_be_busy || cycle.busy_count == MAX_BUSY_CALLS) continue;
         begin_peeking(READ_SAFELY);
-        if (notes_running_tasks && runs_loop(thread->state)) note_running_task(thread);
+        if (notes_running_tasks && has_tasks) note_running_task(thread);
         uint64_t call = peek_call(peek_context(thread->state)).identity.id;
         if (call && !is_waiting_for_tasks(thread, call)) cycle.busy_calls[cycle.busy_count++] = call;
     }
@@ -292,7 +328,7 @@ static void begin_cycle(int64_t now) {
 
 static void run_cycle(PyThreadState *state) {
     begin_cycle(read_clock(CLOCK_MONOTONIC));
-    if (!(cycle.call_weight_ns || cycle.other_weight_ns) || !(has_greenlets || has_loops())) return;
+    if (!(cycle.call_weight_ns || cycle.other_weight_ns) || !(has_loops() || has_suspended_greenlets())) return;
     find_busy_calls(true); /* a task that is running now has often been suspended by the time that the GIL is free */
     PyEval_RestoreThread(state);
     /* No task has moved while C code held the GIL, so that time belongs to this cycle's samples and not the next's. */
@@ -390,7 +426,7 @@ static PyObject *cancel(PyObject *task, PyObject *const *arguments, Py_ssize_t c
     if (result != Py_True || !is_recording || !is_in_profiled_interpreter()) return result;
     struct task_fields fields = {0};
     visit_referents(task, find_task_field, &fields);
-    if (fields.context) wake_context(fields.context);
+    if (fields.context) wake_context(fields.context, false);
     return result;
 }
 
@@ -411,12 +447,14 @@ static bool use_task_types(PyObject *compiled, PyObject *in_python) {
 bool watch_tasks(int64_t period, PyObject *compiled_type, PyObject *python_type, PyObject *tasks, PyObject *greenlets) {
 #define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
     if (!(INTERN(_coro) && INTERN(_fut_waiter) && INTERN(_state) && INTERN(gr_frame) && INTERN(gr_context) &&
-          INTERN(name) && INTERN(__qualname__) && awaits_open() && use_task_types(compiled_type, python_type)))
+          INTERN(parent) && INTERN(name) && INTERN(__qualname__) && awaits_open() &&
+          use_task_types(compiled_type, python_type)))
         return false;
+    if (!names.main_greenlet && !(names.main_greenlet = PyUnicode_FromString("Greenlet-_"))) return false;
     period_ns = Py_MIN(period, MAX_PAUSE_NS);
     task_set = Py_NewRef(PySet_CheckExact(tasks) ? tasks : Py_None);
     greenlet_set = Py_NewRef(PySet_CheckExact(greenlets) ? greenlets : Py_None);
-    if (greenlet_set != Py_None && PySet_Size(greenlet_set)) has_greenlets = true;
+    if (greenlet_set != Py_None && PySet_Size(greenlet_set) > 1) has_spawned_greenlets = true;
     if (!is_recording || task_thread.exists) return true;
     has_state = false;
     declare_stack = dlsym(RTLD_DEFAULT, "PyUnstable_ThreadState_SetStackProtection");
@@ -430,10 +468,18 @@ bool watch_tasks(int64_t period, PyObject *compiled_type, PyObject *python_type,
     return true;
 }
 
-PyObject *capture_link(void) {
+void note_main_greenlet(PyObject *context) {
+    struct thread *thread = register_this_thread(false);
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    if (thread) thread->main_context = peek_root_context((uintptr_t)context);
+    log_unlock();
+}
+
+PyObject *capture_link(enum link_kind kind) {
     PyThreadState *state = PyThreadState_Get();
     log_lock();
-    struct stack_link link = {.call = running_owner(), .state = state, .is_task = true};
+    struct stack_link link = {.call = running_owner(), .state = state, .kind = kind};
     link.depth = peek_link(state, peek_context(state)).depth + 1;
     if (link.call) note_path_in_link(&link);
     log_unlock();
@@ -451,7 +497,7 @@ PyObject *run_linked(PyObject *arguments, PyObject *keywords) {
         memcpy(&link, PyBytes_AsString(bytes), sizeof link);
     /* Under gevent, a pool's workers are greenlets of the same thread, which must not all get one link. */
     bool is_linked = link.site && link.state != state;
-    link.is_task = false;
+    link.kind = LINK_OF_JOB;
     log_lock();
     struct stack_link outer = is_linked ? swap_thread_link(state, link) : link;
     if (is_linked) begin_job_path(&link);

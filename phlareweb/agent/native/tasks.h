@@ -1,5 +1,6 @@
 #pragma once
 
+#include "stacks.h"
 #include "threads.h"
 
 /* Both need the GIL. `_native.pyi` documents the arguments. */
@@ -8,7 +9,8 @@ bool watch_tasks(int64_t period_ns, PyObject *compiled_type, PyObject *python_ty
 bool hook_task_names(PyObject *task_type, PyObject *on_rename);
 /* These need the GIL, and implement the functions of `_native.pyi` with the same names. */
 void end_loop(bool has_returned);
-PyObject *capture_link(void);
+void note_main_greenlet(PyObject *context);
+PyObject *capture_link(enum link_kind kind);
 PyObject *run_linked(PyObject *arguments, PyObject *keywords);
 /* Both change the calling thread's `task_wait`, and return the previous one. */
 struct task_wait begin_task_wait(void);

@@ -11,6 +11,7 @@ struct thread {
     struct cpu_timer timer;
     PyThreadState *state;      /* may be stale; NULL for a library's own thread */
     unsigned long state_owner; /* `native_id_of(state)` while `state` is valid */
+    uintptr_t main_context;    /* that of its main greenlet if it switches greenlets, or 0; only compared */
     int64_t cpu_ns, unreported_ns;
     int64_t active_at; /* when its CPU clock was last seen to advance */
     int ticks, stride; /* ticks since the last CPU sample, and between two samples */

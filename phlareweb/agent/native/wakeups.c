@@ -1,9 +1,11 @@
-/* Observes `call_soon`, through which an event loop wakes every task and schedules every callback of a future.
+/* Observes `call_soon`, through which an event loop wakes every task and schedules every callback of a future. Trio has
+ * `reschedule` instead.
  *
  * That is too frequent for a wrapper in Python. This stand-in adds no frame, and has the attributes of the original.
  */
 #include "wakeups.h"
 
+#include "awaits.h"
 #include "paths.h"
 
 #include <dlfcn.h>
@@ -29,7 +31,8 @@ static struct {
 } cpython;
 
 static PyTypeObject *observer_type;
-static PyObject *context_names; /* the tuple ("context",) */
+static PyObject *context_names;                /* the tuple ("context",) */
+static THREAD_LOCAL PyObject *exiting_context; /* of the Trio task whose end is being reported, or NULL */
 
 /* The loop would copy the current context itself. Its address must be known before another thread can run it. */
 static PyObject *call_in_new_context(PyObject *original, PyObject *const *arguments, size_t count) {
@@ -49,17 +52,43 @@ static bool has_only_context(PyObject *names) {
     return name == PyTuple_GetItem(context_names, 0) || PyUnicode_CompareWithASCIIString(name, "context") == 0;
 }
 
-static PyObject *call_observed(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
+/* The arguments are the loop, the callback and its own arguments. A future passes itself. */
+static PyObject *call_soon(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
     PyObject *original = ((struct observer *)self)->original;
     size_t count = flags & ~ARGUMENTS_OFFSET;
     if (is_recording && count > 1 && (!names || has_only_context(names)) && is_in_profiled_interpreter()) {
         PyObject *context = names ? arguments[count] : Py_None;
         if (Py_TYPE(context) == python.context_type)
-            wake_context(context);
+            wake_context(context, count == 3 && is_asyncio_task(arguments[2]));
         else if (context == Py_None && count <= MAX_ARGUMENTS && has_waking_trail())
             return call_in_new_context(original, arguments, count);
     }
     return cpython.call(original, arguments, flags, names);
+}
+
+/* Returns the context of the task that a method of Trio's runner receives, or NULL. */
+static PyObject *context_of_trio_task(PyObject *const *arguments, size_t flags) {
+    if (!is_recording || (flags & ~ARGUMENTS_OFFSET) < 2 || !is_in_profiled_interpreter()) return NULL;
+    PyObject *context = stored_attribute(arguments[1], PyTuple_GetItem(context_names, 0));
+    return context && Py_TYPE(context) == python.context_type ? context : NULL;
+}
+
+static PyObject *reschedule(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
+    PyObject *context = context_of_trio_task(arguments, flags);
+    if (context && exiting_context)
+        wake_context_after(context, exiting_context);
+    else if (context)
+        wake_context(context, false);
+    return cpython.call(((struct observer *)self)->original, arguments, flags, names);
+}
+
+static PyObject *task_exited(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
+    PyObject *context = Py_XNewRef(context_of_trio_task(arguments, flags));
+    exiting_context = context;
+    PyObject *result = cpython.call(((struct observer *)self)->original, arguments, flags, names);
+    exiting_context = NULL;
+    Py_XDECREF(context);
+    return result;
 }
 
 static PyObject *bind(PyObject *self, PyObject *instance, PyObject *Py_UNUSED(type)) {
@@ -117,11 +146,16 @@ static bool create_type(void) {
            (observer_type = (PyTypeObject *)PyType_FromSpec(&spec));
 }
 
-PyObject *observe_wakeups(PyObject *method) {
+static vector_call observer_named(const char *name) {
+    if (strcmp(name, "reschedule") == 0) return reschedule;
+    return strcmp(name, "task_exited") == 0 ? task_exited : call_soon;
+}
+
+PyObject *observe_wakeups(PyObject *method, const char *name) {
     if (!observer_type && !create_type()) return NULL;
     struct observer *observer = (struct observer *)PyType_GenericAlloc(observer_type, 0);
     if (!observer) return NULL;
-    observer->call = call_observed;
+    observer->call = observer_named(name);
     observer->original = Py_NewRef(method);
     return (PyObject *)observer;
 }

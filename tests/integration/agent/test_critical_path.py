@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import sys
 
 import pytest
 
-from tests.integration.agent.programs import blocked_loop, script_waits
+from tests.integration.agent.programs import blocked_loop, script_waits, spawning_requests
 from tests.integration.agent.receiver import ProfileReceiver
 from tests.integration.agent.waits import measure_generated, measure_stack
 from tests.support.agent.interpreters import interpreter
+from tests.support.clients.toolchains import python_with
 from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import wait_for
 from tests.support.waits.shares import largest_error
@@ -76,7 +78,8 @@ def test_each_line_of_a_real_stack_has_its_share(stack: str, loop: str) -> None:
     [*((name, "") for name in script_waits.TRUTHS), ("wrapped_coroutine", "3.15"), ("thread_pool", "3.15")],
 )
 def test_a_run_has_the_waits_of_its_tasks_jobs_and_workers(receiver: ProfileReceiver, name: str, python: str) -> None:
-    receiver.profile([executable(python), "script_waits.py", name])
+    program = python_with(*script_waits.PACKAGES) if name in script_waits.NEED_PACKAGES else executable(python)
+    receiver.profile([str(program), "script_waits.py", name])
     wait_for(lambda: receiver.total("runs") == 1, 30, "the run arrives")
 
     def seconds(function: str) -> float:
@@ -100,6 +103,21 @@ def test_code_that_blocks_the_loop_has_the_time_by_which_it_delays_a_task(
     samples = receiver.select("wall", cause, task="blocked") + receiver.select("backlog_wall", cause)
     counted_ns = sum(sample.value for sample in samples if "call_state" not in sample.labels)
     assert counted_ns / 1e9 > 0.6 * seconds
+
+
+def test_a_request_of_gevent_keeps_its_waits_and_owns_the_greenlets_that_it_spawns(receiver: ProfileReceiver) -> None:
+    seconds = json.loads(receiver.profile([sys.executable, "spawning_requests.py"]).stdout)
+    wait_for(lambda: receiver.total("calls", method="GET") == spawning_requests.REQUESTS, 30, "the calls arrive")
+
+    def wall_seconds(function: str) -> float:
+        samples = receiver.select("wall", function, method="GET") + receiver.select("backlog_wall", function)
+        return sum(sample.value for sample in samples if "call_state" not in sample.labels) / 1e9
+
+    for function in ("join", "pause"):
+        assert wall_seconds(function) == pytest.approx(seconds[function], rel=0.35), function
+    assert wall_seconds("forgotten") == 0
+    assert receiver.cpu_seconds("compute", method="GET") > 0.5 * seconds["compute"]
+    assert all("join" in sample.functions for sample in receiver.select("cpu", "compute"))
 
 
 def test_the_jobs_of_a_run_continue_the_line_that_started_them(receiver: ProfileReceiver) -> None:

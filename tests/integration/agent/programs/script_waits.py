@@ -12,6 +12,28 @@ import time
 import zlib
 
 SECONDS = 2
+#: The loop's timers stand for a server, whose responses no task causes.
+CLIENT_LIBRARY = """
+import asyncio
+
+class Client:
+    def __init__(self):
+        self.loop, self.received = asyncio.get_running_loop(), asyncio.Queue()
+        self.reader = asyncio.create_task(self.read())
+
+    async def read(self):
+        while response := await self.received.get():
+            response.set_result(None)
+        await asyncio.gather(asyncio.sleep(0))
+
+    async def request(self, seconds):
+        self.loop.call_later(seconds, self.received.put_nowait, response := self.loop.create_future())
+        await asyncio.wait([response])
+
+    async def close(self):
+        self.loop.call_later(0.01, self.received.put_nowait, None)
+        await self.reader
+"""
 
 
 def download(_number=None):
@@ -102,6 +124,69 @@ def python_tasks():
     tasks(run=asyncio.run)
 
 
+def client_with_reader():
+    """A task of the library passes each response on, and closing the client awaits that task."""
+    library = {}
+    exec(compile(CLIENT_LIBRARY, "/venv/site-packages/client.py", "exec"), library)
+
+    async def fetch(client):
+        await client.request(SECONDS / 2)
+        await asyncio.gather(client.request(SECONDS / 2))
+
+    async def main():
+        client = library["Client"]()
+        await fetch(client)
+        await client.close()
+
+    asyncio.run(main())
+
+
+def greenlets():
+    import gevent
+
+    def fetch():
+        gevent.sleep(SECONDS / 2)
+        gevent.joinall([gevent.spawn(gevent.sleep, SECONDS / 2) for _ in range(200)])
+
+    def forgotten():
+        gevent.sleep(60)
+
+    gevent.spawn(forgotten)
+    fetch()
+
+
+def eventlet_threads():
+    import eventlet
+
+    def fetch():
+        eventlet.sleep(SECONDS / 2)
+        eventlet.spawn(eventlet.sleep, SECONDS / 2).wait()
+
+    fetch()
+
+
+def trio_tasks():
+    import trio
+
+    async def fetch():
+        await trio.sleep(SECONDS / 2)
+        await trio.to_thread.run_sync(time.sleep, SECONDS / 2)
+
+    async def heartbeat():
+        while True:
+            await trio.sleep(0.01)
+
+    async def main():
+        async with trio.open_nursery() as background:
+            background.start_soon(heartbeat)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(fetch)
+                nursery.start_soon(trio.sleep, SECONDS / 10)
+            background.cancel_scope.cancel()
+
+    trio.run(main)
+
+
 def keep_alive_that_is_due_at_the_end():
     """``asyncio.run`` cancels it after its timer has woken it."""
 
@@ -178,9 +263,13 @@ def upload():
 TRUTHS = {
     **dict.fromkeys(("tasks", "many_tasks", "uvloop_tasks", "keep_alive_that_is_due_at_the_end"), "fetch"),
     **dict.fromkeys(("wrapped_coroutine", "plain_awaitable", "step_of_generator", "python_tasks"), "fetch"),
+    **dict.fromkeys(("client_with_reader", "greenlets", "eventlet_threads", "trio_tasks"), "fetch"),
     **dict.fromkeys(("thread_pool", "thread_pool_without_results", "with_port"), "download"),
     **dict.fromkeys(("process_pool", "multiprocessing_pool", "processes"), "download"),
 }
+#: What the ways of waiting need beyond the packages of the tests.
+PACKAGES = ("eventlet==0.41.4", "trio==0.35.0")
+NEED_PACKAGES = ("eventlet_threads", "trio_tasks")
 
 if __name__ == "__main__":
     globals()[sys.argv[1]]()
