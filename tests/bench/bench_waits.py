@@ -2,6 +2,8 @@
 
 The truth is the critical path that each program records for itself. A program's error is the largest difference between
 the two shares of one of its lines. The programs are generated ones, and servers built with real libraries.
+
+Scripts that wait in other libraries time their own steps. Their tables may have gaps, but no line with too much time.
 """
 
 from __future__ import annotations
@@ -10,12 +12,13 @@ import argparse
 import statistics
 import sys
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
 from tests.bench.bench_end_to_end import show
+from tests.bench.library_waits import LIBRARIES, Outcome, measure_libraries
 from tests.bench.profiler_cpu import python_path
 from tests.bench.size import sized
 from tests.integration.agent.waits import STACKS, LineSeconds, measure_generated, measure_stack
@@ -49,10 +52,21 @@ def _show_stacks(profiler: str, path: str, options: argparse.Namespace, has_goal
         show(f"{profiler}: {stack}", max(errors), "points", f"<= {_TOLERANCE_POINTS}" if has_goal else "", note)
 
 
+def _show_libraries(libraries: Sequence[str]) -> None:
+    outcomes = []
+    for result in measure_libraries(libraries):
+        outcomes.append(result.outcome)
+        steps = (f"{step} {result.shown.get(step, 0):.2f} of {true:.2f} s" for step, true in result.true.items())
+        note = f"{result.outcome}: {', '.join(steps)}"
+        show(f"{result.library}: wrong lines", int(result.outcome is Outcome.WRONG), "tables", "<= 0", note)
+    show("libraries whose waits are all on their lines", outcomes.count(Outcome.RIGHT), f"of {len(outcomes)}")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--programs", type=int, default=sized(100, 1))
     parser.add_argument("--stacks", nargs="*", choices=STACKS, default=sized(list(STACKS), ["aiohttp_server"]))
+    parser.add_argument("--libraries", nargs="*", choices=LIBRARIES, default=sized(list(LIBRARIES), []))
     parser.add_argument("--jobs", type=int, default=6, help="programs that run at the same time; they mostly wait")
     parser.add_argument("--baseline", type=Path, help="another checkout, with its C extension built")
     options = parser.parse_args()
@@ -62,8 +76,11 @@ def main() -> None:
         checkouts = {"this checkout": ROOT} | ({"the baseline": options.baseline} if options.baseline else {})
         for profiler, checkout in checkouts.items():
             path = python_path(checkout, Path(own_tests))
-            _show_generated(profiler, path, options, has_goal=checkout is ROOT)
+            if options.programs:
+                _show_generated(profiler, path, options, has_goal=checkout is ROOT)
             _show_stacks(profiler, path, options, has_goal=checkout is ROOT)
+    if options.libraries:
+        _show_libraries(options.libraries)
 
 
 if __name__ == "__main__":
