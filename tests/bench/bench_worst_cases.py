@@ -27,7 +27,7 @@ from tests.support.cluster.sender import Sender
 
 MIB = 1 << 20
 #: The benchmark stops at a request that exceeds one of these. The memory is the limit of the Kubernetes manifests.
-MAX_SECONDS, MAX_MEMORY_BYTES = 120, 2048 * MIB
+MAX_SECONDS, MAX_MEMORY_BYTES = 120, 2560 * MIB
 #: A request that uses more CPU time is also tested for cancellation.
 SLOW_CPU_SECONDS = 1.5
 POLL_SECONDS = 0.05
@@ -52,10 +52,11 @@ class Requests:
         try:
             connection.request("GET" if case.body is None else "POST", case.url, case.body, headers)
             response = connection.getresponse()
-            start = response.read(160)
+            start, rest = response.read(160), response.read(MIB)
             while response.read(MIB):
                 pass
-            return str(response.status) if response.status < 300 else f"{response.status} {start.decode()}"
+            has_failed = response.status >= 300 or b'"isError":true' in start + rest  # MCP's errors have status 200
+            return f"{response.status} {start.decode(errors='replace')}" if has_failed else str(response.status)
         finally:
             connection.close()
 
@@ -139,7 +140,11 @@ def measure(case: Case, cluster: Cluster, web: WebProcess, threads: ThreadPoolEx
 
 def main(arguments: Sequence[str]) -> None:
     options = ("--ingesters=1", "--zones=1", "--replication-factor=1", "--web-workers=1")
-    environment = {"PHLARE_LOG_LEVEL": "warning", "PHLARE_MULTITENANCY_ENABLED": "1"}
+    environment = {
+        "PHLARE_LOG_LEVEL": "warning",
+        "PHLARE_MULTITENANCY_ENABLED": "1",
+        "PHLARE_ALERTMANAGER_PROGRAM": "prometheus-alertmanager",
+    }
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(16) as threads:
         cluster = Cluster(Path(folder), arguments=options, environment=environment)
         try:

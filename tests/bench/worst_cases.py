@@ -7,6 +7,7 @@ import json
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from itertools import count
 from urllib.parse import urlencode
 
@@ -14,6 +15,10 @@ from ingest.api.proto import profile_pb2
 from ingest.profiles.exports.formats import ExportFormat
 from ingest.text.regex import MAX_TOTAL_COST, estimate_cost
 from tests.bench.size import sized
+from tests.support.formats import datadog
+from tests.support.formats.jfr import recording_writer as jfr
+from tests.support.formats.otlp import metrics as otlp_metrics
+from tests.support.formats.otlp.requests import Request as OtlpProfiles
 from tests.support.writing.remote_write import field, series, snappy, varint
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
@@ -51,9 +56,11 @@ def cases(now_ms: int) -> Iterator[Case]:
     yield from _promql_texts(patterns)
     yield from _promql_results(now_ms)
     yield from _selectors(patterns, now_ms)
+    yield from _tools_and_pages(patterns)
     yield from _exports()
     yield from _configuration(patterns)
     yield from _files(patterns)
+    yield from _agents_formats(now_ms)
 
 
 class _Patterns:
@@ -138,6 +145,23 @@ def _selectors(patterns: _Patterns, now_ms: int) -> Iterator[Case]:
         yield Case(name, f"/querier.v1.QuerierService/{method}", json.dumps(message | fields).encode(), _JSON)
 
 
+def _tools_and_pages(patterns: _Patterns) -> Iterator[Case]:
+    for tool in ("top_functions", "compare", "cost_per_call"):
+        for name, service in (("costly patterns", "deep" + patterns.selector()), ("deep stacks", "deep")):
+            call = {"name": tool, "arguments": {"service": service}}
+            message = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call}
+            yield Case(f"{tool} of {name}", "/mcp", json.dumps(message).encode(), _JSON)
+    for page in ("service", "report", "libraries"):
+        for service in ("deep", "long"):
+            yield Case(f"{service} stacks", f"/{page}?service={service}&from=now-1h")
+    sides = {
+        f"{side}_{name}": value
+        for side in ("left", "right")
+        for name, value in (("query", '{service_name="deep"}'), ("from", "now-1h"), ("until", "now+1m"))
+    }
+    yield Case("deep stacks", f"/report/diff?{urlencode({'profile_type': CPU, **sides})}")
+
+
 def _exports() -> Iterator[Case]:
     for service in ("deep", "long"):
         parameters = {"query": f'{CPU}{{service_name="{service}"}}', "from": "now-1h", "until": "now+1m"}
@@ -156,6 +180,10 @@ def _configuration(patterns: _Patterns) -> Iterator[Case]:
     yield rules("costly patterns", *({"expr": f"y{{a=~`{pattern}`}}"} for pattern in patterns.whole_budget()))
     yield rules("long expressions", *[{"expr": "y" + " + y" * 250}] * _scaled(200))
     yield rules("long templates", *[{"annotations": {"a": "{{ 1 | humanize }}" * 55}}] * _scaled(200))
+    routes = [{"matchers": [f"pod=~{number}.*"]} for number in range(_scaled(4000))]
+    config = {"route": {"receiver": "team", "routes": routes}, "receivers": [{"name": "team"}]}
+    body = json.dumps({"alertmanager_config": json.dumps(config)}).encode()
+    yield Case("many routes", "/api/v1/alerts", body, "application/yaml")
 
 
 def _files(patterns: _Patterns) -> Iterator[Case]:
@@ -167,6 +195,37 @@ def _files(patterns: _Patterns) -> Iterator[Case]:
         yield Case("costly drop_frames", f"/api/v1/{route}", profile, "application/octet-stream")
     nested = b'{"$schema": "speedscope", "profiles": ' + b"[" * _scaled(4_000_000)
     yield Case("nested JSON", "/api/v1/inspect", nested, "application/octet-stream")
+
+
+def _agents_formats(now_ms: int) -> Iterator[Case]:
+    now_ns, now = now_ms * 10**6, datetime.fromtimestamp(now_ms / 1000, UTC).isoformat()
+    files = [(f"{number}.pprof", _tree_profile(LEAVES, 12)) for number in range(4)]
+    yield Case("deep stacks", "/profiling/v1/input", *datadog.form([datadog.event(start=now, end=now), *files]))
+
+    request = OtlpProfiles()
+    stack = request.stack(*(request.location(f"f{level}") for level in range(DEPTH)))
+    for _ in range(_scaled(9_000)):  # the profiles share a dictionary, so each costs few bytes
+        profile = request.profile(resource={"service.name": "otlp"}, time_ns=now_ns, duration_ns=10**10)
+        profile.samples.add(stack_index=stack, values=[1])
+    yield Case("profiles that share a deep stack", "/v1development/profiles", request.encoded(), _PROTOBUF)
+
+    numbers = range(_scaled(490_000))
+    points = [
+        {"time_unix_nano": now_ns, "as_int": 1, "attributes": otlp_metrics.attributes({"a": number})}
+        for number in numbers
+    ]
+    body = otlp_metrics.request({"name": "y", "gauge": {"data_points": points}})
+    yield Case("distinct series", "/v1/metrics", body, _PROTOBUF)
+    written = b"".join(series({"__name__": "z", "a": str(number)}, [(now_ms, 1.0)]) for number in numbers)
+    yield Case("distinct series", "/api/v1/push", snappy(written), _PROTOBUF, encoding="snappy")
+
+    stacks = [
+        [("shop/Main", f"leaf{number}", 1), *(("shop/Main", f"f{level}", 1) for level in range(20))]
+        for number in range(_scaled(20_000))
+    ]
+    events = [jfr.Event("jdk.ExecutionSample", number) for number in range(len(stacks))]
+    chunk = jfr.write_chunk([*jfr.run_of("cpu", interval=10**7), *events], stacks)
+    yield Case("distinct stacks in JFR", "/ingest?name=java&format=jfr", chunk, "application/octet-stream")
 
 
 def _tree_profile(leaves: int, name_chars: int, drop_frames: str = "") -> bytes:
