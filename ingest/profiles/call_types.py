@@ -58,6 +58,8 @@ BACKLOG_SQL: Final = ProfileType("call_backlog", "backlog_sql", "nanoseconds", "
 BACKLOG_REQUESTS: Final = ProfileType("call_backlog", "backlog_requests", "count", "", "")
 BACKLOG_OUTGOING: Final = ProfileType("call_backlog", "backlog_outgoing", "nanoseconds", "", "")
 BACKLOG_ERRORS: Final = ProfileType("call_backlog", "backlog_errors", "count", "", "")
+#: The waits of runs. The leaf frame names a line or a subprocess that ran during the wait.
+MEANWHILE: Final = ProfileType("call_meanwhile", "meanwhile", "nanoseconds", "", "")
 STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
 #: The CPU time of the profiler and of the program, see :mod:`ingest.text.profiler_cost`.
@@ -82,6 +84,7 @@ MAIN_COUNTS: Final = (
     QUEUE_TIME,
     FIRST_BYTE_TIME,
     BACKLOG_WALL,
+    MEANWHILE,
     CPU_SURPLUS,
     STALL_TIME,
     RUNNING_CALLS,

@@ -117,6 +117,9 @@ def time_row(line: _Document, duration_ns: float, has_baseline: bool = False) ->
             if is_large or neighbor.get("failure_rate"):  # calls that fail at once take no time, but matter
                 name = neighbor.get("title", neighbor["name"])
                 details.append(f"{_format_comparison(neighbor, has_baseline)} {prefix}{name}{_usage(neighbor)}")
+    for other in line.get("meanwhile", ()):
+        if other["mean_ns"] >= _MIN_CALLEE_FRACTION * duration_ns:
+            details.append(f"meanwhile {_duration(other['mean_ns'])} in {other['name']}")
     return RowText(_format_comparison(line, has_baseline), _place(line), ", ".join(parts), line["text"], details)
 
 

@@ -104,6 +104,7 @@ class LineRowContext(GrowthDetails):
     queries: OperationList
     outgoing: OperationList
     callees: list[FunctionRow]
+    meanwhile: list[FunctionRow]
     by_caller: list[FunctionRow]  #: for a helper's line, its cost per caller
     callers: Sequence[CallSite]  #: otherwise, the stack above it
     source: list[tuple[int, str]]
@@ -196,6 +197,7 @@ class LineTable:
             "queries": self._operations(row, leaves, STATEMENT_FILE),
             "outgoing": self._operations(row, leaves, DESTINATION_FILE),
             "callees": [self._leaf(leaf) for leaf in callees[:_MAX_LEAVES] if has_callees],
+            "meanwhile": self._meanwhile(row),
             "by_caller": [self._function(caller, caller.site.position) for caller in by_caller],
             "callers": [] if by_caller else own_callers(line)[:_MAX_CALLERS],
             "source": excerpt(line),
@@ -249,6 +251,13 @@ class LineTable:
                 for leaf in named[:_MAX_LEAVES]
             ],
         }
+
+    def _meanwhile(self, row: LineRow) -> list[FunctionRow]:
+        now, before = (side.meanwhile() for side in row)
+        return [
+            self._function(SiteGrowth(CallSite(name, "", 0), before.get(name, 0.0), value), "")
+            for name, value in now.items()
+        ]
 
     def _leaf(self, leaf: LineRow) -> FunctionRow:
         site = leaf.shown.site

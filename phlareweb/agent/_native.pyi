@@ -103,8 +103,8 @@ def capture_link() -> bytes | None:
 def run_linked(link: object, function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Any:
     """See ``Recorder.run_linked``."""
 
-def begin_run() -> None:
-    """Follow the critical path of the calling thread outside calls, until the process begins a call."""
+def begin_run(outlasts_calls: bool, /) -> None:
+    """Follow the calling thread's critical path outside calls: until the first call, unless it ``outlasts_calls``."""
 
 def is_in_run() -> bool:
     """See ``Recorder.is_in_run``."""
@@ -189,7 +189,7 @@ def hook_sys_exit(sys_exit: object, callback: Callable[[object], None], /) -> No
     """Pass the argument of this built-in function to ``callback`` before it raises."""
 
 def send_exit_status(connection: int, timeout_ms: int, /) -> None:
-    """When the process exits, send its status as one byte and wait for a response. Takes over the descriptor."""
+    """When the process exits, send the trailer with its status and wait for a response. Takes over the descriptor."""
 
 def yield_signal(number: int, /) -> None:
     """Move the timers to another signal if they use this one."""

@@ -106,7 +106,7 @@ class NativeRecorder(Recorder):
         try:
             self._attach()
             if self._channel.may_be_run:
-                _native.begin_run()
+                _native.begin_run(self._channel.is_test_suite)
             _native.start(self._cpu_period_ns, self._wall_period_ns)
         except BaseException:
             _native.stop()

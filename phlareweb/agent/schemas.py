@@ -17,6 +17,8 @@ POLLS_PER_THRESHOLD = 4
 SQL_FILE = "<sql>"
 #: The file of a frame whose name is the destination of an outgoing call.
 OUTGOING_FILE = "<outgoing>"
+#: The file of a frame whose name is a line or a subprocess that ran during a wait.
+MEANWHILE_FILE = "<meanwhile>"
 #: The file of the frame that carries a failure's reason to the uploader, which removes it.
 REASON_FILE = "<reason>"
 #: The status of a success in a protocol that has no name for it.
@@ -43,6 +45,8 @@ CALL_BACKLOG = ProfileSchema(
         *(("backlog_requests", _COUNT), ("backlog_outgoing", _NS), ("backlog_errors", _COUNT)),
     ),
 )
+#: The waits of a run, with what ran during them as their leaves. The times overlap.
+CALL_MEANWHILE = ProfileSchema("call_meanwhile", (("meanwhile", _NS),))
 #: One snapshot per upload. It is no gauge, because the server would extend it over the uploads that have no calls.
 RUNNING_CALLS = ProfileSchema("running_calls", (("samples", _COUNT),))
 DEATHS = ProfileSchema(
@@ -102,13 +106,13 @@ PROFILER_COST = ProfileSchema("profiler_cost", (("used", _NS),))
 IMPORTS = ProfileSchema("imports", (("imports", _COUNT),))
 #: At the end of a process, its wall time on the critical path of its run.
 RUN_PATH = ProfileSchema("run_path", (("wall", _NS),))
-#: The wall time of main threads that wait for worker processes or are such workers, labelled with a time slot.
-PROCESS_TIMELINE = ProfileSchema("process_timeline", (("wall", _NS),))
+#: The wall time of all threads and tasks of a run's process, with ``timeline.SlotLabels``.
+TIMELINE = ProfileSchema("timeline", (("wall", _NS),))
 #: Like ``THREAD_STATES``, for the samples outside calls. A run sends them as that when it ends.
 RUN_STATES = THREAD_STATES._replace(name="run_states")
 #: The only frame has the text of a notebook's cell as its name, and the path that the cell's frames have.
 CELLS = ProfileSchema("cells", (("cells", _COUNT),))
-NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, PROCESS_TIMELINE, RUN_STATES, CELLS)
+NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, TIMELINE, RUN_STATES, CELLS)
 
 #: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
 STILL_RUNNING: LabelPairs = (("call_state", "running"),)
@@ -123,6 +127,9 @@ CHILD_TASK: Frame = ("[child task]", "", 0)
 WORKER_THREAD: Frame = ("[worker thread]", "", 0)
 WORKER_PROCESS: Frame = ("[worker process]", "", 0)
 GARBAGE_COLLECTION: Frame = ("[garbage collection]", "", 0)
+INTERPRETER_EXIT: Frame = ("[interpreter exit]", "", 0)
+#: The CPU time of a run's descendants that has no samples: other programs, and the start and the exit of Python.
+SUBPROCESSES: Frame = ("[subprocesses]", "", 0)
 NATIVE_THREADS: Frame = ("[native threads]", "", 0)
 NO_PYTHON_FRAME: Frame = ("[no Python frame]", "", 0)
 NOT_SAMPLED: Frame = ("[not sampled]", "", 0)

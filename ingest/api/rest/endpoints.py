@@ -175,6 +175,7 @@ class EndpointLineResponse(SampledLineResponse):
     outgoing_calls = serializers.FloatField(allow_null=True, help_text="Null if none were counted.")
     parts = NamedTimeResponse(many=True, help_text="CPU time, SQL time and the kinds of waiting.")
     callees = LineCalleeResponse(many=True)
+    meanwhile = NamedTimeResponse(many=True, help_text="In a run, what other threads and processes did in its waits.")
     callers = ComparedTimeResponse(many=True, help_text="Empty unless the line has several callers.")
     upgrade = serializers.CharField(allow_null=True, help_text="The changed package that contains the line's growth.")
 

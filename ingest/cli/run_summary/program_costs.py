@@ -19,7 +19,7 @@ from phlareweb.agent.delivery.run_profile import MAX_SAMPLES
 #: The names of the summed values.
 WALL, WALL_SAMPLES, CPU, CPU_SAMPLES, SURPLUS = "wall", "wall samples", "cpu", "cpu samples", "surplus"
 QUERIES, SQL, REQUESTS, OUTGOING, ERRORS = "queries", "sql", "requests", "outgoing", "errors"
-BYTES = "bytes"
+BYTES, MEANWHILE = "bytes", "meanwhile"
 #: By the name of a profile, the names of its values.
 _VALUE_NAMES: Final = {
     schemas.WALL.name: (WALL, WALL_SAMPLES),
@@ -27,6 +27,7 @@ _VALUE_NAMES: Final = {
     schemas.CPU_SURPLUS.name: (SURPLUS,),
     schemas.QUERIES.name: (QUERIES, SQL),
     schemas.OUTGOING.name: (REQUESTS, OUTGOING, ERRORS),
+    schemas.CALL_MEANWHILE.name: (MEANWHILE,),
     schemas.CALL_BACKLOG.name: (WALL, CPU, QUERIES, SQL, REQUESTS, OUTGOING, ERRORS),
 }
 #: Further routes and tasks are summed as ``_OTHERS``.

@@ -52,6 +52,10 @@ class RunReporter(Reporter):
         self._url = ""  #: of the server, once it has stored a profile
         self._has_ended = False
 
+    @property
+    def has_report(self) -> bool:
+        return self._has_report
+
     def record(self, labels: Mapping[str, str], profiles: Sequence[ProcessProfile], source: SourceRequest) -> None:
         """Merge the profiles into the profile of the whole run."""
         self._has_recorded = True

@@ -61,10 +61,12 @@ def summarize(program: ProgramCosts, sources: SourceTexts, size: SummarySize) ->
     counted_handlers = (handler for handler, calls in program.calls.items() if calls.durations.calls)
     handlers = sorted(counted_handlers, key=lambda handler: _rank(program.calls[handler]))
     builder = _TableBuilder(sources, size.rows if len(handlers) <= 1 else size.rows_of_several)
-    tables = [
-        builder.of_calls(handler, program.calls[handler], program.samples_of(handler))
-        for handler in handlers[: size.handlers]
-    ]
+    tables = []
+    for handler in handlers[: size.handlers]:
+        calls = program.calls[handler]
+        is_whole_program = not tables and calls.kind == RUN_KIND[1]
+        of_handler = builder._replace(max_rows=size.rows) if is_whole_program else builder
+        tables.append(of_handler.of_calls(handler, calls, program.samples_of(handler)))
     if outside := _outside_cpu(program):
         tables.append(_TableBuilder(sources, size.rows_of_several if handlers else size.rows).of_cpu_time(outside))
     if program.peak.total_bytes:
@@ -182,6 +184,7 @@ def _call_costs(groups: Sequence[HandlerSamples], duration_ns: int, calls: int) 
         queries=_costs(groups, names.QUERIES, CostKind.QUERIES, calls),
         outgoing=[cost for kind, name in _OUTGOING_VALUES.items() for cost in _costs(groups, name, kind, calls)],
         states=state_fractions(states),
+        meanwhile=_costs(groups, names.MEANWHILE, CostKind.MEANWHILE, calls),
     )
 
 

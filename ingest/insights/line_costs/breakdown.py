@@ -139,9 +139,14 @@ class _LineSamples:
             for line in self._worker_lines
         }
         excess = {line: value - _total(self._wall_at[line]) for line, value in cpu.items()}
-        if sum(excess.values()) <= max(_MIN_WORKER_OVERLAP_NS, self._error(sum(cpu.values()))):
-            return {}
-        return {line: value for line, value in excess.items() if value > 0}
+
+        def is_clear(excess_time: float, cpu_time: float) -> bool:
+            return excess_time > max(_MIN_WORKER_OVERLAP_NS, self._error(cpu_time))
+
+        are_all_clear = is_clear(sum(excess.values()), sum(cpu.values()))  # many small lines show it only together
+        return {
+            line: value for line, value in excess.items() if value > 0 and (are_all_clear or is_clear(value, cpu[line]))
+        }
 
     def overlap(self, surplus: float, background: dict[CallSite, float]) -> list[StackCost]:
         """Return the costs that offset all ``background`` work, and at least ``surplus`` in all.

@@ -27,6 +27,7 @@ class CallCosts(NamedTuple):
     queries: Sequence[StackCost]
     outgoing: Sequence[StackCost]  #: the numbers, times and errors
     states: StateFractions
+    meanwhile: Sequence[StackCost] = ()
 
     def breakdown(self, calls: int, mean_ns: float) -> CallBreakdown:
         """Split the mean duration into CPU time, SQL time and the kinds of waiting."""
@@ -36,4 +37,4 @@ class CallCosts(NamedTuple):
         costs = split_duration(mean_ns, with_wait_reasons(wall, self.states), cpu, sql)
         if self.outgoing:
             costs = [*with_outgoing_waits(costs, self.outgoing), *self.outgoing]
-        return CallBreakdown(calls, [*costs, *self.queries], driver_cpu_ns)
+        return CallBreakdown(calls, [*costs, *self.queries, *self.meanwhile], driver_cpu_ns)

@@ -37,6 +37,7 @@ class CostKind(StrEnum):
     OUTGOING_CALLS = "outgoing_calls"
     OUTGOING_ERRORS = "outgoing_errors"
     OUTGOING_TIME = "outgoing_time"  #: overlaps with CPU time, with waiting, and with concurrent calls
+    MEANWHILE = "meanwhile"  #: the part of a wait in which the line that its leaf names was running
 
     @cached_property
     def is_additive(self) -> bool:

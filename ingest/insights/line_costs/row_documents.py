@@ -23,6 +23,7 @@ def time_document(row: LineRow) -> _Document:
         "queries": row.now.part(CostKind.QUERIES),
         "outgoing_calls": row.now.part(CostKind.OUTGOING_CALLS) or None,
         "callees": [_callee(leaf) for leaf in leaves[:_MAX_LEAVES]],
+        "meanwhile": [{"name": name, "mean_ns": mean_ns} for name, mean_ns in row.now.meanwhile().items()],
     }
 
 

@@ -56,6 +56,7 @@ _MIN_PART_SHARE: Final = 0.001
 #: The share of a value that floating-point subtraction may leave of it.
 _ROUNDING: Final = 1e-9
 _MAX_ROWS: Final = 20
+_MAX_MEANWHILE: Final = 4
 #: Only this many of a line's costs decide its library call, because each needs a stack.
 _MAX_FOLLOWED_COSTS: Final = 16
 #: A private or nested function, such as the wrapper of a decorator. Its name is not the one that the line has used.
@@ -110,7 +111,8 @@ class LineCosts:
         The number of samples is taken for a Poisson variable. Measured parts, such as SQL time, add no variance.
         """
         variance = sum(cost.value * cost.sample_value for cost in self.costs if cost.reason is not WaitReason.OUTGOING)
-        return self.site != NOT_SAMPLED and self.total**2 < (MIN_SAMPLES - 0.5) * variance
+        is_measured = self.site in (NOT_SAMPLED, EXIT, SUBPROCESSES)
+        return not is_measured and self.total**2 < (MIN_SAMPLES - 0.5) * variance
 
     @property
     def failure_rate(self) -> float | None:
@@ -178,8 +180,18 @@ class LineCosts:
         """Return the costs by innermost function or SQL statement."""
         by_leaf: dict[FunctionKey, list[StackCost]] = defaultdict(list)
         for cost in self.costs:
-            by_leaf[function_key(cost.leaf.function, cost.leaf.file)].append(cost)
+            if cost.kind is not CostKind.MEANWHILE:
+                by_leaf[function_key(cost.leaf.function, cost.leaf.file)].append(cost)
         return {key: LineCosts(costs[0].leaf._replace(line=0), costs, self.sources) for key, costs in by_leaf.items()}
+
+    def meanwhile(self) -> dict[str, float]:
+        """Return the lines and subprocesses that ran during most of this line's waits, with their times."""
+        times: dict[str, float] = defaultdict(float)
+        for cost in self.costs:
+            if cost.kind is CostKind.MEANWHILE:
+                times[cost.leaf.function] += cost.value
+        ranked = sorted(times.items(), key=lambda item: (-item[1], item[0]))[:_MAX_MEANWHILE]
+        return {name: min(value, self.total) for name, value in ranked}
 
     def is_at(self, position: str) -> bool:
         """Return whether ``FILE:LINE`` is this line or, for the row without application code, one of its leaves."""
@@ -281,6 +293,8 @@ def paired_rows(
 
 def _lines(costs: Sequence[StackCost], own_only: bool, sources: SourceTexts) -> list[LineCosts]:
     def site_of(cost: StackCost) -> CallSite:
+        if cost.kind is CostKind.MEANWHILE and not own_only:
+            return next(iter(cost.stack()[1:]), cost.line)
         # Frames such as "[not sampled]" are not the work of a library. The collector works for all lines that allocate.
         is_remainder = cost.line == NO_SITE and not cost.leaf.file and cost.leaf.function.startswith("[")
         site = cost.line if own_only and not (is_remainder or cost.leaf == COLLECTOR) else cost.leaf

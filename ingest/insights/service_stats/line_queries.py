@@ -25,6 +25,7 @@ from ingest.profiles.call_types import (
     CALL_DURATION,
     CALLS,
     CPU_TIME,
+    MEANWHILE,
     OUTGOING_CALLS,
     OUTGOING_DURATION,
     OUTGOING_ERRORS,
@@ -77,7 +78,9 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
         for cost in stack_costs(reader.call_stacks(sel, profile_type), kind, calls)
     ]
     states = state_fractions(state_times(reader.stacks(sel, THREAD_STATES)))
-    return CallCosts(wall, cpu, sql, queries, outgoing, states).breakdown(calls, duration_ns / calls)
+    # Only runs have this profile, and their samples have no counts.
+    meanwhile = [] if wall_counts else stack_costs(reader.stacks(sel, MEANWHILE), CostKind.MEANWHILE, calls)
+    return CallCosts(wall, cpu, sql, queries, outgoing, states, meanwhile).breakdown(calls, duration_ns / calls)
 
 
 def _read_counts(reader: PageReader, sel: Selection, kind: ProfileType, total_ns: float) -> list[StackCost] | None:

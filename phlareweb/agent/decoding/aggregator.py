@@ -27,14 +27,14 @@ from phlareweb.agent.decoding.run_path import RunPath
 from phlareweb.agent.decoding.sample_labels import SampleLabeller
 from phlareweb.agent.decoding.stalls import StallDetector
 from phlareweb.agent.decoding.symbols import HashedStack
-from phlareweb.agent.decoding.thread_states import state_stack
+from phlareweb.agent.decoding.thread_states import activity_of, state_stack
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.endings import LastStacks
-from phlareweb.agent.delivery.process_waits import may_involve_processes, slots_before
-from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Samples, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
+from phlareweb.agent.delivery.timeline import Strand, label_pairs, slots_before
 from phlareweb.agent.queries import operation_samples, outcome_samples
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.stacks import cut
@@ -42,6 +42,7 @@ from phlareweb.agent.stacks import cut
 #: A request gets its route only after its first samples. An interval therefore waits until its calls have ended, but
 #: for at most this many further intervals.
 MAX_WAITING_INTERVALS = 4
+_MAX_STACKS_BESIDE_PATH = 10_000
 #: Kinds of events whose order relative to another kind matters.
 _INTERLEAVED_WITH = {events.CALLER: events.NATIVE, events.SHRINK: events.ALLOCATION}
 
@@ -51,6 +52,7 @@ class EventAggregator:
 
     def __init__(self, settings: SamplingSettings, random_bytes: Callable[[int], bytes], budget: StackBudget) -> None:
         """The workers of a service share ``budget``."""
+        self.is_in_run = False  #: a run collects this process's samples
         self._budget = budget
         self._settings, self._decoder = settings, EventDecoder(settings.has_free_text)
         self._definitions = self._decoder.definitions
@@ -62,6 +64,8 @@ class EventAggregator:
         self._profiles: SamplesBySchema = defaultdict(dict)
         self._with_tasks: set[CallName] = set()  #: the handlers whose tasks have been sampled
         self._latest, self._run_path = LatestStacks(), RunPath()
+        self._has_calls = False
+        self._beside_path: Samples = {}  #: the main thread's wall time that the run's path has lost to calls
         self._first_ns = self._start_ns = self._end_ns = 0
 
     def feed(self, log: bytes) -> None:
@@ -119,6 +123,7 @@ class EventAggregator:
             self._waiting.append((interval, self._calls.preview(interval)))
         self.flush()
         self._profiles[schemas.RUN_PATH] = self._run_path.samples()
+        add_samples(self._profiles[schemas.RUN_PATH], self._beside_path)
         self._calls.report_inherited({slot.call for slot in slots})
 
     def last_stacks(self, running: Mapping[int, RunningCall]) -> LastStacks:
@@ -177,7 +182,9 @@ class EventAggregator:
         self._add_native_samples(by_kind[events.NATIVE])
         self._add_wall_samples([event for event in by_kind[events.WALL] + by_kind[events.TASK] if event.value])
         self._add_path_steps(interval, [event.thread for event in by_kind[events.CPU_TIME] if event.detail])
-        self._add_process_timeline(by_kind[events.WALL], interval.end_ns)
+        if self.is_in_run:
+            self._add_timeline(by_kind[events.WALL] + by_kind[events.TASK], interval.end_ns)
+            self._add_time_beside_path(by_kind[events.WALL], interval)
         self._add_stalls(by_kind[events.STALL])
         self._add_allocations(by_kind[events.ALLOCATION])
         self._add_locks(by_kind[events.LOCK_WAIT] + by_kind[events.LOCK_HOLD])
@@ -262,13 +269,28 @@ class EventAggregator:
         self._calls.end_threads(ended_threads)
         self._run_path.add(of_run, interval.path_ends.get(events.RUN_ID), ended_threads)
 
-    def _add_process_timeline(self, samples: list[SamplerEvent], end_ns: int) -> None:
-        timeline, names = self._profiles[schemas.PROCESS_TIMELINE], self._labeller.thread_names
+    def _strand_of(self, event: SamplerEvent) -> Strand:
+        if event.kind == events.TASK:
+            return Strand.TASK
+        return Strand.MAIN_THREAD if self._labeller.thread_names.get(event.thread) == "MainThread" else Strand.THREAD
+
+    def _add_timeline(self, samples: list[SamplerEvent], end_ns: int) -> None:
+        timeline = self._profiles[schemas.TIMELINE]
         for event in samples:
-            if not event.call and names.get(event.thread) == "MainThread" and may_involve_processes(event.stack):
-                # Repeated samples that the end of the interval has logged belong to no cycle.
-                for slot, wall_ns in slots_before(event.reference or end_ns, event.value):
-                    timeline.setdefault((event.stack, (("slot", str(slot)),)), [0])[0] += wall_ns
+            strand, activity = self._strand_of(event), activity_of(event)
+            # Repeated samples that the end of the interval has logged belong to no cycle.
+            for slot, wall_ns in slots_before(event.reference or end_ns, event.value):
+                timeline.setdefault((event.stack, label_pairs(slot, strand, activity)), [0])[0] += wall_ns
+
+    def _add_time_beside_path(self, samples: list[SamplerEvent], interval: Interval) -> None:
+        """A run's path is not followed into calls and, unless it is a test suite, not beyond the first."""
+        self._has_calls = self._has_calls or bool(interval.calls) or any(event.call for event in samples)
+        on_path = {id(step.sample) for step in interval.steps if step.call == events.RUN_ID} if self._has_calls else ()
+        for event in samples if self._has_calls else ():
+            if self._strand_of(event) is Strand.MAIN_THREAD and id(event) not in on_path:
+                is_known = (event.stack, ()) in self._beside_path or len(self._beside_path) < _MAX_STACKS_BESIDE_PATH
+                stack = (event.stack or (schemas.NO_PYTHON_FRAME,)) if is_known else (schemas.TRUNCATED,)
+                self._beside_path.setdefault((stack, ()), [0])[0] += event.value
 
     def _add_stalls(self, samples: list[SamplerEvent]) -> None:
         for event in samples:

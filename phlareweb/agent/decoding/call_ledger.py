@@ -260,7 +260,8 @@ class CallLedger:
         if reported := {
             key.stack: values[0] for key, values in samples.items() if key.group == _REPORTED and values[0]
         }:
-            self._long[call].backlog.reassign(backlog.WALL, reported)
+            guessed = self._long[call].backlog
+            guessed.reassign(backlog.WALL, reported, guessed.total(backlog.WALL))
 
     def _add_state(self, state: Stack, call: int, wall_ns: int) -> None:
         self._states.setdefault((state, self.labels_of(self.name_of(call))), [0])[0] += wall_ns

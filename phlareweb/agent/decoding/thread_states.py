@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from phlareweb.agent.decoding.events import TASK, SamplerEvent
 from phlareweb.agent.delivery.profiles import Stack
+from phlareweb.agent.delivery.timeline import Activity
 
 _RUNNABLE, _GIL, _LOCK, _SLEEP, _OTHER = "[runnable]", "[GIL]", "[lock]", "[sleep]", "[other]"
 #: By the values of ``enum thread_activity`` in native/interpreter.h.
 _OF_THREAD = (_OTHER, _RUNNABLE, _GIL, _LOCK, _OTHER, _SLEEP)
+_ACTIVITIES = {_RUNNABLE: Activity.RUNS, _GIL: Activity.RUNS, _LOCK: Activity.WAITS_FOR_LOCK}
 #: The kernel knows nothing of a suspended task or greenlet, but it can be suspended in these only for one reason.
 _SLEEP_FILES = ("/asyncio/tasks.py", "/gevent/hub.py")
 _LOCK_FILES = ("/asyncio/locks.py", "/asyncio/queues.py", "/gevent/thread.py", "/threading.py")
@@ -26,3 +28,8 @@ def state_stack(event: SamplerEvent) -> Stack:
     else:
         state = _LOCK if file.endswith(_LOCK_FILES) and name not in _UNSPECIFIC_WAITS else _OTHER
     return (state, "", 0), *event.stack[:1]
+
+
+def activity_of(event: SamplerEvent) -> Activity:
+    """Return the state of a sample as a run's timeline has it."""
+    return _ACTIVITIES.get(state_stack(event)[0][0], Activity.WAITS)

@@ -34,9 +34,8 @@ class Backlog:
         for column, value in zip(OPERATION_COLUMNS.get(schema.name, ()), values, strict=False):
             self.add(stack, column, value)
 
-    def reassign(self, column: int, observed: Mapping[Stack, int]) -> None:
-        """Move the total of a column to other stacks. None gets more than was observed, and the rest is not sampled."""
-        total = self.total(column)
+    def reassign(self, column: int, observed: Mapping[Stack, int], total: int) -> None:
+        """Replace a column by ``total``. No stack gets more of it than was observed, and the rest is not sampled."""
         explained = min(total, sum(observed.values()))
         for values in self._samples.values():
             values[column] = 0

@@ -16,10 +16,10 @@ from typing import Any
 
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery import protocol
-from phlareweb.agent.delivery.procfs import program_start_ns
+from phlareweb.agent.delivery.procfs import children_cpu_ns, program_start_ns
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.program_name import is_server, is_test_run, run_name
-from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, SamplingSettings
+from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, RunStart, SamplingSettings
 from phlareweb.agent.errors import is_own_error, is_own_frame, suppress_own
 from phlareweb.agent.release import checkout_of_fork
 from phlareweb.agent.schemas import CELLS
@@ -108,10 +108,12 @@ class Channel:
         self._next_spawn = 0.0
         self._exit_call: tuple[int, Stack] = 0, ()
         self._checkout, self._checkout_pid = config.checkout, self._origin_pid
-        self._has_budget = config.has_budget and not is_test_run(sys.orig_argv)
+        self.is_test_suite = is_test_run(sys.orig_argv)
+        self._has_budget = config.has_budget and not self.is_test_suite
         self._source_loaded_ns = program_start_ns(self._origin_pid) if config.source else 0
         name = run_name(sys.orig_argv, has_terminal=os.isatty(0))
-        self._run = (name, time.monotonic_ns()) if name else None  #: until it has been sent
+        start = RunStart(name, time.monotonic_ns(), children_cpu_ns(self._origin_pid), self.is_test_suite)
+        self._run = start if name else None  #: until it has been sent
         self._has_run_name = bool(name)
         #: The forks of a server are servers only once they load the application or join a pool.
         self.server_pid = self._origin_pid if is_server(sys.orig_argv) else 0

@@ -18,6 +18,7 @@ from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.platforms import may_fall_silent
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.processes import RELEASE_LABELS, ProcessTable, ProfiledProcess
+from phlareweb.agent.delivery.procfs import children_cpu_ns
 from phlareweb.agent.delivery.profiles import (
     MAX_LABEL_SETS_PER_PROFILE,
     LabelPairs,
@@ -26,7 +27,7 @@ from phlareweb.agent.delivery.profiles import (
     Stack,
     unix_offset_ns,
 )
-from phlareweb.agent.delivery.protocol import Destination
+from phlareweb.agent.delivery.protocol import Destination, InterpreterExit
 from phlareweb.agent.delivery.push_client import PushClient
 from phlareweb.agent.delivery.reporter import Reporter
 from phlareweb.agent.delivery.running_calls import RunningCall, cut_off_calls, running_samples
@@ -88,7 +89,10 @@ class Outbox:
                 self._reporter.record_cell(path, text)
         residual = next((profile.samples for profile in profiles if profile.schema == schemas.WALL_RESIDUAL), {})
         if process.run is not None:
-            process.run.add(profiles, process.message.pid, not process.message.sampling.is_wall_clock)
+            message = process.message
+            process.run.add(profiles, message.pid, not message.sampling.is_wall_clock, message.packages)
+        if process.log is not None:
+            process.log.set_in_run(process.run is not None and process.run.is_open)
         profiles = [
             profile for profile in profiles if not (profile.schema.is_gauge or profile.schema in schemas.NEVER_UPLOADED)
         ]
@@ -214,27 +218,32 @@ class Outbox:
             self.add(process, _profiles(cut_off_calls(running, failures, now_ns), now_ns, now_ns))
         self.close_log(process, failures)
         last = LastStacks() if log is None else log.last_stacks(running)
-        events: SamplesBySchema = {}
         if process.run is not None and process.run.has_port and process.is_run and not ending.is_success:
-            process.run.close()  # a server that was stopped or has crashed
-        for child in self._processes if process.is_run else ():  # their calls would show that it is no run
+            process.run.note_serving()  # a server that was stopped or has crashed
+        for child in self._processes if process.own_run else ():  # their calls would show that it is not counted
             if child.run is process.run and child.log is not None:
                 self.add(child, child.log.drain(is_flush=True))
         if ending.is_death(process.fails_as_death(ending, now_ns), calls):
             # A worker that is timed out may unwind its call before it exits.
-            events[schemas.DEATHS] = death_samples(ending, process.timed_out_calls or calls, last, now_ns)
+            deaths = death_samples(ending, process.timed_out_calls or calls, last, now_ns)
+            self._add_stamped(process, _profiles({schemas.DEATHS: deaths}, now_ns, now_ns))
             process.root.worker_death_ns = now_ns
             if process.root.is_stopping:  # a kill after the grace period belongs to the stop
                 self.add_stop(process.root)
         elif not (ending.is_death(True, calls) or process.is_stopping):
             self.add_stop(process)
-        if process.run is not None and process.is_run:
+        if (run := process.own_run) is not None:
             called_status, exit_stack = process.message.exit_call
             last_stack = exit_stack if called_status == ending.status else ()
             if not ending.is_announced:
                 last_stack = likely_cause(ending, calls, last)[0]
-            events |= process.run.profiles(ending, last_stack, now_ns)
-        self._add_stamped(process, _profiles(events, now_ns, now_ns))
+            end = process.message.interpreter_exit or InterpreterExit(now_ns)
+            samples = run.profiles(ending, last_stack, end, children_cpu_ns(process.message.pid))
+            profiles = _profiles(samples, end.end_ns, end.end_ns)
+            if run.is_counted:
+                self._add_stamped(process, profiles)
+            else:
+                self._reporter.record(dict(process.labels), profiles, process.source)
 
     def add_stop(self, process: ProfiledProcess) -> None:
         """Report that the heartbeats of a process end on purpose."""

@@ -7,7 +7,6 @@ workers were running at the same time. What remains, such as the start of a work
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
 from enum import Enum
 from functools import lru_cache
 from itertools import takewhile
@@ -15,13 +14,12 @@ from typing import NamedTuple
 
 from phlareweb.agent.decoding.estimator import divide
 from phlareweb.agent.delivery.profiles import Stack
+from phlareweb.agent.delivery.timeline import OPEN_SLOTS
 from phlareweb.agent.schemas import WORKER_PROCESS
 from phlareweb.agent.stacks import cut
 
-#: Times are compared in slots of this length.
-_SLOT_NS = 200_000_000
-#: All processes have reported a slot after this many further ones, unless their uploads are very rare.
-_OPEN_SLOTS = 600
+#: The function in which a child of ``multiprocessing`` begins. A fork has its parent's frames below that one.
+CHILD_START = "BaseProcess._bootstrap"
 _MAX_PAIRS = 10_000
 _POOL_FILES = ("/multiprocessing/pool.py", "/concurrent/futures/_base.py", "/concurrent/futures/process.py")
 _PROCESS_FILES = ("/multiprocessing/process.py", "/multiprocessing/queues.py", "/multiprocessing/connection.py")
@@ -43,18 +41,6 @@ class _Role(NamedTuple):
     stack: Stack  #: of a job, only the frames inside the worker's loop
 
 
-def may_involve_processes(stack: Stack) -> bool:
-    """Return whether a main thread's stack waits for worker processes, or is that of a worker's job."""
-    return bool(_as_job(stack) or _as_waiter(stack))
-
-
-def slots_before(end_ns: int, wall_ns: int) -> Iterator[tuple[int, int]]:
-    """Divide the time that ends at the monotonic ``end_ns`` among slots. Yield each slot's number and its part."""
-    start_ns = end_ns - min(wall_ns, _OPEN_SLOTS * _SLOT_NS)
-    for slot in range(start_ns // _SLOT_NS, end_ns // _SLOT_NS + 1):
-        yield slot, min(end_ns, (slot + 1) * _SLOT_NS) - max(start_ns, slot * _SLOT_NS)
-
-
 class ProcessWaits:
     """Matches the waits of a run's first process with the jobs of its other processes."""
 
@@ -69,8 +55,8 @@ class ProcessWaits:
         """Add a main thread's time in one slot."""
         if role := _as_waiter(stack) if is_first_process else _as_job(stack):
             (self._waits if is_first_process else self._jobs)[slot][role] += wall_ns
-        if len(self._waits) + len(self._jobs) > 4 * _OPEN_SLOTS:
-            self._match(until=max((*self._waits, *self._jobs)) - _OPEN_SLOTS)
+        if len(self._waits) + len(self._jobs) > 4 * OPEN_SLOTS:
+            self._match(until=max((*self._waits, *self._jobs)) - OPEN_SLOTS)
 
     def divided(self, path: Counter[Stack]) -> Counter[Stack]:
         """Return a run's path with its waits for workers continued in their jobs."""
@@ -110,11 +96,10 @@ def _as_waiter(stack: Stack) -> _Role | None:
 
 @lru_cache(maxsize=1024)
 def _as_job(stack: Stack) -> _Role | None:
-    """A forked worker also has the frames of its parent, below those of ``_bootstrap``."""
     names = [name for name, _, _ in stack]
-    if "BaseProcess._bootstrap" not in names:
+    if CHILD_START not in names:
         return None
-    own = stack[: names.index("BaseProcess._bootstrap")]
+    own = stack[: names.index(CHILD_START)]
     if any(file.endswith(_IDLE_FILES) for _, file, _ in own) or all(_is_standard(file) for _, file, _ in own):
         return None
     is_in_pool = any(file.endswith(_POOL_FILES) for _, file, _ in own[-2:])

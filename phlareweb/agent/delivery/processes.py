@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import signal
 import time
@@ -97,7 +98,12 @@ class ProfiledProcess:
     @property
     def is_run(self) -> bool:
         """Whether it is the first process of a run, and will be counted as that when it ends."""
-        return self.run is not None and self.run.is_open and self.run.pid == self.message.pid
+        return self.run is not None and self.run.is_counted and self.run.pid == self.message.pid
+
+    @property
+    def own_run(self) -> Run | None:
+        """The open run of which it is the first process. Unless :attr:`is_run`, only the report will show that."""
+        return self.run if self.run is not None and self.run.is_open and self.run.pid == self.message.pid else None
 
     def fails_as_death(self, ending: Ending, now_ns: int) -> bool:
         """Return whether a failing exit status is a death, so that a crash is either a death or a failed run.
@@ -149,10 +155,10 @@ class ProfiledProcess:
         self.measure()
 
     def note_calls(self) -> None:
-        """Note that the process serves calls, so that its program is no run."""
+        """Note that the process serves calls, so that its program is not counted as a run."""
         self.has_served_calls, self.root.activity = True, "serving"
         if self.run is not None:
-            self.run.close()
+            self.run.note_serving()
 
     def ending(self) -> Ending:
         """Return how the process has ended, if it did so without a last message."""
@@ -172,8 +178,11 @@ class ProfiledProcess:
 class ProcessTable:
     """The processes that are being profiled."""
 
-    def __init__(self, host: Mapping[str, str], slots: ProcessSlots, unread_senders: Callable[[], set[int]]) -> None:
-        self._host, self._slots = host, slots
+    def __init__(
+        self, host: Mapping[str, str], slots: ProcessSlots, unread_senders: Callable[[], set[int]], has_report: bool
+    ) -> None:
+        """``has_report`` says that ``phlare run`` will show the program's tables."""
+        self._host, self._slots, self._has_report = host, slots, has_report
         self._unread_senders = unread_senders
         self._by_pid: dict[int, ProfiledProcess] = {}
         self._releases = CheckoutReleases()
@@ -200,7 +209,7 @@ class ProcessTable:
         process.stack_address, process.has_called_exec = state.stack_address if state else 0, False
         process.group = state.group if state else process.group
         if message.run is not None and process.ancestor is None:
-            process.run = Run(message.run[0], message.pid, message.run[1])
+            process.run = Run(message.run, message.pid, self._has_report)
         if message.is_server:
             process.root.activity = process.root.activity or "idle"
         if (worker := self._by_pid.get(message.timed_out_pid)) is not None and worker.root is process.root:
@@ -265,8 +274,15 @@ class ProcessTable:
                 process.next_port_search_ns = now_ns + min((now_ns - process.first_seen_ns) // 10, _MAX_PORT_SEARCH_NS)
                 run.has_port = run.has_port or listens_on_tcp(process.message.pid)
                 # A server that handles its stop exits with 0, as if it had ended by itself.
-                if run.has_port and process.is_run and handles_sigterm(process.message.pid):
-                    run.close()
+                if not run.is_counted or (run.has_port and process.is_run and handles_sigterm(process.message.pid)):
+                    run.note_serving()
+
+    def sample_subprocesses(self) -> float:
+        """Sample the subprocesses of the open runs if that is due. Return the seconds until it may be due again."""
+        runs = [run for process in self if (run := process.own_run) is not None]
+        for run in runs:
+            run.sample_subprocesses(self._by_pid, time.monotonic_ns())
+        return min((run.subprocess_pause_ns / 1e9 for run in runs), default=math.inf)
 
     def snapshots(self, wanted: list[ProfiledProcess]) -> Iterator[tuple[ProfiledProcess, list[ProcessProfile]]]:
         """Yield the memory gauges of each wanted process, from the latest measurements."""
@@ -301,7 +317,7 @@ class ProcessTable:
         if ancestor is not None:
             process.run, process.ancestor = ancestor.run, ancestor.root
             if process.run and pid == message.origin_pid and message.run is None:  # the ancestor has started a server
-                process.run.close()
+                process.run.note_serving()
         self._expire_measurements()
         return self._by_pid.setdefault(pid, process)
 

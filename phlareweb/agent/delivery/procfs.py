@@ -39,6 +39,11 @@ def cpu_seconds(pid: int) -> float:
     return sum(map(int, _stat(pid)[11:13])) / os.sysconf("SC_CLK_TCK")
 
 
+def children_cpu_ns(pid: int) -> int:
+    """Return the CPU time of the descendants that a process has waited for; 0 if its parent has collected it."""
+    return sum(map(int, _stat(pid)[13:15])) * 10**9 // os.sysconf("SC_CLK_TCK")
+
+
 def start_time(pid: int) -> int | None:
     """Return the start time of a process, or None if it has exited. The start time reveals when a pid has
     been reused.

@@ -43,8 +43,10 @@ EXIT_WAIT_SECONDS = 2.0
 #: The names under which a process passes the descriptors of its ``smaps_rollup`` and of its event log.
 ROLLUP, EVENT_LOG = "rollup", "events"
 
-#: Stands for an exit status that is the last byte of the body. The C extension sends that byte when it is known.
+#: Stands for an exit status that is in the body's trailer. The C extension sends that when the status is known.
 STATUS_FOLLOWS = 256
+#: The status, and the fields of an ``InterpreterExit``.
+_TRAILER = struct.Struct("=4q")
 
 SECRET_BYTES = 16
 HEADER = struct.Struct(f"!{SECRET_BYTES}sI")  #: the secret and the size of the body
@@ -84,6 +86,23 @@ class SamplingSettings(NamedTuple):
     has_free_text: bool = True
 
 
+class RunStart(NamedTuple):
+    """The start of a program that may be a run."""
+
+    name: str
+    start_ns: int  #: monotonic
+    children_cpu_ns: int = 0  #: of the commands that a shell has run in this process before Python
+    is_test_suite: bool = False
+
+
+class InterpreterExit(NamedTuple):
+    """The time from the last exit handler until the interpreter has freed its objects."""
+
+    end_ns: int  #: monotonic
+    wall_ns: int = 0
+    cpu_ns: int = 0
+
+
 class ProcessMessage(NamedTuple):
     """What a profiled process sends to the uploader."""
 
@@ -103,8 +122,7 @@ class ProcessMessage(NamedTuple):
     sampling: SamplingSettings = SamplingSettings()
     packages: tuple[str, ...] = ()  #: see ``AgentConfig.packages``
     profiler: str = ""  #: see ``AgentConfig.description``
-    #: The program's name and monotonic start time. Only in its first message, and only if it may be a run.
-    run: tuple[str, int] | None = None
+    run: RunStart | None = None  #: only in the program's first message
     #: The fields of each ``RunningCall``, from a process that has no event log.
     running_calls: tuple[tuple[LabelPairs, int, Stack], ...] | None = None
     #: With ``Request.EXIT``: see ``Ending``. The status may be ``STATUS_FOLLOWS``.
@@ -116,6 +134,7 @@ class ProcessMessage(NamedTuple):
     )  #: the status and stack of the last failing ``sys.exit``, which may be caught
     #: With ``STATUS_FOLLOWS``: its ``smaps_rollup`` and ``status`` from before the interpreter frees its objects.
     last_memory: tuple[bytes, bytes] | None = None
+    interpreter_exit: InterpreterExit | None = None  #: from the trailer
     is_server: bool = False  #: the process is meant to serve calls, although it may not have yet
     #: The name of the process's worker pool, and how many calls the process can run at once. None if that is unknown.
     pool: tuple[str, int] | None = None
@@ -133,10 +152,10 @@ def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:
         fields = message._asdict()
         fields["profiles"] = [(tuple(schema), *rest) for schema, *rest in message.profiles]
         fields["destination"], fields["request"] = tuple(message.destination), int(message.request)
-        fields["sampling"] = tuple(message.sampling)
+        fields["sampling"], fields["run"] = tuple(message.sampling), message.run and tuple(message.run)
         body = marshal.dumps(fields, MARSHAL_VERSION)
-    missing_bytes = not isinstance(message, str) and message.exit_status == STATUS_FOLLOWS
-    return HEADER.pack(secret, len(body) + missing_bytes) + body
+    has_trailer = not isinstance(message, str) and message.exit_status == STATUS_FOLLOWS
+    return HEADER.pack(secret, len(body) + has_trailer * _TRAILER.size) + body
 
 
 def decode_message(body: bytes) -> ProcessMessage | str:
@@ -146,8 +165,10 @@ def decode_message(body: bytes) -> ProcessMessage | str:
     fields["destination"], fields["request"] = Destination(*fields["destination"]), Request(fields["request"])
     fields["profiles"] = [ProcessProfile(ProfileSchema(*schema), *rest) for schema, *rest in fields["profiles"]]
     fields["sampling"] = SamplingSettings(*fields["sampling"])
+    fields["run"] = fields["run"] and RunStart(*fields["run"])
     if fields["exit_status"] == STATUS_FOLLOWS:
-        fields["exit_status"] = body[-1]
+        fields["exit_status"], *times = _TRAILER.unpack(body[-_TRAILER.size :])
+        fields["interpreter_exit"] = InterpreterExit(*times)
     return ProcessMessage(**fields)
 
 

@@ -64,6 +64,11 @@ class Reporter:
         self._notices: set[str] = set()
         self._error: PushError | None = None  #: of the latest attempt
 
+    @property
+    def has_report(self) -> bool:
+        """Whether the program's tables will be shown or saved."""
+        return False
+
     def notice(self, text: str) -> None:
         """Print ``text``, unless it has been printed for any process."""
         if text not in self._notices and len(self._notices) < _MAX_NOTICES:

@@ -63,7 +63,7 @@ class Uploader:
         self._listener, self._reporter = listener, reporter
         self._run = reporter.run_options
         self._slots = ProcessSlots()
-        self._processes = ProcessTable(host, self._slots, listener.unread_senders)
+        self._processes = ProcessTable(host, self._slots, listener.unread_senders, reporter.has_report)
         self._outbox = Outbox(self._processes, reporter, self._run is not None and self._run.ends_container)
         self._owners: dict[int, int | None] = {}  #: start time by pid
         self._waiters: list[Callable[[], None]] = []  #: each lets an exiting process continue
@@ -100,7 +100,7 @@ class Uploader:
                 self._release_waiters()
             self._outbox.read_logs()
             self._outbox.upload(only_due=True)
-            self._receive(self._outbox.pause_seconds(_POLL_SECONDS))
+            self._receive(min(self._outbox.pause_seconds(_POLL_SECONDS), self._processes.sample_subprocesses()))
             self._end_crashed_processes()
             self._report_escapes()
 

@@ -22,6 +22,7 @@
 static struct {
     pid_t process_id;
     int connection, timeout_ms;
+    int64_t since, cpu_ns; /* the clocks after Python's last exit handler */
 } status_receiver;
 static struct sigaction previous_actions[NSIG];
 static bool has_hooked, has_stack_key;
@@ -139,7 +140,10 @@ static void send_exit_status(int status, void *unused) {
     if (status_receiver.process_id != getpid()) return;
     struct sigaction previous;
     sigaction(SIGINT, &(struct sigaction){.sa_handler = interrupt_wait}, &previous); /* Ctrl-C ends only the wait */
-    if (send(status_receiver.connection, &(uint8_t){(uint8_t)status}, 1, MSG_NOSIGNAL) == 1)
+    int64_t now = read_clock(CLOCK_MONOTONIC), cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
+    /* As in `delivery/protocol.py`. */
+    int64_t trailer[] = {exit_status, now, now - status_receiver.since, cpu_ns - status_receiver.cpu_ns};
+    if (send(status_receiver.connection, trailer, sizeof trailer, MSG_NOSIGNAL) == sizeof trailer)
         poll(&(struct pollfd){.fd = status_receiver.connection, .events = POLLIN}, 1, status_receiver.timeout_ms);
     sigaction(SIGINT, &previous, NULL);
 }
@@ -153,6 +157,8 @@ void send_exit_status_to(int connection, int timeout_ms) {
     status_receiver.process_id = getpid();
     status_receiver.connection = connection;
     status_receiver.timeout_ms = timeout_ms;
+    status_receiver.since = read_clock(CLOCK_MONOTONIC);
+    status_receiver.cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
     if (exit_status >= 0) send_exit_status(exit_status, NULL); /* uWSGI finalizes Python in a later exit handler */
 }
 

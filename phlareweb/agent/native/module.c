@@ -271,12 +271,13 @@ static PyObject *py_run_linked(PyObject *Py_UNUSED(module), PyObject *arguments,
 }
 
 FUNCTION(begin_run) {
+    run_outlasts_calls = arguments == Py_True;
     begin_run();
     return Py_NewRef(Py_None);
 }
 
 FUNCTION(is_in_run) {
-    if (!is_recording || calls_begun) return Py_NewRef(Py_False);
+    if (!is_recording || !may_be_run()) return Py_NewRef(Py_False);
     log_lock();
     uint64_t owner = running_owner();
     log_unlock();
@@ -478,7 +479,7 @@ static PyMethodDef methods[] = {
     METHOD(note_main_greenlet, METH_O),
     METHOD(join_context, METH_O),
     METHOD(run_linked, METH_VARARGS | METH_KEYWORDS),
-    METHOD(begin_run, METH_NOARGS),
+    METHOD(begin_run, METH_O),
     METHOD(is_in_run, METH_NOARGS),
     METHOD(observe_wakeups, METH_VARARGS),
     METHOD(wake_loop_thread, METH_NOARGS),

@@ -73,9 +73,8 @@ static void set_strand(struct bucket *bucket, int way, uintptr_t strand) {
     atomic_store_explicit(&bucket->strands[way], strand, memory_order_relaxed);
 }
 
-/* A program that has begun a call is no run. */
 static bool is_followed(uint64_t call) {
-    return call && (call != RUN_ID || !calls_begun);
+    return call && (call != RUN_ID || may_be_run());
 }
 
 /* Returns a strand's trail in a call, or NULL. If `call` is 0, returns the trail that was written last. */

@@ -17,6 +17,7 @@
 struct hidden_thread sampling_thread, task_thread;
 _Atomic uint64_t calls_begun, calls_ended;
 pid_t run_thread;
+atomic_bool run_outlasts_calls;
 struct thread *threads;
 int thread_slots;
 

@@ -77,6 +77,12 @@ struct thread {
 extern struct hidden_thread sampling_thread, task_thread;
 extern _Atomic uint64_t calls_begun, calls_ended;
 extern pid_t run_thread; /* the main thread of a program that may be a run, also in its forks; or 0 */
+extern atomic_bool run_outlasts_calls; /* as in a test suite */
+
+/* Any other program that has begun a call is likely to be a server, which must not pay for the path of a run. */
+static inline bool may_be_run(void) {
+    return !calls_begun || run_outlasts_calls;
+}
 
 extern struct thread *threads;
 extern int thread_slots; /* slots in use are below this index */

@@ -67,8 +67,7 @@ static bool sample_thread(struct thread *thread, struct wall_cycle cycle) {
         event->count = 1;
     }
     event->detail = is_waiting_for_tasks(thread, event->call.id);
-    /* A program that has begun no call may be a run. */
-    if (event->call.id || !calls_begun) event->detail |= (uint16_t)(activity_or_state_of(thread->tid) << 1);
+    if (event->call.id || may_be_run()) event->detail |= (uint16_t)(activity_or_state_of(thread->tid) << 1);
     event->reference = (uint64_t)now;
     uint64_t previous_hash = last->stack_hash, hash = event->call.id ? previous_hash : hash_of_sample(event);
     *last = (struct wall_sample){

@@ -67,6 +67,9 @@ def upload(rng: Random, labels: LabelPairs) -> schemas.SamplesBySchema:
             sql = [rng.randint(1, 9), wall_ns // 2] if callee == CALLEES[1] else [0, 0]
             state = rng.choice(["[sleep]", "[runnable]", "[lock]", "[other]"]), "", 0
             profiles[schemas.THREAD_STATES][(state, stack[0]), labels] = [wall_ns]
+            if is_run:
+                other = ("store (job.py:4)", schemas.MEANWHILE_FILE, 0)
+                profiles[schemas.CALL_MEANWHILE][(other, *stack), labels] = [wall_ns // 2]
             if is_run or rng.random() < 0.2:
                 profiles[schemas.CALL_BACKLOG][stack, labels] = [wall_ns, cpu_ns, *sql, 0, 0, 0]
                 own = own[-1:] if is_run else own + schemas.STILL_RUNNING

@@ -304,8 +304,13 @@ print(json.dumps([began, time.time_ns(), sum(os.times()[:4])]))
 
     [duration] = receiver.select("duration", __name__="runs")
     assert launched_ns < duration.time_ns - duration.value < began_ns < ended_ns < duration.time_ns < time.time_ns()
-    assert receiver.total("run_cpu") == receiver.total("backlog_cpu") == receiver.total("cpu")
-    assert 0.6 < receiver.total("run_cpu") / 1e9 < cpu_seconds + 0.1
+    exit_ns, subprocesses_ns = (
+        receiver.total("backlog_cpu", name) for name in ("[interpreter exit]", "[subprocesses]")
+    )
+    assert (
+        receiver.total("run_cpu") == receiver.total("backlog_cpu") == receiver.total("cpu") + exit_ns + subprocesses_ns
+    )
+    assert 0.6 < (receiver.total("run_cpu") - exit_ns) / 1e9 < cpu_seconds + 0.1
     assert receiver.total("backlog_wall") <= duration.value
     assert receiver.total("queries", __name__="runs") == receiver.total("backlog_queries", call_kind="run") == 7
     assert 200 < receiver.total("peak_memory") >> 20 < 260

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import socket
 import subprocess
 import sys
@@ -250,3 +251,82 @@ def test_a_notebook_shows_its_cells_and_uploads_their_text_only_on_request(
     assert texts["score (In[1]:3)"][0].startswith("| while time.thread_time()")
     wait_for(lambda: receiver.total("calls", task="notebook cell", call_kind="stream") == 3, 30, "the cells arrive")
     assert any("a private remark" in text for text in receiver.texts) == bool(options)
+
+
+def meanwhile_of(row: Row) -> dict[str, float]:
+    found = (re.fullmatch(rf"meanwhile {_FIGURE} in (.*)", line) for line in row.below)
+    return {match[3]: float(match[1]) * _UNITS[match[2]] for match in found if match}
+
+
+def test_a_wait_shows_the_threads_and_processes_that_ran_meanwhile(launcher: Launcher) -> None:
+    code = """\
+import queue, subprocess, sys, threading, time
+def work():
+    while jobs.get():
+        time.sleep(2)
+        jobs.task_done()
+if sys.argv[1:]:
+    time.sleep(2)
+    sys.exit()
+jobs = queue.Queue()
+for _ in range(3): threading.Thread(target=work, daemon=True).start()
+for _ in range(2): jobs.put(True)
+jobs.join()
+subprocess.run([sys.executable, "job.py", "child"])
+subprocess.run("sleep 2; true", shell=True)
+"""
+    rows = {row.place: row for row in rows_of(launcher.run(code).lines, "job.py took")}
+
+    sleep = Path(shutil.which("sleep") or "").resolve().name
+    causes = {12: "work (job.py:4)", 13: "<module> (job.py:7)", 14: f"subprocess {sleep}"}
+    for line, cause in causes.items():
+        row = rows[f"<module> (job.py:{line})"]
+        assert row.value > 1.5
+        assert meanwhile_of(row)[cause] == pytest.approx(2, rel=0.3)
+    assert "work (job.py:3)" not in meanwhile_of(rows["<module> (job.py:12)"])
+
+
+def test_the_exit_and_the_subprocesses_have_the_kernels_cpu_time(launcher: Launcher) -> None:
+    code = """
+import os, subprocess
+class Large:
+    def __del__(self, clock=time.thread_time):
+        began = clock()
+        while clock() < began + 0.5: pass
+large = Large()
+subprocess.run(["sh", "-c", "i=0; while [ $i -lt 200000 ]; do i=$((i + 1)); done"])
+print(sum(os.times()[2:4]))
+"""
+    done = launcher.run(PRELUDE + code)
+
+    rows = {row.place: row for row in rows_of(done.lines, "job.py took")}
+    assert 0.5 <= rows["Interpreter exit"].parts["CPU"] < 0.8
+    assert rows["Subprocesses"].value == 0
+    assert rows["Subprocesses"].parts["CPU"] == pytest.approx(float(done.stdout), abs=0.1)
+
+
+@pytest.mark.parametrize("runner", [(), ("-m", "pytest", "-qs")])
+def test_a_program_with_a_test_client_shows_both_tables(
+    launcher: Launcher, receiver: ProfileReceiver, runner: tuple[str, ...]
+) -> None:
+    code = """\
+import flask, time
+app = flask.Flask("shop")
+@app.get("/page")
+def page():
+    time.sleep(1.5)
+    return ""
+def test_page():
+    time.sleep(1.5)
+    app.test_client().get("/page").close()
+    time.sleep(1.5)
+if __name__ == "__main__": test_page()
+"""
+    lines = launcher.run(code, "--url", receiver.url, runner=runner).lines
+
+    seconds = {row.place: row.value for row in rows_of(lines, r"\S+ took")}
+    places = ("test_page (job.py:8)", "page (job.py:5)", "test_page (job.py:10)")
+    assert [seconds[place] for place in places] == pytest.approx([1.5] * 3, rel=0.3)
+    assert rows_of(lines, "GET /page")[0].place == places[1]
+    wait_for(lambda: receiver.total("calls", route="/page") == 1, 30, "the request arrives")
+    assert not receiver.select("runs")

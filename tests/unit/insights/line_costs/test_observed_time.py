@@ -27,7 +27,7 @@ from phlareweb.agent.decoding.budget import StackBudget
 from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
-from phlareweb.agent.delivery.protocol import SamplingSettings
+from phlareweb.agent.delivery.protocol import InterpreterExit, RunStart, SamplingSettings
 from phlareweb.agent.delivery.runs import Run
 from tests.support.comparing.traffic import Traffic
 from tests.support.profiles.event_bytes import event, function, stack
@@ -91,7 +91,7 @@ def samples_of(program: list[Step], rng: Random) -> Iterator[Sample]:
 
 def as_run(program: list[Step], rng: Random) -> list[ProcessProfile]:
     """The main thread is sampled throughout, but the path lacks the hidden tasks."""
-    duration_ns, run = sum(step.time_ns for step in program), Run("job.py", 1, 0)
+    duration_ns, run = sum(step.time_ns for step in program), Run(RunStart("job.py", 0), 1)
     path, cpu = Counter[Stack](), Counter[Stack]()
     for kind, frames, _ in samples_of(program, rng):
         (path if kind == events.WALL else cpu)[frames] += WALL_PERIOD_NS if kind == events.WALL else CPU_PERIOD_NS
@@ -101,7 +101,8 @@ def as_run(program: list[Step], rng: Random) -> list[ProcessProfile]:
         schemas.CPU: {(frames, ()): [cpu_ns, 1] for frames, cpu_ns in cpu.items()},
     }
     run.add([ProcessProfile(schema, 0, 1, samples) for schema, samples in profiles.items()], 1, has_cpu_time=True)
-    return [ProcessProfile(schema, 0, 1, part) for schema, part in run.profiles(Ending(0), (), duration_ns).items()]
+    of_run = run.profiles(Ending(0), (), InterpreterExit(duration_ns), 0)
+    return [ProcessProfile(schema, 0, 1, samples) for schema, samples in of_run.items()]
 
 
 def as_call(program: list[Step], rng: Random) -> list[ProcessProfile]:

@@ -6,8 +6,9 @@ from collections import Counter
 
 import pytest
 
-from phlareweb.agent.delivery.process_waits import ProcessWaits, slots_before
+from phlareweb.agent.delivery.process_waits import ProcessWaits
 from phlareweb.agent.delivery.profiles import Stack
+from phlareweb.agent.delivery.timeline import slots_before
 
 SECOND = 10**9
 WAIT = (("wait", "/lib/threading.py", 1), ("result", "/lib/concurrent/futures/_base.py", 1), ("main", "job.py", 1))
