@@ -195,7 +195,8 @@ def measure_cached_shards(load: Load) -> None:
             own = load.keys[rank]
             ring.shuffle_shard(tenant, size).replica_sets(own[number % len(own)][None], WRITE, NOW_MS)
         report(f"shards remembered, tenants push {name}", hits / shards * 100, "% of pushes")
-        report(f"shards held in {SHARDS_MAX_BYTES >> 20} MiB, tenants push {name}", len(ring._shards), "shards")
+        held = sum(ring._shards.get((tenant, size)) is not None for tenant, size in load.shards)
+        report(f"shards held in {SHARDS_MAX_BYTES >> 20} MiB, tenants push {name}", held, "shards")
 
 
 def main() -> None:
