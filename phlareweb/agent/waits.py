@@ -23,6 +23,8 @@ _JOINING_FUNCTIONS = (
 )
 #: These wait for either tasks or plain futures.
 _WAITING_FUNCTIONS = ("_wait", "wait_for")
+#: The highest rank, that of a wait for a timer or a socket.
+OWN_WAIT = 4
 
 
 def wait_rank(stack: Stack, waits_for_tasks: bool) -> int:
@@ -35,4 +37,4 @@ def wait_rank(stack: Stack, waits_for_tasks: bool) -> int:
         return 1
     if name in _WAITING_FUNCTIONS:
         return 2
-    return 3 if file.endswith(_COORDINATION_FILES) else 4
+    return 3 if file.endswith(_COORDINATION_FILES) else OWN_WAIT

@@ -33,11 +33,12 @@ _CLIENTS, _SERVERS = (Path(__file__).parent / "waiting" / name for name in ("cli
 #: A few samples on a busy machine. The shortest step takes 1.5 s.
 _TOLERANCE_SECONDS = 0.4
 _OTHER_LINES = "other lines"
+_ENCLOSING_FUNCTIONS = ("start_loop", "await_step")
 
 
 class Outcome(StrEnum):
     RIGHT = "right"
-    GAP = "honest gap"  #: a step lacks time, which is in a row without a line, or on the line that runs the loop
+    GAP = "honest gap"  #: a step lacks time, which is in a row without a line, or on a line that encloses the step
     WRONG = "wrong line"  #: a line has more time than it took
 
 
@@ -74,7 +75,7 @@ def _measure(library: str, command: Sequence[str]) -> LibraryResult:
     shown: Counter[str] = Counter()
     for row in run["lines"]:
         function = row["function"].rpartition(".")[2]
-        if row["file"] == str(_CLIENTS) and function != "start_loop":
+        if row["file"] == str(_CLIENTS) and function not in _ENCLOSING_FUNCTIONS:
             shown[next((step for step in steps if function.startswith(step)), _OTHER_LINES)] += row["duration_ns"] / 1e9
     return LibraryResult(library, shown, steps | {_OTHER_LINES: run["duration_ns"] / 1e9 - sum(steps.values())})
 

@@ -1,7 +1,7 @@
 """Divides the duration of a script's run among the stacks on its critical path.
 
 The run is the call of the main thread. Samples count as they are, so time without a sample on the path has no stack.
-Only where a cycle has sampled a part of many tasks, that cycle's time is divided among the few samples.
+Only where a cycle has sampled a part of many tasks, that cycle's time is divided among its samples.
 """
 
 from __future__ import annotations
@@ -10,15 +10,18 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from phlareweb.agent.decoding.estimator import divide
-from phlareweb.agent.decoding.events import HAS_BUSY_THREAD, NO_SAMPLE, TASK, PathStep, SamplerEvent
+from phlareweb.agent.decoding.events import HAS_BUSY_THREAD, NO_SAMPLE, TASK, WAITS_FOR_TASKS, PathStep, SamplerEvent
 from phlareweb.agent.decoding.paths import PathKey, PathTree
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.profiles import Samples, Stack
 from phlareweb.agent.schemas import NO_PYTHON_FRAME, TRUNCATED
+from phlareweb.agent.waits import OWN_WAIT, wait_rank
 
 #: Among many tasks, each is sampled only in some cycles, and its trail refers to an old sample meanwhile.
 _RETAINED_SAMPLES = 4096
 _MAX_GUESSED_STACKS = 1000
+#: Fewer thinned samples on the path say less about it than the guess does.
+_MIN_THINNED_SAMPLES = 10
 #: The groups of samples. A *thinned* one is from a cycle that has sampled only some of the tasks.
 _COMPLETE, _THINNED = range(2)
 
@@ -31,24 +34,27 @@ class RunPath:
         self._last = NO_SAMPLE  #: the end of the path. For a killed process, that is the main thread's last sample.
         self._elapsed_ns = 0
         #: The thinned samples that are likely to be on the path. By chance, none may be certain to be on it.
-        #: Their sum is the time of the thinned cycles.
+        #: Their sum is the time of the thinned cycles that the main task's own samples do not explain.
         self._guessed: Counter[Stack] = Counter()
 
     def add(self, steps: Iterable[PathStep], end: int | None, ended_threads: Iterable[int]) -> None:
         """Add the samples of an interval. ``end`` is the last sample of the path, if the run has ended in it."""
         thinned: defaultdict[int, list[SamplerEvent]] = defaultdict(list)
+        explained = set()  # the cycles in which the main task waits for no other
         for step in steps:
             sample = step.sample
             group = _THINNED if sample.kind == TASK and sample.weight > 1 else _COMPLETE
             if group == _THINNED and not sample.detail & HAS_BUSY_THREAD:
                 thinned[sample.reference].append(sample)
+            elif sample.kind == TASK and wait_rank(sample.stack, bool(sample.detail & WAITS_FOR_TASKS)) == OWN_WAIT:
+                explained.add(sample.reference)
             if step.is_main_thread:
                 self._last = step.number
                 self._elapsed_ns += sample.value
             key = PathKey(sample.stack or (NO_PYTHON_FRAME,), group=group)
             blocker_key = None if step.blocker is None else PathKey(step.blocker.stack, group=group)
-            self._tree.add(step, key, [sample.value], blocker_key)
-        for chosen in map(most_specific, thinned.values()):
+            self._tree.add(step, key, [sample.value, 1], blocker_key)
+        for chosen in (most_specific(samples) for cycle, samples in thinned.items() if cycle not in explained):
             for sample in chosen:
                 has_room = sample.stack in self._guessed or len(self._guessed) < _MAX_GUESSED_STACKS
                 self._guessed[sample.stack if has_room else (TRUNCATED,)] += (
@@ -62,9 +68,12 @@ class RunPath:
     def samples(self) -> Samples:
         """Return the samples of ``schemas.RUN_PATH``."""
         groups: defaultdict[int, Counter[Stack]] = defaultdict(Counter)
-        for key, (wall_ns,) in self._tree.path_to(self._last).samples.items():
+        counts: Counter[int] = Counter()
+        for key, (wall_ns, count) in self._tree.path_to(self._last).samples.items():
             groups[key.group][key.stack] += wall_ns
-        times, thinned = groups[_COMPLETE], +groups[_THINNED] or +self._guessed
-        if (thinned_ns := min(self._guessed.total(), self._elapsed_ns - times.total())) > 0:
+            counts[key.group] += count
+        times = groups[_COMPLETE]
+        thinned = +(groups[_THINNED] if counts[_THINNED] >= _MIN_THINNED_SAMPLES else self._guessed)
+        if thinned and (thinned_ns := min(self._guessed.total(), self._elapsed_ns - times.total())) > 0:
             times.update(dict(zip(thinned, divide(thinned_ns, list(thinned.values())), strict=True)))
         return {(stack, ()): [wall_ns] for stack, wall_ns in (+times).items()}

@@ -16,6 +16,9 @@
 
 /* One cycle samples about this many tasks at most, and these represent the others. */
 #define MAX_TASKS 50
+/* A run has only one path, so rare cycles that cover all its tasks err less than frequent ones that cover a few. */
+#define MAX_SCRIPT_TASKS 1024
+#define SCRIPT_PAUSE_PER_TASK_NS (500 * MICROSECOND) /* bounds the uploader's work */
 #define MAX_CPU_SHARE 0.002
 #define MAX_PAUSE_NS (500 * MILLISECOND)
 #define BACKGROUND_PAUSE_NS SECOND        /* under a budget, between two samples of the tasks outside calls */
@@ -51,6 +54,8 @@ static struct {
     int64_t call_weight_ns, other_weight_ns; /* of a task in a call and outside; 0 if this cycle skips them */
     int64_t dozed_ns; /* the time since the previous cycle in which cycles were skipped and no call ran */
     uint64_t tasks, stride;
+    bool is_of_script;
+    int main_tasks;
     uint64_t stacks_hash;                /* of the samples outside calls, in any order */
     uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
     int busy_count;
@@ -174,10 +179,23 @@ static bool is_done(PyObject *task) {
     return state && PyUnicode_CheckExact(state) && PyUnicode_CompareWithASCIIString(state, "PENDING") != 0;
 }
 
+/* A script's main task is sampled in every cycle. It has no link, because no other task has started it. */
+static uint64_t stride_of(PyObject *context) {
+    if (cycle.stride == 1 || !cycle.is_of_script || cycle.main_tasks == MAX_TASKS) return cycle.stride;
+    log_lock();
+    begin_peeking(READ_DIRECTLY);
+    bool is_main = !peek_link(NULL, (uintptr_t)context).site;
+    log_unlock();
+    cycle.main_tasks += is_main;
+    return is_main ? 1 : cycle.stride;
+}
+
 static void sample_task(PyObject *task) {
     if (is_done(task)) return;
     struct task_fields fields = fields_of(task);
-    if (!fields.is_in_running_loop || !fields.coroutine || !is_chosen(task, fields.context, cycle.stride)) return;
+    if (!fields.is_in_running_loop || !fields.coroutine) return;
+    uint64_t stride = stride_of(fields.context);
+    if (!is_chosen(task, fields.context, stride)) return;
     PyObject *generator = generator_in(fields.coroutine);
     if (generator && is_executing(generator)) return;
     PyObject *future = task_attribute(task, waiter_descriptor, names._fut_waiter);
@@ -194,7 +212,7 @@ static void sample_task(PyObject *task) {
     struct stack_link link = peek_link(NULL, (uintptr_t)fields.context);
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
     struct event *event =
-        log_task(fields.context, Py_TYPE(task) == python.task_type ? fields.name : NULL, waits_for_tasks, cycle.stride);
+        log_task(fields.context, Py_TYPE(task) == python.task_type ? fields.name : NULL, waits_for_tasks, stride);
     if (event && !is_suspended) event->detail |= HAS_BUSY_THREAD;
     if (event) trace_task_sample((uintptr_t)fields.context, event, link, running);
     log_unlock();
@@ -323,7 +341,8 @@ static void begin_cycle(int64_t now) {
         cycle.stacks_hash = 0;
     }
     cycle.at = now;
-    cycle.tasks = cycle.busy_count = cycle.callback_count = 0;
+    cycle.is_of_script = is_script();
+    cycle.tasks = cycle.main_tasks = cycle.busy_count = cycle.callback_count = 0;
 }
 
 static void run_cycle(PyThreadState *state) {
@@ -340,7 +359,7 @@ static void run_cycle(PyThreadState *state) {
     check_loops();
     for_each_task(count_task);
     for_each_in_set(greenlet_set, count_task);
-    cycle.stride = cycle.tasks / MAX_TASKS + 1;
+    cycle.stride = cycle.tasks / (cycle.is_of_script ? MAX_SCRIPT_TASKS : MAX_TASKS) + 1;
     for_each_task(sample_task);
     for_each_in_set(greenlet_set, sample_greenlet);
     cycle.at += held_ns;
@@ -365,7 +384,8 @@ static bool sleep_until_cycle(int64_t pause_ns, int64_t idle_ns) {
 
 /* A script has no further calls whose samples would even out the errors. */
 static int64_t shortest_pause(void) {
-    return is_script() ? period_ns / SCRIPT_RATE_FACTOR : period_ns;
+    if (!cycle.is_of_script) return period_ns;
+    return Py_MAX(period_ns / SCRIPT_RATE_FACTOR, (int64_t)cycle.tasks * SCRIPT_PAUSE_PER_TASK_NS);
 }
 
 static void *sample_until_stopped(void *unused) {
@@ -381,6 +401,8 @@ static void *sample_until_stopped(void *unused) {
     if (declare_stack) declare_stack(state, (void *)stack_start, DECLARED_STACK_BYTES);
     int64_t idle_since = cycle.at = cycle.background_at = read_clock(CLOCK_MONOTONIC), idle_ns = 0;
     uint64_t previous_calls = calls_ended;
+    cycle.is_of_script = is_script();
+    cycle.tasks = 0;
     for (int64_t pause_ns = shortest_pause(); sleep_until_cycle(pause_ns, idle_ns);) {
         int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
         uint64_t previous_hash = cycle.stacks_hash;

@@ -1,7 +1,7 @@
 """Scripts that wait in a library: ``clients.py LIBRARY PORTS``. Prints the seconds of each step by its own clock.
 
 A step is named ``request`` or ``pause``. Its time belongs to the lines of the functions whose names begin with that
-word: the line that waits, or the one that it waits for. ``start_loop`` only encloses the steps.
+word: the line that waits, or the one that it waits for. ``start_loop`` and ``await_step`` enclose the steps.
 """
 
 import asyncio
@@ -26,6 +26,10 @@ def timed(step):
 
 def start_loop(run, *arguments):
     run(*arguments)
+
+
+async def await_step(future):
+    await future
 
 
 def pause():
@@ -110,7 +114,7 @@ def with_tornado():
             yield [client.fetch(f"{URL}/wait/{LONG}"), client.fetch(f"{URL}/wait/{SHORT}")]
 
     async def main():
-        await request(httpclient.AsyncHTTPClient())
+        await await_step(request(httpclient.AsyncHTTPClient()))
         await pause_task(gen.sleep)
 
     start_loop(ioloop.IOLoop.current().run_sync, main)

@@ -62,7 +62,16 @@ def tasks(count=8, run=asyncio.run):
 
 
 def many_tasks():
-    tasks(1000)
+    tasks(3000)
+
+
+def beside_many_tasks():
+    async def main():
+        background = [asyncio.create_task(forgotten()) for _ in range(3000)]
+        await fetch()
+        return background
+
+    asyncio.run(main())
 
 
 def uvloop_tasks():
@@ -263,7 +272,9 @@ def upload():
 TRUTHS = {
     **dict.fromkeys(("tasks", "many_tasks", "uvloop_tasks", "keep_alive_that_is_due_at_the_end"), "fetch"),
     **dict.fromkeys(("wrapped_coroutine", "plain_awaitable", "step_of_generator", "python_tasks"), "fetch"),
-    **dict.fromkeys(("client_with_reader", "greenlets", "eventlet_threads", "trio_tasks"), "fetch"),
+    **dict.fromkeys(
+        ("beside_many_tasks", "client_with_reader", "greenlets", "eventlet_threads", "trio_tasks"), "fetch"
+    ),
     **dict.fromkeys(("thread_pool", "thread_pool_without_results", "with_port"), "download"),
     **dict.fromkeys(("process_pool", "multiprocessing_pool", "processes"), "download"),
 }
