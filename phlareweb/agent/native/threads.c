@@ -37,7 +37,7 @@ struct thread *this_thread(void) {
 }
 
 bool is_script(void) {
-    if (!run_thread || calls_begun) return false;
+    if (!run_thread || !may_be_run()) return false;
     log_lock();
     bool is_server = !log_header || log_header->is_server;
     log_unlock();
