@@ -81,7 +81,7 @@ def _output(options: argparse.Namespace) -> list[str] | Document:
             raise SavedRunError(f"cannot write to {options.html}: {error.strerror}") from error
     if comparison is not None:
         return comparison_document(comparison) if options.json else comparison_lines(comparison)
-    return run_document(run) if options.json else report_lines(run)
+    return run_document(run) if options.json else report_lines(run) or [f"{run.title} ended before the first sample."]
 
 
 def _latest_path() -> Path:

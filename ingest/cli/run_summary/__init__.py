@@ -1,1 +1,1 @@
-"""What ``phlare run`` reports at exit. This runs in the uploader process, with only the standard library."""
+"""What ``phlare run`` reports at exit and ``phlare show`` prints, with only the standard library."""

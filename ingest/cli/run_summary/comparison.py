@@ -27,12 +27,14 @@ from ingest.profiles.stacks.call_sites import CallSite
 MAX_CHANGES: Final = 5
 #: The standard errors by which a line must change. Hundreds of lines use the CPU, but only a few wait.
 _CPU_SCORE, _WAIT_SCORE = 3.6, 2.5
+#: The fraction of those that suffices for an edited line, which is also one of a few.
+_EDITED_SCORE: Final = 0.7
 #: A line must change by this share of the shorter run, and by this many nanoseconds.
 _MIN_SHARE, _MIN_CHANGE_NS = 0.03, 50e6
 #: The standard deviation of the machine's speed between the phases of a run, as a fraction.
 _PHASE_NOISE: Final = 0.15
 #: The factor by which the same work may take longer on an idle machine, and on a busy one. Caches and cores are shared.
-_IDLE_SLOWDOWN, _BUSY_SLOWDOWN = 1.25, 1.6
+_IDLE_SLOWDOWN, _BUSY_SLOWDOWN = 1.5, 2.5
 #: A machine counts as busy if this share of a run is neither CPU time nor the program's own waiting.
 _BUSY_SHARE: Final = 0.1
 #: The share of the clearest line's clarity that another line needs to stand for it, without an edit and with one.
@@ -154,7 +156,8 @@ def _changes(
         lines = sorted((times.keys() | old_times.keys()) - {NOT_SAMPLED})
         scores = {line: noise.score(times[line], old_times[line], *totals) for line in lines}
         evidence = {line: _Evidence(scores[line], _clarity(times[line], old_times[line])) for line in lines}
-        if not (changed := [line for line in lines if abs(scores[line]) >= 1]):
+        suspects = (line for line in lines if abs(scores[line]) >= _EDITED_SCORE)
+        if not (changed := [line for line in suspects if abs(scores[line]) >= 1 or edit_at(line) is Edit.ON_LINE]):
             return
         clearest = max(changed, key=lambda line: abs(evidence[line].clarity))
         larger, smaller = (now, before) if scores[clearest] > 0 else (before, now)

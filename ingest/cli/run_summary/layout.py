@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final
 
-from ingest.cli.run_summary.call_tree import TreeRow, call_tree, is_spread_out
+from ingest.cli.run_summary.call_tree import call_tree
 from ingest.cli.run_summary.comparison import Comparison, LineChange, RunLine, TimeKind
 from ingest.cli.run_summary.line_paths import line_paths
 from ingest.cli.run_summary.neighbours import Neighbours
@@ -26,21 +26,12 @@ _KIND_NAMES: Final = {TimeKind.CPU: "CPU", TimeKind.WAIT: "waiting or SQL"}
 
 def report_lines(run: SavedRun) -> list[str]:
     """Return the tables of a run, or nothing if it has no samples. A large program begins with a tree."""
-    lines, tree = [], leading_tree(run)
+    lines = []
     for table in run.summary.tables:
-        lines.append(f"phlare: {table.title}")
-        if tree:
-            subject = " of the whole program" if len(run.summary.tables) > 1 else ""
-            lines += [f"Lines{subject} with all that they call:", *_tree_lines(run, tree), "Innermost lines:"]
-            tree = []
-        lines += [line for row in table.rows for line in row.lines()]
+        lines += [f"phlare: {table.title}", *(line for row in table.rows for line in row.lines())]
+    if run.has_tree and (tree := list(_tree_lines(run))):
+        lines[1:1] = ["Lines with all that they call:", *tree, "Innermost lines:"]
     return lines + run.summary.notes
-
-
-def leading_tree(run: SavedRun) -> list[TreeRow]:
-    """Return the tree of a run in which no few lines dominate."""
-    paths = line_paths(run.stacks, run.own_code).duration
-    return call_tree(paths, TREE_ROWS) if is_spread_out(paths) else []
 
 
 def comparison_lines(comparison: Comparison) -> list[str]:
@@ -72,9 +63,9 @@ def comparison_notes(comparison: Comparison) -> list[str]:
     if comparison.run.title != comparison.baseline.title:
         notes.append(f"The baseline is a run of {comparison.baseline.title}.")
     if not comparison.changes:
-        where = ", on a machine that is less busy" if comparison.was_busy else ""
+        repeat = f"or repeat them in turn{' on an idle machine' * comparison.was_busy} and compare the totals"
         notes.append("No clear change: no line differs by more than sampling and the machine's speed can explain.")
-        notes.append(f"For a surer answer, give both runs several times as much work{where}.")
+        notes.append(f"For a surer answer, give both runs more work, {repeat}.")
     elif comparison.was_busy:
         notes.append("The machine was busy. The durations include waiting for a core, and the lines do not.")
     return notes
@@ -82,7 +73,7 @@ def comparison_notes(comparison: Comparison) -> list[str]:
 
 def neighbour_lines(run: SavedRun, found: Neighbours) -> list[str]:
     """Return the time of a function or line, with its callers, its own lines and its callees."""
-    share = _percent(found.duration_ns, run.duration_ns)
+    share = _percent(found.duration_ns, run.stacks_duration_ns)
     figures = f"{_time(found.duration_ns)} ({share} of {run.title})", _cpu(found.cpu_ns)
     lines = [f"{found.name}: {', '.join(filter(None, figures))}"]
     for title, sites in (("Called from", found.callers), ("Lines", found.lines), ("Calls", found.callees)):
@@ -107,8 +98,8 @@ def place_of(site: CallSite) -> str:
     return f"{site.function} ({file_name(site.file)}:{site.line})" if site.line else site.qualified_name
 
 
-def _tree_lines(run: SavedRun, tree: Sequence[TreeRow]) -> Iterator[str]:
-    for depth, line, time_ns in tree:
+def _tree_lines(run: SavedRun) -> Iterator[str]:
+    for depth, line, time_ns in call_tree(line_paths(run.stacks, run.own_code).duration, TREE_ROWS):
         text = text_of(run, line)
         source = f" | {text[:_MAX_TEXT_CHARS]}{'…' * (len(text) > _MAX_TEXT_CHARS)}" if text else ""
         yield f"{_percent(time_ns, run.duration_ns):>6} {_time(time_ns):>7} {'  ' * depth}{place_of(line)}{source}"

@@ -54,14 +54,16 @@ class RunReport:
         calls = [program.calls[handler] for handler in handlers]
         paths = line_paths(stacks, program.own_code)
 
+        def is_whole(table: Table) -> bool:
+            """A table of the only route has the mean of its calls, and the stacks have their sum."""
+            return [table.handler] == handlers and calls[0].durations.calls == 1
+
         def summary(size: SummarySize) -> Summary:
             tables, notes = summarize(program, self, size)
-            has_all = [[table.handler] == handlers for table in tables]
-            return Summary(
-                [_with_callers(table, paths.duration) if has_all[at] else table for at, table in enumerate(tables)],
-                notes,
-            )
+            return Summary([_with_callers(one, paths.duration) if is_whole(one) else one for one in tables], notes)
 
+        long_summary = summary(_PAGE_SIZE)
+        has_tree = any(map(is_whole, long_summary.tables[:1])) and is_spread_out(paths.duration)
         is_run = program.has_run
         return SavedRun(
             service=service,
@@ -76,8 +78,9 @@ class RunReport:
             stacks=stacks,
             peak_memory=[(stack, size) for (stack, _), (size,) in program.peak.samples.items()],
             sources=self._sources(paths),
-            summary=summary(_BELOW_TREE_SIZE if is_spread_out(paths.duration) else _TERMINAL_SIZE),
-            long_summary=summary(_PAGE_SIZE),
+            has_tree=has_tree,
+            summary=summary(_BELOW_TREE_SIZE if has_tree else _TERMINAL_SIZE),
+            long_summary=long_summary,
         )
 
     def _sources(self, paths: LinePaths) -> dict[str, SavedSource]:

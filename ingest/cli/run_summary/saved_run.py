@@ -56,8 +56,14 @@ class SavedRun:
     stacks: Sequence[StackTime]
     peak_memory: Sequence[tuple[Stack, int]]  #: in bytes
     sources: Mapping[str, SavedSource]  #: by path
+    has_tree: bool  #: whether the first table is of the whole run, and no few lines dominate it
     summary: Summary  #: for a terminal
     long_summary: Summary  #: for the HTML file
+
+    @property
+    def stacks_duration_ns(self) -> int:
+        """The duration or, for a server, the sum of the durations of its calls."""
+        return sum(time.duration_ns for time in self.stacks)
 
     @property
     def cpu_ns(self) -> int:
@@ -88,6 +94,7 @@ def encode_run(run: SavedRun) -> bytes:
             path: [list(source.texts.items()), base64.b64encode(source.checksums).decode(), source.modified_ns]
             for path, source in run.sources.items()
         },
+        "has_tree": run.has_tree,
         "summary": summary_document(run.summary),
         "long_summary": summary_document(run.long_summary),
     }
@@ -133,7 +140,7 @@ def decode_run(content: bytes) -> SavedRun:
         if (version := document["version"]) != VERSION:
             raise SavedRunError(f"the file has version {version}, and this release reads {VERSION}: upgrade phlareweb")
         return _decode_version_1(document)
-    except (OSError, EOFError, zlib.error, ValueError, LookupError, TypeError, AttributeError) as error:
+    except (OSError, EOFError, zlib.error, ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
         raise SavedRunError("the file is damaged or incomplete") from error
 
 
@@ -163,6 +170,7 @@ def _decode_version_1(document: Mapping[str, Any]) -> SavedRun:
             )
             for path, (texts, checksums, modified_ns) in document["sources"].items()
         },
+        has_tree=_of(bool, document["has_tree"]),
         summary=_decode_summary(document["summary"]),
         long_summary=_decode_summary(document["long_summary"]),
     )

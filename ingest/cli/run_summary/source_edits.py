@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import os
 from collections import defaultdict
-from collections.abc import Mapping
 from difflib import SequenceMatcher
 from enum import IntEnum
 from typing import Final
@@ -33,14 +33,16 @@ class SourceEdits:
 
     def __init__(self, run: SavedRun, other: SavedRun) -> None:
         self._run, self._other = run, other
+        is_same_checkout = not run.sources.keys().isdisjoint(other.sources)
+        self._folder, self._other_folder = ("" if is_same_checkout else _common_folder(side) for side in (run, other))
         self._ranges: dict[str, list[range]] = {}
 
     def at(self, line: CallSite) -> Edit:
         """Return how close a line of the first run is to an edit."""
         if (source := self._run.sources.get(line.file)) is None:
             return Edit.NONE
-        if (other := _counterpart(line.file, self._other.sources)) is None:  # the other run has no sample in the file
-            return Edit.IN_FILE if source.modified_ns > self._other.start_ns > 0 and self._is_later else Edit.NONE
+        if (other := self._counterpart(line.file)) is None:  # the other run has no sample in the file
+            return Edit.IN_FILE if self._other.start_ns < source.modified_ns <= self._run.start_ns else Edit.NONE
         if line.file not in self._ranges:
             self._ranges[line.file] = _edited_lines(source.checksums, other.checksums)
         ranges = self._ranges[line.file]
@@ -50,9 +52,9 @@ class SourceEdits:
             return Edit.NEARBY
         return Edit.IN_FILE if ranges else Edit.NONE
 
-    @property
-    def _is_later(self) -> bool:
-        return self._run.start_ns > self._other.start_ns
+    def _counterpart(self, path: str) -> SavedSource | None:
+        """Return the same file of the other run. Its checkout may be in another folder."""
+        return self._other.sources.get(self._other_folder + path.removeprefix(self._folder))
 
 
 def moved_lines(
@@ -88,16 +90,9 @@ def _line_costs(run: SavedRun, paths: LinePaths) -> list[LineCosts]:
     return [LineCosts(line, [StackCost(line, line, CostKind.OTHER, time_ns)], texts) for line, time_ns in ranked]
 
 
-def _counterpart(path: str, sources: Mapping[str, SavedSource]) -> SavedSource | None:
-    """Return the same file of another run, which may have been in another checkout."""
-    parts = path.split("/")
-    for start in range(len(parts)):
-        ending = "/".join(parts[start:])
-        if found := [other for other in sources if other == ending or other.endswith(f"/{ending}")]:
-            # Without a second part, `__init__.py` would be any package's.
-            is_certain = len(found) == 1 and ("/" in ending or not ending.startswith("__"))
-            return sources[found[0]] if is_certain else None
-    return None
+def _common_folder(run: SavedRun) -> str:
+    folders = [os.path.dirname(path) for path in run.sources if os.path.isabs(path)]
+    return os.path.commonpath(folders) if folders else ""
 
 
 def _edited_lines(checksums: bytes, other: bytes) -> list[range]:

@@ -61,7 +61,7 @@ def summarize(program: ProgramCosts, sources: SourceTexts, size: SummarySize) ->
     counted_handlers = (handler for handler, calls in program.calls.items() if calls.durations.calls)
     handlers = sorted(counted_handlers, key=lambda handler: _rank(program.calls[handler]))
     builder = _TableBuilder(sources, size.rows if len(handlers) <= 1 else size.rows_of_several)
-    tables = []
+    tables: list[Table] = []
     for handler in handlers[: size.handlers]:
         calls = program.calls[handler]
         is_whole_program = not tables and calls.kind == RUN_KIND[1]

@@ -56,7 +56,7 @@ def test_runs_of_the_same_code_that_has_moved_rarely_differ() -> None:
         program = Program(rng)
         before = program.run([program.sample(rng) for _ in range(250)])
         program.insert(0, "import os")
-        after = program.run([program.sample(rng) for _ in range(round(250 * rng.uniform(0.85, 1.2)))])
+        after = program.run([program.sample(rng) for _ in range(round(250 * rng.uniform(0.7, 1.4)))])
         claims += bool(compare_runs(after, before).changes)
 
     assert claims == 0
@@ -94,7 +94,7 @@ def test_the_outermost_line_stands_for_a_change_unless_an_inner_one_was_edited(e
     assert (change.line.site.line, change.inner) == (cause, None if edited else RunLine(CallSite(*loop)))
 
 
-@pytest.mark.parametrize(("factor", "lines"), [(1.2, []), (3, [1])])
+@pytest.mark.parametrize(("factor", "lines"), [(1.4, []), (3, [1])])
 def test_a_change_of_all_lines_alike_counts_only_beyond_the_speed_of_a_machine(factor: float, lines: list[int]) -> None:
     before, after = (
         {(("work", FILE, line), ("main", FILE, 1)): round(scale * SECOND) for line in range(5, 15)}
@@ -103,3 +103,28 @@ def test_a_change_of_all_lines_alike_counts_only_beyond_the_speed_of_a_machine(f
     runs = (saved_run_of(finished_run(cpu, cpu_ns=cpu)) for cpu in (after, before))
 
     assert [change.line.site.line for change in compare_runs(*runs).changes] == lines
+
+
+@pytest.mark.parametrize("folder", ["/app", "/other/checkout"])
+def test_an_edit_is_found_in_another_checkout_but_not_in_another_file_of_the_same_name(folder: str) -> None:
+    def run(root: str, package: str, text: str, seconds: int) -> SavedRun:
+        main, helper = ("main", f"{root}/job.py", 1), ("work", f"{root}/{package}/utils.py", 1)
+        wall = {(main,): SECOND, (helper, ("main", main[1], 2)): seconds * SECOND}
+        return saved_run_of(finished_run(wall), {main[1]: "start()\nwork()", helper[1]: text})
+
+    before = run("/app", "a", "sleep(1)", 1)
+
+    [edited] = compare_runs(run(folder, "a", "sleep(9)", 9), before).changes
+    assert (edited.line.site.function, edited.is_edited) == ("work", True)
+    assert [change.is_edited for change in compare_runs(run(folder, "b", "sleep(9)", 9), before).changes] == [False]
+
+
+@pytest.mark.parametrize(("text", "lines"), [("find(name, names)", []), ("find(name, list(names))", [2])])
+def test_a_smaller_change_counts_if_its_line_was_edited(text: str, lines: list[int]) -> None:
+    def run(second_line: str, samples: int) -> SavedRun:
+        cpu = {(("main", FILE, 1),): 2 * SECOND, (("main", FILE, 2),): samples * SAMPLE_NS}
+        return saved_run_of(finished_run(cpu, cpu_ns=cpu), {FILE: f"load()\n{second_line}"})
+
+    changes = compare_runs(run(text, 28), run("find(name, names)", 7)).changes
+
+    assert [change.line.site.line for change in changes] == lines
