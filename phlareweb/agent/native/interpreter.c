@@ -5,8 +5,6 @@
 #include <link.h>
 #include <sys/syscall.h>
 
-enum { CONTEXT_VARIABLES = 24, HAMT_ROOT = 16, BITMAP_NODE_BITMAP = 24, BITMAP_NODE_ITEMS = 32, ARRAY_NODE_ITEMS = 16 };
-
 enum { STATUS_ACTIVE = 0x10, MAX_GENERATOR_FRAME = 128, MAX_NESTED_CONTEXTS = 64 };
 
 enum { PAGE = 4096 /* the smallest */, READ_AHEAD = 256, WINDOWS = 16 };
@@ -16,8 +14,8 @@ struct python_api python;
 struct variable labels_variable, span_variable, call_variable, link_variable;
 PyInterpreterState *profiled_interpreter;
 _Atomic(PyThreadState *) collecting_state;
+uintptr_t bitmap_node_type;
 
-static uintptr_t bitmap_node_type;
 static uintptr_t runtime_address, runtime_size; /* of `_PyRuntime`, which contains the GIL */
 static PyThreadState *(*gil_holder)(void);      /* Python 3.11 only */
 

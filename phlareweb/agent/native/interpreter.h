@@ -16,6 +16,8 @@ enum { OBJECT_TYPE = 8, OBJECT_SIZE = 16, BYTES_DATA = 32, FRAME_OBJECT_FRAME = 
 
 enum { CONTEXT_PREVIOUS = 16, CONTEXT_IS_ENTERED = 40 };
 
+enum { CONTEXT_VARIABLES = 24, HAMT_ROOT = 16, BITMAP_NODE_BITMAP = 24, BITMAP_NODE_ITEMS = 32, ARRAY_NODE_ITEMS = 16 };
+
 enum { MAX_FRAME_LOCALS = 96 };
 
 enum frame_owner { OWNED_BY_GENERATOR = 1, OWNED_BY_INTERPRETER = 3 };
@@ -37,6 +39,7 @@ extern struct variable {
     uint32_t hash;
 } labels_variable, span_variable, call_variable, link_variable;
 
+extern uintptr_t bitmap_node_type; /* the usual node in the trie of a context's variables */
 extern PyInterpreterState *profiled_interpreter;
 extern _Atomic(PyThreadState *) collecting_state; /* of the thread that runs the garbage collector */
 

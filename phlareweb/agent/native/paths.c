@@ -22,6 +22,7 @@
  */
 #include "paths.h"
 
+#include "contexts.h"
 #include "stalls.h"
 
 /* A shorter wait is contention for a mutex, such as that of a logger. It does not make the holder's work critical. */
@@ -59,6 +60,7 @@ static struct bucket {
 static uint64_t writes, last_sample = UNKNOWN_SAMPLE;
 static uint64_t sampled_calls[1 << SAMPLED_BITS]; /* by id; after a collision, one call's path is unknown */
 static uint16_t lock_waiters[1 << LOCK_BITS];     /* by the hash of the lock; protected by the GIL */
+static int64_t last_job_end;
 static destructor dealloc_context;
 
 static struct bucket *bucket_of(uintptr_t strand) {
@@ -95,19 +97,24 @@ static void note_wake_up(struct trail *trail) {
     trail->earlier_application_sample = trail->application_sample;
 }
 
+static int oldest_way(const struct bucket *bucket) {
+    int oldest = 0;
+    for (int way = 1; way < WAYS; way++)
+        if (bucket->trails[way].written < bucket->trails[oldest].written) oldest = way;
+    return oldest;
+}
+
 static struct trail *set_trail(uintptr_t strand, struct trail trail) {
     struct bucket *bucket = bucket_of(strand);
-    int same = -1, unused = -1, oldest = 0, oldest_own = -1, own = 0;
+    int same = -1, unused = -1, oldest_own = -1, own = 0;
     for (int way = 0; way < WAYS; way++) {
-        uint64_t written = bucket->trails[way].written;
         if (!strand_at(bucket, way)) unused = way;
-        if (written < bucket->trails[oldest].written) oldest = way;
         if (strand_at(bucket, way) != strand) continue;
         if (bucket->trails[way].call == trail.call) same = way;
-        if (!own++ || written < bucket->trails[oldest_own].written) oldest_own = way;
+        if (!own++ || bucket->trails[way].written < bucket->trails[oldest_own].written) oldest_own = way;
     }
     /* A pool's thread keeps the trails of its finished jobs, which must not displace those of other strands. */
-    int way = same >= 0 ? same : own >= MAX_TRAILS_PER_STRAND ? oldest_own : unused >= 0 ? unused : oldest;
+    int way = same >= 0 ? same : own >= MAX_TRAILS_PER_STRAND ? oldest_own : unused >= 0 ? unused : oldest_way(bucket);
     set_strand(bucket, way, strand);
     note_wake_up(&trail);
     bucket->trails[way] = trail;
@@ -123,6 +130,7 @@ static void forget_context(PyObject *context) {
     struct bucket *bucket = bucket_of((uintptr_t)context);
     for (int way = 0; way < WAYS; way++)
         if (strand_at(bucket, way) == (uintptr_t)context) set_strand(bucket, way, 0);
+    stop_sharing(context);
     dealloc_context(context);
 }
 
@@ -361,7 +369,7 @@ void note_path_in_link(struct stack_link *link) {
     link->strand = own_position().strand;
     const struct trail *trail = find_trail(link->strand, link->call);
     link->sample = trail ? trail->sample : UNKNOWN_SAMPLE;
-    link->captured_at = read_clock(CLOCK_MONOTONIC);
+    link->captured_after = last_job_end;
 }
 
 /* A thread that does not run adds to its latest sample, which must no longer grow once another path has it. */
@@ -376,7 +384,7 @@ static void close_latest_sample(uintptr_t strand) {
 void begin_job_path(const struct stack_link *link) {
     uintptr_t worker = own_position().strand;
     const struct trail *previous = find_trail(worker, link->call), *submitter = find_trail(link->strand, link->call);
-    if (previous && previous->finished_at > link->captured_at) { /* it was queued behind a job of the same call */
+    if (previous && previous->finished_at > link->captured_after) { /* it was queued behind a job of the same call */
         hand_over(*previous, worker);
     } else if (submitter) { /* its samples since then are the job's time in the queue */
         hand_over(*submitter, worker);
@@ -389,7 +397,7 @@ void begin_job_path(const struct stack_link *link) {
 void end_job_path(const struct stack_link *link) {
     struct trail *trail = find_trail(own_position().strand, link->call);
     if (!trail) return;
-    trail->finished_at = read_clock(CLOCK_MONOTONIC);
+    trail->finished_at = last_job_end = read_clock(CLOCK_MONOTONIC);
     trail->written = ++writes;
 }
 

@@ -31,9 +31,9 @@ struct stack_link {
     uint32_t site;        /* 0: no link */
     uint16_t depth;       /* the number of links in the whole stack */
     uint16_t kind;
-    uintptr_t strand; /* that captured it, see `paths.c` */
-    uint64_t sample;  /* that strand's trail at the time */
-    int64_t captured_at;
+    uintptr_t strand;       /* that captured it, see `paths.c` */
+    uint64_t sample;        /* that strand's trail at the time */
+    int64_t captured_after; /* the time at which any pool's job had last ended */
 };
 
 bool stacks_open(void);

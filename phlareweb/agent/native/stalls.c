@@ -180,12 +180,12 @@ void check_loops(void) {
     }
 }
 
-void for_each_task_of_loops(void (*function)(PyObject *task)) {
+void for_each_task_of_loops(task_visitor function) {
     for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
         PyObject *tasks = loop->tid ? loop->tasks : NULL, *task;
         Py_hash_t hash;
         for (Py_ssize_t position = 0; tasks && python.next_in_set(tasks, &position, &task, &hash) > 0;)
-            function(task);
+            function(task, 1);
     }
 }
 

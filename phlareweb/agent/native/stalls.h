@@ -7,6 +7,9 @@ extern atomic_bool is_polling_loops;
 int64_t poll_loops(int64_t now, bool is_long_idle); /* if that is due; returns when it is due next */
 bool has_loops(void);
 
+/* Receives a task, and the number of tasks that it stands for. */
+typedef void (*task_visitor)(PyObject *task, uint64_t drawn);
+
 enum loop_phase { NO_LOOP, BETWEEN_CALLBACKS, IN_CALLBACK };
 
 /* Of a thread whose current context is `context`. Needs `begin_peeking`. */
@@ -19,6 +22,6 @@ void watch_loop(PyObject *object, PyObject *is_running, PyObject *tasks, int64_t
                 bool is_caller_in_callback);
 void unwatch_loop(pid_t tid);
 void check_loops(void);
-void for_each_task_of_loops(void (*function)(PyObject *task));
+void for_each_task_of_loops(task_visitor function);
 bool runs_loop(PyThreadState *state);
 bool is_running_loop(PyObject *object);

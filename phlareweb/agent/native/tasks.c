@@ -19,6 +19,7 @@
 /* A run has only one path, so rare cycles that cover all its tasks err less than frequent ones that cover a few. */
 #define MAX_SCRIPT_TASKS 1024
 #define SCRIPT_PAUSE_PER_TASK_NS (500 * MICROSECOND) /* bounds the uploader's work */
+#define COUNTED_PER_SAMPLED 4                        /* the number of tasks is estimated from a larger sample */
 #define MAX_CPU_SHARE 0.002
 #define MAX_PAUSE_NS (500 * MILLISECOND)
 #define BACKGROUND_PAUSE_NS SECOND        /* under a budget, between two samples of the tasks outside calls */
@@ -55,7 +56,12 @@ static struct {
     int64_t dozed_ns; /* the time since the previous cycle in which cycles were skipped and no call ran */
     uint64_t tasks, stride;
     bool is_of_script;
-    int main_tasks;
+
+    struct {
+        int count;
+        uint64_t keys[MAX_TASKS];
+    } main_tasks, known_main_tasks; /* of a script, as found by this cycle and by the previous one */
+
     uint64_t stacks_hash;                /* of the samples outside calls, in any order */
     uint64_t busy_calls[MAX_BUSY_CALLS]; /* a thread works for these, and its samples have their wall time */
     int busy_count;
@@ -118,6 +124,11 @@ static bool represents_tasks(PyObject *future) {
     return is_found;
 }
 
+/* Returns true for one in `stride` keys. Another seed draws other keys. */
+static bool is_drawn(uint64_t key, uint64_t seed, uint64_t stride) {
+    return stride == 1 || hash_bits(hash_bits(key, 64) ^ seed, 32) % stride == 0;
+}
+
 /* All tasks of a call are chosen together, because they share its wall time. */
 static bool is_chosen(PyObject *task, PyObject *context, uint64_t stride) {
     log_lock();
@@ -125,7 +136,7 @@ static bool is_chosen(PyObject *task, PyObject *context, uint64_t stride) {
     uint64_t call = peek_call((uintptr_t)context).identity.id;
     log_unlock();
     if (!(call ? cycle.call_weight_ns : cycle.other_weight_ns)) return false;
-    return hash_bits(hash_bits(call ? call : (uintptr_t)task, 64) ^ (uint64_t)cycle.at, 32) % stride == 0;
+    return is_drawn(call ? call : (uintptr_t)task, (uint64_t)cycle.at, stride);
 }
 
 static bool is_busy(uint64_t call) {
@@ -179,23 +190,28 @@ static bool is_done(PyObject *task) {
     return state && PyUnicode_CheckExact(state) && PyUnicode_CompareWithASCIIString(state, "PENDING") != 0;
 }
 
+/* Python's default hash of an object, which a set stores beside it. */
+static uint64_t key_of(PyObject *task) {
+    return (uintptr_t)task >> 4;
+}
+
 /* A script's main task is sampled in every cycle. It has no link, because no other task has started it. */
-static uint64_t stride_of(PyObject *context) {
-    if (cycle.stride == 1 || !cycle.is_of_script || cycle.main_tasks == MAX_TASKS) return cycle.stride;
+static uint64_t stride_of(PyObject *task, PyObject *context) {
+    if (cycle.stride == 1 || !cycle.is_of_script || cycle.main_tasks.count == MAX_TASKS) return cycle.stride;
     log_lock();
     begin_peeking(READ_DIRECTLY);
     bool is_main = !peek_link(NULL, (uintptr_t)context).site;
     log_unlock();
-    cycle.main_tasks += is_main;
+    if (is_main) cycle.main_tasks.keys[cycle.main_tasks.count++] = key_of(task);
     return is_main ? 1 : cycle.stride;
 }
 
-static void sample_task(PyObject *task) {
+static void sample_task(PyObject *task, uint64_t drawn) {
     if (is_done(task)) return;
     struct task_fields fields = fields_of(task);
     if (!fields.is_in_running_loop || !fields.coroutine) return;
-    uint64_t stride = stride_of(fields.context);
-    if (!is_chosen(task, fields.context, stride)) return;
+    uint64_t stride = drawn > 1 ? drawn : stride_of(task, fields.context);
+    if (!is_chosen(task, fields.context, stride / drawn)) return;
     PyObject *generator = generator_in(fields.coroutine);
     if (generator && is_executing(generator)) return;
     PyObject *future = task_attribute(task, waiter_descriptor, names._fut_waiter);
@@ -236,7 +252,7 @@ static uintptr_t main_greenlet_strand(uintptr_t context) {
     return 0;
 }
 
-static void sample_greenlet(PyObject *greenlet) {
+static void sample_greenlet(PyObject *greenlet, uint64_t Py_UNUSED(drawn)) {
     PyObject *frame = attribute(greenlet, names.gr_frame); /* None unless it is suspended */
     if (!frame || Py_TYPE(frame) != python.frame_type) return;
     /* A script's whole path is in its main greenlet, so that is sampled in every cycle. */
@@ -267,16 +283,31 @@ static bool has_suspended_greenlets(void) {
     return is_found;
 }
 
-static void count_task(PyObject *task) {
-    cycle.tasks += !is_done(task);
+static void count_task(PyObject *task, uint64_t drawn) {
+    if (!is_done(task)) cycle.tasks += drawn;
 }
 
-static void for_each_in_set(PyObject *set, void (*function)(PyObject *)) {
+static uint64_t new_seed(void) {
+    return (uint64_t)(random_fraction() * 0x1p53);
+}
+
+/* Returns the number of tasks that a task stands for, or 0 if it is skipped. */
+static uint64_t draw_task(uint64_t key, uint64_t seed, uint64_t stride) {
+    for (int index = 0; stride > 1 && index < cycle.known_main_tasks.count; index++)
+        if (cycle.known_main_tasks.keys[index] == key) return 1;
+    return is_drawn(key, seed, stride) ? stride : 0;
+}
+
+/* Visits one in `stride` objects. They are drawn by their hashes, because reading each would miss the cache. */
+static void for_each_in_set(PyObject *set, task_visitor function, uint64_t stride) {
     PyObject *reference;
     Py_hash_t hash;
+    uint64_t seed = new_seed();
     for (Py_ssize_t position = 0; set != Py_None && python.next_in_set(set, &position, &reference, &hash) > 0;) {
+        uint64_t drawn = draw_task((uint64_t)hash, seed, stride);
+        if (!drawn) continue;
         PyObject *object = (PyObject *)word_at(reference, WEAK_REFERENCE_OBJECT);
-        if (object != Py_None && Py_REFCNT(object) > 0) function(object);
+        if (object != Py_None && Py_REFCNT(object) > 0) function(object, drawn);
     }
 }
 
@@ -294,16 +325,21 @@ static void find_task_list(uintptr_t state) {
     }
 }
 
-static void for_each_task(void (*function)(PyObject *)) {
+/* Of asyncio's tasks, visits one in `stride`. */
+static void for_each_task(task_visitor function, uint64_t stride) {
     for_each_task_of_loops(function);
-    if (task_set) for_each_in_set(task_set, function);
+    if (task_set) for_each_in_set(task_set, function, stride);
     if (!python.task_type || Py_Version < 0x030E0000) return;
     uintptr_t state = (uintptr_t)python.first_thread(profiled_interpreter);
+    uint64_t seed = new_seed();
     for (; state; state = read_word(state + THREAD_NEXT)) {
         if (!task_list_offset && runs_loop((PyThreadState *)state)) find_task_list(state);
         uintptr_t head = state + task_list_offset, link = task_list_offset ? read_word(head) : 0;
-        for (; link && link != head; link = word_at((void *)link, 0))
-            if (Py_REFCNT((PyObject *)task_of_link(link)) > 0) function((PyObject *)task_of_link(link));
+        for (; link && link != head; link = word_at((void *)link, 0)) {
+            PyObject *task = (PyObject *)task_of_link(link);
+            uint64_t drawn = draw_task(key_of(task), seed, stride);
+            if (drawn && Py_REFCNT(task) > 0) function(task, drawn);
+        }
     }
 }
 
@@ -342,7 +378,8 @@ static void begin_cycle(int64_t now) {
     }
     cycle.at = now;
     cycle.is_of_script = is_script();
-    cycle.tasks = cycle.main_tasks = cycle.busy_count = cycle.callback_count = 0;
+    cycle.known_main_tasks = cycle.main_tasks;
+    cycle.tasks = cycle.main_tasks.count = cycle.busy_count = cycle.callback_count = 0;
 }
 
 static void run_cycle(PyThreadState *state) {
@@ -357,11 +394,13 @@ static void run_cycle(PyThreadState *state) {
     cycle.other_weight_ns += held_ns;
     find_busy_calls(held_ns > 0);
     check_loops();
-    for_each_task(count_task);
-    for_each_in_set(greenlet_set, count_task);
+    for_each_task(count_task, cycle.stride / COUNTED_PER_SAMPLED + 1); /* by the stride of the previous cycle */
+    for_each_in_set(greenlet_set, count_task, 1);
     cycle.stride = cycle.tasks / (cycle.is_of_script ? MAX_SCRIPT_TASKS : MAX_TASKS) + 1;
-    for_each_task(sample_task);
-    for_each_in_set(greenlet_set, sample_greenlet);
+    /* Each task must be read to find the tasks of a call, or a script's main task. */
+    bool reads_all = calls_begun != calls_ended || (cycle.is_of_script && !cycle.known_main_tasks.count);
+    for_each_task(sample_task, reads_all ? 1 : cycle.stride);
+    for_each_in_set(greenlet_set, sample_greenlet, 1);
     cycle.at += held_ns;
     cycle.background_at += held_ns;
     PyEval_SaveThread();
@@ -424,7 +463,7 @@ static struct {
     uint64_t rank;
 } last_finished;
 
-static void note_finished_task(PyObject *task) {
+static void note_finished_task(PyObject *task, uint64_t Py_UNUSED(drawn)) {
     PyObject *context = is_done(task) ? fields_of(task).context : NULL;
     uint64_t rank = context ? activity_rank(context) : 0;
     if (rank > last_finished.rank) last_finished.context = context, last_finished.rank = rank;
@@ -435,7 +474,7 @@ void end_loop(bool has_returned) {
     struct thread *thread = this_thread();
     if (!thread) return;
     last_finished.rank = 0;
-    if (has_returned && !thread->has_stopped_loop) for_each_task(note_finished_task);
+    if (has_returned && !thread->has_stopped_loop) for_each_task(note_finished_task, 1);
     if (last_finished.rank) join_context(last_finished.context);
     thread->has_stopped_loop = false;
 }
@@ -498,6 +537,16 @@ void note_main_greenlet(PyObject *context) {
     log_unlock();
 }
 
+/* Equal links in a row are one object, see `contexts.c`. */
+static PyObject *link_object(const struct stack_link *link) {
+    static PyObject *latest;
+    if (!latest || memcmp(PyBytes_AsString(latest), link, sizeof *link) != 0) {
+        Py_XDECREF(latest);
+        latest = PyBytes_FromStringAndSize((const char *)link, sizeof *link);
+    }
+    return Py_XNewRef(latest);
+}
+
 PyObject *capture_link(enum link_kind kind) {
     PyThreadState *state = PyThreadState_Get();
     log_lock();
@@ -506,7 +555,7 @@ PyObject *capture_link(enum link_kind kind) {
     if (link.call) note_path_in_link(&link);
     log_unlock();
     if (link.call && link.depth <= MAX_LINK_DEPTH) link.site = calling_site();
-    return link.site ? PyBytes_FromStringAndSize((const char *)&link, sizeof link) : Py_NewRef(Py_None);
+    return link.site ? link_object(&link) : Py_NewRef(Py_None);
 }
 
 PyObject *run_linked(PyObject *arguments, PyObject *keywords) {

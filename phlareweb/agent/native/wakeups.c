@@ -6,6 +6,7 @@
 #include "wakeups.h"
 
 #include "awaits.h"
+#include "contexts.h"
 #include "paths.h"
 
 #include <dlfcn.h>
@@ -58,10 +59,12 @@ static PyObject *call_soon(PyObject *self, PyObject *const *arguments, size_t fl
     size_t count = flags & ~ARGUMENTS_OFFSET;
     if (is_recording && count > 1 && (!names || has_only_context(names)) && is_in_profiled_interpreter()) {
         PyObject *context = names ? arguments[count] : Py_None;
-        if (Py_TYPE(context) == python.context_type)
+        if (Py_TYPE(context) == python.context_type) {
+            share_variables(context);
             wake_context(context, count == 3 && is_asyncio_task(arguments[2]));
-        else if (context == Py_None && count <= MAX_ARGUMENTS && has_waking_trail())
+        } else if (context == Py_None && count <= MAX_ARGUMENTS && has_waking_trail()) {
             return call_in_new_context(original, arguments, count);
+        }
     }
     return cpython.call(original, arguments, flags, names);
 }

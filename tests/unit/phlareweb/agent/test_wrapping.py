@@ -6,6 +6,7 @@ import json
 import signal
 import threading
 from collections.abc import Callable
+from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
@@ -35,6 +36,20 @@ def test_a_wrapper_has_the_signature_of_its_original_and_can_replace_arguments()
 
     assert inspect.getfullargspec(wrapped) == inspect.getfullargspec(every_kind)
     assert wrapped(1, 2, 3, 4) == (1, 8, (3, 9), False, {})
+
+
+def test_a_variable_is_assigned_only_while_the_original_runs_and_only_with_its_argument() -> None:
+    variable = ContextVar("variable", default="outer")
+
+    def read(*, name: str | None = None, divisor: int = 1) -> tuple[str, float]:
+        return variable.get(), 1 / divisor
+
+    wrapped = wrapper(read, only_with="name", assigns=(variable, lambda *, name: name))
+
+    assert [wrapped(name="inner"), wrapped()] == [("inner", 1), ("outer", 1)]
+    with pytest.raises(ZeroDivisionError):
+        wrapped(name="inner", divisor=0)
+    assert variable.get() == "outer"
 
 
 def caught(action: Callable[[], object]) -> BaseException:
