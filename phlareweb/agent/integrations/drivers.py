@@ -67,7 +67,8 @@ def _query_hook(
     classify = query_classifier(statements)
 
     def execute(cursor: Any, query: Any) -> Timing | None:
-        return None if _is_housekeeping(own_frames=2) else timed(profiler, QUERY, classify, (query, dialect, cursor))
+        timing = timed(profiler, QUERY, classify, (query, dialect, cursor))
+        return None if timing is None or _is_housekeeping(own_frames=2) else timing
 
     return execute
 

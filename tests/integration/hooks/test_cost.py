@@ -40,3 +40,11 @@ def test_tasks_of_one_line_keep_their_own_context_variables() -> None:
         done = run([sys.executable, str(PROGRAM.with_name("shared_variables.py")), receiver.url])
 
     assert (done.returncode, done.stdout) == (0, "0 tasks have seen other values\n"), done.stderr
+
+
+def test_a_sample_of_many_tasks_represents_all_of_them() -> None:
+    with receiving() as receiver:
+        done = receiver.profile([sys.executable, str(PROGRAM.with_name("sleeping_tasks.py"))])
+
+    # The stride is about 8, so applying it twice or not at all is far outside these bounds.
+    assert 0.5 < receiver.total("wall", "wait") / 1e9 / float(done.stdout) < 2
