@@ -14,6 +14,8 @@ from ingest.time_units import NS_PER_MS
 #: The title of the row of the work outside calls, and the value of ``show`` with which a service's page has its lines.
 OUTSIDE_CALLS: Final = "[outside calls]"
 SHOW_OUTSIDE: Final = "outside"
+#: The title of the handlers of requests without a route.
+BY_HANDLER: Final = "shares of the duration by handler, the outermost function that differs"
 #: The name of a row's overlap, which documents have as a negative part.
 IN_PARALLEL: Final = "in parallel"
 
@@ -97,9 +99,22 @@ def line_table_lines(document: _Document) -> Iterator[str]:
     if outlier := document["outlier"]:
         means = f"{_duration(outlier['mean_ns'])}, and all others {_duration(outlier['others_ns'])}"
         yield f"The {outlier['label']} {outlier['value']} is slower: its calls last {means}."
+    has_baseline = bool(document["baseline_calls"])
+    # A server of the preceding release sends neither.
+    handlers, inclusive = document.get("handlers", []), document.get("inclusive_lines", [])
+    if handlers:
+        yield f"{BY_HANDLER.capitalize()}:"
+        yield from (text for handler in handlers for text in share_row(handler).lines())
+    # These come first, because MCP cuts a long result at its end.
+    if inclusive:
+        yield "Lines with all the code that they call (inclusive):"
+        for line in inclusive:
+            yield from RowText(_format_comparison(line, has_baseline), _place(line), "", line["text"], []).lines()
+    if handlers or inclusive:
+        yield "Lines by their own time, libraries included:"
     for line in document["lines"]:
-        yield from time_row(line, document["calls"]["duration_ns"], bool(document["baseline_calls"])).lines()
-    yield from _few_samples_note(document["lines"])
+        yield from time_row(line, document["calls"]["duration_ns"], has_baseline).lines()
+    yield from _few_samples_note([*handlers, *inclusive, *document["lines"]])
 
 
 def time_row(line: _Document, duration_ns: float, has_baseline: bool = False) -> RowText:
@@ -165,8 +180,8 @@ def _outside_figures(outside: _Document) -> str:
 
 
 def _place(line: _Document) -> str:
-    position = f" ({file_name(line['file'])}:{line['line']})" if line["line"] else ""
-    return f"{line['function']}{position}"
+    position = file_name(line["file"]) + (f":{line['line']}" if line["line"] else "")
+    return f"{line['function']} ({position})" if line["line"] or position.endswith(".py") else str(line["function"])
 
 
 def file_name(path: str) -> str:

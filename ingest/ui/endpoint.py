@@ -20,6 +20,7 @@ from ingest.insights.service_stats.baselines import OTHERS
 from ingest.insights.service_stats.endpoints import ENDPOINT_MEASURES, baseline_calls, breakdowns, slow_instance
 from ingest.insights.service_stats.line_queries import read_breakdown, read_exemplars
 from ingest.insights.service_stats.line_table import SourceIndex, own_callers
+from ingest.insights.service_stats.own_paths import OwnPaths, handler_rows
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.stack_costs import stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid
@@ -83,6 +84,7 @@ class EndpointLines(TypedDict, total=False):
     table: LineTableContext | None
     table_calls: float
     driver_cpu: str
+    handlers: list[tuple[CallSite, str]]  #: of requests without a route, each with its share of the duration
     exemplars_address: str
 
 
@@ -168,7 +170,7 @@ def _read_endpoint(scope: ServiceScope, handler: Handler) -> EndpointContext:
         "views": [(name, title, scope.endpoint(handler, show=name)) for name, title in _VIEWS.items()],
         "failures": _failures(page, sel, before, stats, earlier) if stats.total(Measure.FAILURES) else [],
         "alert_address": page.link("/alerts", alert),
-        **(_exemplar_table(scope, sel, show, stats) if show else _table(scope, sel, before, stats, earlier)),
+        **(_exemplar_table(scope, sel, show, stats) if show else _table(scope, handler, sel, before, stats, earlier)),
     }
 
 
@@ -196,7 +198,12 @@ def _outlier(scope: ServiceScope, handler: Handler, sel: Selection) -> OutlierNo
 
 
 def _table(
-    scope: ServiceScope, sel: Selection, before: Selection | None, stats: CallSummary, earlier: CallSummary
+    scope: ServiceScope,
+    handler: Handler,
+    sel: Selection,
+    before: Selection | None,
+    stats: CallSummary,
+    earlier: CallSummary,
 ) -> EndpointLines:
     reader = scope.page.reader
     (now, old), changes = reader.querier.both(
@@ -206,7 +213,13 @@ def _table(
     titles = scope.subject or "Per call", scope.baseline_label
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True, changes=changes)
     driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""
-    return {"table": table.of(now.costs, old.costs), "table_calls": now.calls, "driver_cpu": driver_cpu}
+    handlers = [row.now for row in handler_rows(OwnPaths(now.costs))] if handler.is_mixture else []
+    return {
+        "table": table.of(now.costs, old.costs),
+        "table_calls": now.calls,
+        "driver_cpu": driver_cpu,
+        "handlers": [(one.site, "~" * one.has_few_samples + shown_share(one.total, 1)) for one in handlers],
+    }
 
 
 def _exemplar_table(scope: ServiceScope, sel: Selection, outcome: str, stats: CallSummary) -> EndpointLines:

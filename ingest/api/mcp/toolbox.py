@@ -87,7 +87,7 @@ TOOLS: Final = (
         "endpoint_lines",
         "Where an endpoint's time goes",
         "Splits the duration of a route or task by line of code into CPU time, SQL and waiting, beside a baseline. "
-        "Names a slow host.",
+        "Also lists the lines with the most inclusive time, and names a slow host.",
         EndpointLines,
         read_endpoint_lines,
     ),

@@ -154,7 +154,7 @@ class SampledLineResponse(serializers.Serializer):
 
 
 class OutsideLineResponse(SampledLineResponse):
-    """A line's share of the CPU time outside calls. A share is null without samples."""
+    """A line's share of the CPU time outside calls, or a handler's of a duration. Null without samples."""
 
     share = serializers.FloatField(allow_null=True)
     baseline_share = serializers.FloatField(allow_null=True)
@@ -166,11 +166,16 @@ class OutsideLinesResponse(OutsideCallsResponse):
     lines = OutsideLineResponse(many=True)
 
 
-class EndpointLineResponse(SampledLineResponse):
+class TimedLineResponse(SampledLineResponse):
     """A line's time per call. A time is null without samples."""
 
     mean_ns = serializers.FloatField(allow_null=True)
     baseline_ns = serializers.FloatField(allow_null=True)
+
+
+class EndpointLineResponse(TimedLineResponse):
+    """A line's own time per call, including the libraries that it calls."""
+
     queries = serializers.FloatField()
     outgoing_calls = serializers.FloatField(allow_null=True, help_text="Null if none were counted.")
     parts = NamedTimeResponse(many=True, help_text="CPU time, SQL time and the kinds of waiting.")
@@ -194,6 +199,13 @@ class LinesResponse(ComparedServiceResponse, ComparedEndpointResponse):
 
     outlier = OutlierResponse(allow_null=True)
     lines = EndpointLineResponse(many=True)
+    inclusive_lines = TimedLineResponse(
+        many=True, help_text="The lines that spend most in other application code, each with all that it calls."
+    )
+    handlers = OutsideLineResponse(
+        many=True,
+        help_text="For requests without a route: the shares of the duration by the outermost function that differs.",
+    )
     outside_calls = OutsideLinesResponse(
         required=False, help_text=f"Only for the endpoint `{OUTSIDE_CALLS}`, which has no `calls` and no `lines`."
     )

@@ -7,20 +7,22 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from ingest.cli.run_summary import program_costs as names
+from ingest.cli.run_summary.handler_rows import handler_rows
+from ingest.cli.run_summary.line_paths import line_paths
 from ingest.cli.run_summary.own_code import OwnCode
 from ingest.cli.run_summary.program_costs import HandlerCalls, HandlerLabels, HandlerSamples, PeakMemory, ProgramCosts
 from ingest.cli.run_summary.stack_sums import Quota, StackSums
 from ingest.cli.run_summary.stack_times import StackTime, stack_times
 from ingest.insights.line_costs.breakdown import NOT_SAMPLED, weighted_wall
 from ingest.insights.line_costs.call_costs import CallCosts
-from ingest.insights.line_costs.costs import CostKind, StackCost, with_sample_counts
+from ingest.insights.line_costs.costs import CostKind, StackCost, mean_sample_value, with_sample_counts
 from ingest.insights.line_costs.row_documents import share_document, size_document, time_document
 from ingest.insights.line_costs.rows import LineRow, SourceTexts, has_own_code, paired_rows
 from ingest.insights.line_costs.wait_reasons import state_fractions
 from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
-from ingest.text.service_lines import OUTSIDE_CALLS, RowText, call_figures, share_row, size_row, time_row
+from ingest.text.service_lines import BY_HANDLER, OUTSIDE_CALLS, RowText, call_figures, share_row, size_row, time_row
 from ingest.text.units import counted, quantity
-from phlareweb.agent.schemas import NOTEBOOK_TASK, RUN_KIND, STREAM_KIND
+from phlareweb.agent.schemas import NO_ROUTE, NOTEBOOK_TASK, RUN_KIND, STREAM_KIND
 
 _OUTGOING_VALUES: Final = {
     CostKind.OUTGOING_CALLS: names.REQUESTS,
@@ -29,6 +31,8 @@ _OUTGOING_VALUES: Final = {
 }
 #: Beside calls, the work outside them gets a table if it has this share of the CPU time, as on a service's page.
 _MIN_OUTSIDE_SHARE: Final = 0.5
+#: It also needs about ten samples. Beside a notebook's cell that only waits, any CPU time has that share.
+_MIN_OUTSIDE_NS: Final = 100_000_000
 
 
 class SummarySize(NamedTuple):
@@ -63,10 +67,12 @@ def summarize(program: ProgramCosts, sources: SourceTexts, size: SummarySize) ->
     builder = _TableBuilder(sources, size.rows if len(handlers) <= 1 else size.rows_of_several)
     tables: list[Table] = []
     for handler in handlers[: size.handlers]:
-        calls = program.calls[handler]
+        calls, groups = program.calls[handler], program.samples_of(handler)
         is_whole_program = not tables and calls.kind == RUN_KIND[1]
         of_handler = builder._replace(max_rows=size.rows) if is_whole_program else builder
-        tables.append(of_handler.of_calls(handler, calls, program.samples_of(handler)))
+        tables.append(of_handler.of_calls(handler, calls, groups))
+        if handler.route == NO_ROUTE[1] and not (handler.variant or handler.task):
+            tables += builder.of_handlers(handler, calls, groups, program.own_code)
     if outside := _outside_cpu(program):
         tables.append(_TableBuilder(sources, size.rows_of_several if handlers else size.rows).of_cpu_time(outside))
     if program.peak.total_bytes:
@@ -119,7 +125,8 @@ def _outside_cpu(program: ProgramCosts) -> list[StackCost]:
         return []
     by_call = {handler: _cpu_costs(groups, 1) for handler, groups in program.samples_by_call().items()}
     outside = by_call.get(None, [])
-    return outside if _total(outside) >= _MIN_OUTSIDE_SHARE * sum(map(_total, by_call.values())) else []
+    min_ns = max(_MIN_OUTSIDE_SHARE * sum(map(_total, by_call.values())), _MIN_OUTSIDE_NS if program.calls else 0)
+    return outside if _total(outside) >= min_ns else []
 
 
 class _TableBuilder(NamedTuple):
@@ -148,6 +155,17 @@ class _TableBuilder(NamedTuple):
         parts = costs.breakdown(divisor, duration_ns).costs
         table = self._table(title, parts, lambda row: time_row(time_document(row), duration_ns))
         return table._replace(handler=handler)
+
+    def of_handlers(
+        self, handler: HandlerLabels, calls: HandlerCalls, groups: Sequence[HandlerSamples], own_code: OwnCode
+    ) -> list[Table]:
+        """Return the table of the functions that handle requests without a route, if there are several."""
+        costs = _call_costs(groups, calls.duration_ns, 1)
+        parts = costs.breakdown(1, calls.duration_ns).costs
+        paths = line_paths(stack_times(parts, (), (group.stacks for group in groups), own_code), own_code).duration
+        rows = handler_rows(paths, mean_sample_value(parts), self.sources)
+        title = f"{handler.title}: {BY_HANDLER}"
+        return [Table(title, [row for row, _ in rows], [share for _, share in rows])] if rows else []
 
     def of_cpu_time(self, costs: Sequence[StackCost]) -> Table:
         total_ns = _total(costs)

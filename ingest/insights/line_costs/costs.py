@@ -107,6 +107,12 @@ def with_sample_counts(
     return [cost._replace(sample_value=means[cost.line, cost.leaf, cost.is_in_query]) for cost in costs]
 
 
+def mean_sample_value(costs: Sequence[StackCost]) -> float:
+    """Return what one sample stands for in a typical part of some costs. The variance of a part follows from it."""
+    parts = [cost for cost in costs if cost.kind.is_additive and cost.value > 0]
+    return sum(cost.value * cost.sample_value for cost in parts) / (sum(cost.value for cost in parts) or 1.0)
+
+
 def _sums_by_place(costs: Iterable[StackCost]) -> defaultdict[tuple[CallSite, CallSite, bool], float]:
     sums: defaultdict[tuple[CallSite, CallSite, bool], float] = defaultdict(float)
     for cost in costs:

@@ -27,6 +27,11 @@ def time_document(row: LineRow) -> _Document:
     }
 
 
+def inclusive_document(row: LineRow) -> _Document:
+    """Describe a line whose costs include all that it calls."""
+    return {**_sampled_line(row), **_times(row)}
+
+
 def size_document(row: LineRow) -> _Document:
     """Describe a line whose costs are bytes."""
     return {**_sampled_line(row), "bytes": row.now.total}

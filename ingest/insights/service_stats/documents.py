@@ -9,7 +9,8 @@ from typing import Any, Final
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.summary import CallSummary
-from ingest.insights.line_costs.row_documents import share_document, time_document
+from ingest.insights.line_costs.costs import StackCost
+from ingest.insights.line_costs.row_documents import inclusive_document, share_document, time_document
 from ingest.insights.line_costs.rows import LineRow, has_own_code
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import previous_run, read_runs
@@ -33,6 +34,7 @@ from ingest.insights.service_stats.outside_calls import (
     read_line_shares,
     read_outside_work,
 )
+from ingest.insights.service_stats.own_paths import OwnPaths, handler_rows, inclusive_rows
 from ingest.insights.service_stats.reader import PageReader, narrowed
 from ingest.insights.service_stats.scope import ComparedService, read_compared, read_handler_calls
 from ingest.insights.service_stats.stalls import read_stalls
@@ -111,6 +113,7 @@ def lines_document(compared: ComparedService, title: str) -> Document:
         "baseline_calls": _calls(earlier) if before else None,
         "outlier": outlier and {name: getattr(outlier, name) for name in ("label", "value", "mean_ns", "others_ns")},
         "lines": [_line(row, rows, () if warning else upgrades) for row in rows],
+        **_callers_and_handlers(now, old, handler),
     }
 
 
@@ -129,6 +132,8 @@ def _outside_lines_document(compared: ComparedService) -> Document:
         "baseline_calls": None,
         "outlier": None,
         "lines": [],
+        "inclusive_lines": [],
+        "handlers": [],
         "outside_calls": _outside(work, earlier) | {"lines": lines},
     }
 
@@ -165,6 +170,15 @@ def run_document(compared: ComparedService, run_id: str, baseline_id: str) -> Do
         "calls": _calls(run.summary),
         "baseline_calls": _calls(baseline.summary) if baseline else None,
         "lines": [_line(row, rows, ()) for row in rows],
+        **_callers_and_handlers(now, old, Handler(LABEL_TASK, run.script)),
+    }
+
+
+def _callers_and_handlers(now: Sequence[StackCost], before: Sequence[StackCost], handler: Handler) -> Document:
+    paths = OwnPaths(now)
+    return {
+        "inclusive_lines": list(map(inclusive_document, inclusive_rows(paths, OwnPaths(before)))),
+        "handlers": list(map(share_document, handler_rows(paths))) if handler.is_mixture else [],
     }
 
 
