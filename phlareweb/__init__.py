@@ -7,6 +7,13 @@ if TYPE_CHECKING:
     __all__ = ["open"]
 
 
+def load_ipython_extension(shell: object) -> None:
+    """Add the magic ``%%phlare``. ``%load_ext phlareweb`` calls this."""
+    from phlareweb.agent.cell_magic import register_magic
+
+    register_magic(shell)
+
+
 def __getattr__(name: str) -> object:
     """Import ``open`` lazily, because profiled programs import this package only for the profiler."""
     if name != "open":

@@ -219,7 +219,8 @@ def _reads_stacks_correctly() -> bool:
     describe_labels(labels)
     token = current.set(labels)
     try:
-        _, (leaf, *callers) = _native.probe(), stack_of(sys._getframe())
+        # The caller may be a notebook's cell, whose new name the extension learns only later.
+        _, (leaf, *callers) = _native.probe(), stack_of(sys._getframe(), has_templates=False)
         decoder.decode(RingReader(descriptor).read())
     finally:
         current.reset(token)

@@ -74,6 +74,11 @@ def profile_program(application: str = "", url: str = "", is_injected: bool = Fa
 
     Errors are reported on stderr and never raised.
     """
+    return install_for_program(application, url, is_injected) and start()
+
+
+def install_for_program(application: str = "", url: str = "", is_injected: bool = False) -> bool:
+    """Install the profiler with the settings of the environment. Return False after reporting an error."""
     try:
         if sys.platform != "linux":
             raise OSError("the profiler needs Linux")
@@ -86,12 +91,12 @@ def profile_program(application: str = "", url: str = "", is_injected: bool = Fa
         if not is_server_url(url):
             raise ValueError("the server's URL is invalid; write http://host:4040")
         install(replace(config, url=url, application=application or config.application, is_injected=is_injected))
-        return start()
     except Exception as error:
         if not is_own_error(error):
             raise
         report_once(f"not profiled: {type(error).__name__}: {error}")
         return False
+    return True
 
 
 def _local_server() -> str:

@@ -10,7 +10,7 @@ import atexit
 import os
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from types import FrameType
 from typing import Any
@@ -151,6 +151,19 @@ class ProcessProfiler:
         """See :meth:`Channel.report_cell`."""
         if self.is_running:
             self._channel.report_cell(path, text)
+
+    def begin_table(self, cells: Sequence[tuple[str, str, str]]) -> None:
+        """See :meth:`Channel.begin_table`. The samples so far are not in the table."""
+        if self._recorder is not None and self.is_running:
+            self._recorder.flush()
+            self._channel.begin_table(cells)
+
+    def end_table(self) -> str:
+        """See :meth:`Channel.end_table`."""
+        if self._recorder is None or not self.is_running:
+            return ""
+        self._recorder.flush()
+        return self._channel.end_table()
 
     def report_stopping(self, waits: bool) -> None:
         """See :meth:`Channel.report_stopping`. Without ``waits``, this is safe in a signal handler."""

@@ -23,11 +23,11 @@ def code_frame(code: CodeType, line: int) -> Frame:
     return *public_code(code.co_qualname, code.co_filename, policy.has_free_text), line
 
 
-def stack_of(frame: FrameType | None) -> Stack:
-    """Return the stack from ``frame`` outwards."""
+def stack_of(frame: FrameType | None, has_templates: bool = True) -> Stack:
+    """Return the stack from ``frame`` outwards. Unless ``has_templates``, generated code stays as it is."""
     frames: list[Frame] = []
     while frame is not None:
-        frames.append(frame_of(frame))
+        frames.append(frame_of(frame) if has_templates else code_frame(frame.f_code, frame.f_lineno))
         frame = frame.f_back
     return cut(frames)
 

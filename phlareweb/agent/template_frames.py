@@ -51,13 +51,13 @@ def register_code(code: CodeType, name: str, path: str, lines: LineMap) -> None:
             register_code(constant, name, path, lines)
 
 
-def register_moved_code(code: CodeType, path: str) -> None:
-    """Show the frames of code, including its nested functions, with their own names and lines but another file."""
+def register_moved_code(code: CodeType, path: str, added_lines: int) -> None:
+    """Show the frames of code, including its nested functions, in another file and ``added_lines`` further down."""
     lines = sorted({line for _, _, line in code.co_lines() if line})
-    _register(code, code.co_qualname, path, tuple((line, line) for line in lines))
+    _register(code, code.co_qualname, path, tuple((line, line + added_lines) for line in lines))
     for constant in code.co_consts:
         if type(constant) is CodeType:
-            register_moved_code(constant, path)
+            register_moved_code(constant, path, added_lines)
 
 
 def node_address(frame: FrameType) -> int:

@@ -8,7 +8,7 @@ import os
 import struct
 import sys
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import cache
 from types import FrameType
@@ -32,6 +32,8 @@ _REPORT_SECONDS = 1.0
 #: Minimum interval between two starts of an uploader.
 _RESPAWN_SECONDS = 5.0
 _TIMEOUT_REPORT_SECONDS = 0.1
+#: How long a notebook waits for the uploader, which may first have to start and to load the code of the tables.
+_TABLE_SECONDS = 20.0
 
 # Bound early, so that the program's mocks are not called.
 _open, _read, _close, _getpid = os.open, os.read, os.close, os.getpid
@@ -159,6 +161,17 @@ class Channel:
         """Pass the source text of a notebook's cell to the uploader, which sends it on only with ``--source``."""
         cell = ProcessProfile(CELLS, 0, 0, {(((text, path, 0),), ()): [1]})
         self._request(self._message(Request.NOTHING, profiles=[cell]), 0)
+
+    def begin_table(self, cells: Sequence[tuple[str, str, str]]) -> None:
+        """Have the uploader collect a table of lines from now on. ``cells`` is ``ProcessMessage.cells``."""
+        self._request(self._message(Request.BEGIN_TABLE, cells=tuple(cells)), _TABLE_SECONDS)
+
+    def end_table(self) -> str:
+        """Return the table since :meth:`begin_table`, or an empty string if the uploader does not send it."""
+        with suppress_own(OSError), closing(self._send(self._message(Request.END_TABLE), {})) as connection:
+            connection.settimeout(_TABLE_SECONDS)
+            return b"".join(iter(lambda: connection.recv(1 << 16), b"")).decode()
+        return ""
 
     def report_stopping(self, waits: bool) -> None:
         """Have the uploader report an orderly stop now, because a kill may end it. Forks have no heartbeats.

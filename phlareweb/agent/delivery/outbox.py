@@ -10,6 +10,7 @@ from functools import partial
 
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, split_by_labels
+from phlareweb.agent.delivery.cell_tables import CellTable
 from phlareweb.agent.delivery.cell_texts import CellTexts
 from phlareweb.agent.delivery.cgroups import MemoryCgroup
 from phlareweb.agent.delivery.distributions import PackageInventories
@@ -73,6 +74,7 @@ class Outbox:
         self._sources, self._packages = SourceReader(self._cells.read_source), PackageInventories()
         self._windows: dict[Destination, _Window] = {}
         self.queues: dict[Destination, UploadQueue] = {}
+        self.tables: dict[int, CellTable] = {}  #: by the pid of the kernel
         self._groups: dict[Hashable, WorkerGroup] = {}
         self._charged_ns = 0  #: the uploader's CPU time that the groups have been charged
         self._next_read = 0.0
@@ -87,6 +89,8 @@ class Outbox:
             for ((text, path, _),), _labels in cells.samples:
                 self._cells.add(path, text)
                 self._reporter.record_cell(path, text)
+                if table := self.tables.get(process.message.origin_pid):
+                    table.add_cell(path, text)
         residual = next((profile.samples for profile in profiles if profile.schema == schemas.WALL_RESIDUAL), {})
         if process.run is not None:
             message = process.message
@@ -139,6 +143,12 @@ class Outbox:
             elif process.log is not None and is_due:
                 process.log.read()
 
+    def drain_logs(self, origin_pid: int) -> None:
+        """Add all that a process and its forks have logged so far."""
+        for process in self._processes.running():
+            if process.message.origin_pid == origin_pid and process.log is not None:
+                self.add(process, process.log.drain(is_flush=True))
+
     def close_log(self, process: ProfiledProcess, failures: Mapping[int, Stack] | None = None) -> None:
         """Add the rest of an event log that its process no longer writes. See :meth:`EventLog.drain_last`."""
         log, process.log = process.log, None
@@ -164,6 +174,7 @@ class Outbox:
             last[process.labels] = max(gauges, last.get(process.labels, []), key=_peak_bytes)
         if process.run is not None and process.run.pid == process.message.pid:
             process.run.close()
+        self.tables.pop(process.message.pid, None)
         self._processes.remove(process)
 
     def upload(self, only_due: bool) -> None:
@@ -278,6 +289,8 @@ class Outbox:
             self._windows[destination] = _Window()
         window, labels = self._windows[destination], process.labels
         self._reporter.record(dict(labels), profiles, process.source)
+        if table := self.tables.get(process.message.origin_pid):
+            table.add(profiles, process.source)
         if profiles:
             window.senders[labels] = min(window.senders.get(labels, process), process, key=lambda sender: sender.source)
         return window

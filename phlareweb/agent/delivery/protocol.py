@@ -63,6 +63,8 @@ class Request(IntEnum):
     FLUSH = 1  #: upload now, and acknowledge once the server has stored everything
     STOP = 2  #: as FLUSH; the process runs on without the profiler
     EXIT = 3  #: the process is exiting
+    BEGIN_TABLE = 4  #: collect the profiles of the process and its forks from now on, for ``%%phlare``
+    END_TABLE = 5  #: respond with their table of lines as UTF-8, in place of an acknowledgement
 
 
 class Destination(NamedTuple):
@@ -142,6 +144,8 @@ class ProcessMessage(NamedTuple):
     kill_target: int = 0  #: a process to which the sender is about to send SIGKILL, or a negated process group
     is_stopping: bool = False  #: a signal has asked the server to stop
     checkout: tuple[str, str, int] | None = None  #: the fields of a ``Checkout``
+    #: With ``Request.BEGIN_TABLE``: for each cell of the notebook, IPython's file name, its frames' path and its text.
+    cells: tuple[tuple[str, str, str], ...] = ()
 
 
 def encode_message(message: ProcessMessage | str, secret: bytes) -> bytes:

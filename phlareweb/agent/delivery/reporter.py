@@ -59,6 +59,7 @@ class Reporter:
 
     def __init__(self, options: RunOptions | None = None) -> None:
         self.run_options = options  #: None unless ``phlare run`` has started the uploader
+        self.shows_tables = False  #: a notebook gets its results without a server
         self._lock = threading.Lock()
         self._causes: set[tuple[str, str]] = set()
         self._notices: set[str] = set()
@@ -114,7 +115,7 @@ class Reporter:
 
     def _is_expected(self, error: PushError | None) -> bool:
         """Return whether a failed upload is normal, and needs no warning."""
-        return False
+        return isinstance(error, NoOwnServerError) and self.shows_tables
 
     def _fallback(self, error: PushError) -> str:
         """Return the sentence that says what becomes of the profiles."""

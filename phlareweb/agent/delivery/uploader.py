@@ -22,13 +22,14 @@ from itertools import filterfalse
 from phlareweb.agent.decoding.symbols import is_profiler_frame
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.accumulator import add_samples
+from phlareweb.agent.delivery.cell_tables import CellTable, ReportFactory
 from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.escapes import find_escapes
 from phlareweb.agent.delivery.listener import Envelope, MessageListener
 from phlareweb.agent.delivery.outbox import Outbox
 from phlareweb.agent.delivery.process_slots import ProcessSlots, host_label
 from phlareweb.agent.delivery.processes import ProcessTable
-from phlareweb.agent.delivery.procfs import parent_pid, start_time
+from phlareweb.agent.delivery.procfs import parent_pid, program_start_ns, start_time
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request
 from phlareweb.agent.delivery.push_client import TIMEOUT_SECONDS, ServerStartingError
@@ -59,8 +60,10 @@ _GVISOR_NOTICE = (
 class Uploader:
     """The main loop, which never waits for the network while a profiled process runs."""
 
-    def __init__(self, listener: MessageListener, reporter: Reporter, host: Mapping[str, str]) -> None:
-        self._listener, self._reporter = listener, reporter
+    def __init__(
+        self, listener: MessageListener, reporter: Reporter, host: Mapping[str, str], create_report: ReportFactory
+    ) -> None:
+        self._listener, self._reporter, self._create_report = listener, reporter, create_report
         self._run = reporter.run_options
         self._slots = ProcessSlots()
         self._processes = ProcessTable(host, self._slots, listener.unread_senders, reporter.has_report)
@@ -163,8 +166,25 @@ class Uploader:
             self._flush_for(message.destination, connection)
         elif message.request is Request.EXIT and self._end_owner(message):
             self._waiters.append(connection.close)
+        elif message.request is Request.BEGIN_TABLE:
+            self._begin_table(message, connection)
+        elif message.request is Request.END_TABLE:
+            self._end_table(message, connection)
         else:
             _close(connection, is_acknowledged=True)
+
+    def _begin_table(self, message: ProcessMessage, connection: socket.socket) -> None:
+        self._reporter.shows_tables = True
+        self._outbox.drain_logs(message.origin_pid)
+        report = self._create_report(program_start_ns(message.pid))
+        self._outbox.tables[message.origin_pid] = CellTable(report, message.cells)
+        _close(connection, is_acknowledged=True)
+
+    def _end_table(self, message: ProcessMessage, connection: socket.socket) -> None:
+        self._outbox.drain_logs(message.origin_pid)
+        with connection, suppress(OSError):  # the kernel may have been interrupted
+            if table := self._outbox.tables.pop(message.origin_pid, None):  # it is far smaller than the socket's buffer
+                connection.sendall(table.text().encode(errors="replace"))
 
     def _add_owner(self, pid: int) -> bool:
         """Register a process as an owner of this uploader. Return False if the process is no longer running."""
@@ -270,7 +290,7 @@ def _close(connection: socket.socket, is_acknowledged: bool) -> None:
             connection.send(protocol.ACK)
 
 
-def serve(create_reporter: Callable[[], Reporter]) -> None:
+def serve(create_reporter: Callable[[], Reporter], create_report: ReportFactory) -> None:
     """Run an uploader. Standard input must be its listening socket."""
     # A service manager signals all processes of a unit at once, and the program's last profiles come after that.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
@@ -282,6 +302,6 @@ def serve(create_reporter: Callable[[], Reporter]) -> None:
     try:
         secret = os.fsencode(os.environ.get(protocol.UPLOADER_VARIABLE, "").partition(" ")[2])
         listener = MessageListener(socket.socket(fileno=0), secret)
-        Uploader(listener, create_reporter(), host_label(socket.gethostname(), os.environ)).run()
+        Uploader(listener, create_reporter(), host_label(socket.gethostname(), os.environ), create_report).run()
     except Exception as error:
         say(f"phlare: the uploader process failed: {type(error).__name__}: {error}")

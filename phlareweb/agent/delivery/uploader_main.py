@@ -12,6 +12,7 @@ import sys
 
 TYPE_CHECKING = False  # importing typing would delay the fork
 if TYPE_CHECKING:
+    from phlareweb.agent.delivery.cell_tables import Report
     from phlareweb.agent.delivery.reporter import Reporter
 
 _START_SECONDS = 0.25
@@ -32,7 +33,7 @@ def main() -> None:
     from phlareweb.agent.delivery.reporter import Reporter
     from phlareweb.agent.delivery.uploader import serve
 
-    serve(_run_reporter if sys.argv[1:] else Reporter)
+    serve(_run_reporter if sys.argv[1:] else Reporter, _cell_report)
     os._exit(0)  # a sender thread may still be blocked in a DNS lookup
 
 
@@ -41,12 +42,25 @@ def _run_reporter() -> Reporter:
     import json
 
     from phlareweb.agent.delivery.reporter import RunOptions
-    from phlareweb.host.home import HOME
 
-    sys.path.append(str(HOME))
+    _add_server_path()
     from ingest.cli.run_summary.reporter import RunReporter
 
     return RunReporter(RunOptions(**json.loads(sys.argv[1])))
+
+
+def _cell_report(start_ns: int) -> Report:
+    _add_server_path()
+    from ingest.cli.run_summary.cell_report import CellReport
+
+    return CellReport(start_ns)
+
+
+def _add_server_path() -> None:
+    from phlareweb.host.home import HOME
+
+    if str(HOME) not in sys.path:
+        sys.path.append(str(HOME))
 
 
 if __name__ == "__main__":

@@ -73,6 +73,30 @@ for cell in [
 client.stop_channels()
 manager.shutdown_kernel()
 """
+#: Runs `CELLS`, and prints the status and the output of each.
+MAGIC_NOTEBOOK = """
+import json
+from jupyter_client.manager import start_new_kernel
+manager, client = start_new_kernel(stderr=open("/dev/null", "w"))
+results = []
+for cell in CELLS:
+    output = []
+    reply = client.execute_interactive(cell, output_hook=lambda message: output.append(message["content"]))
+    results.append([reply["content"]["status"], "".join(content.get("text", "") for content in output)])
+client.stop_channels()
+manager.shutdown_kernel()
+print(json.dumps(results))
+"""
+MAGIC_CELLS = [
+    "import asyncio, time\ndef pause():\n    time.sleep(1)",
+    "%load_ext phlareweb",
+    "%%phlare\nbegan = time.monotonic()\npause()\nprint(time.monotonic() - began)",
+    "time.sleep(1)",
+    "%%phlare\nawait asyncio.sleep(1.5)\n1 / 0",
+    "%%phlare --html\npause()",
+    "%%capture\n\ntime.sleep(1.5)",
+    "from phlareweb.agent.process import installed_profiler\nprint(installed_profiler().is_running)",
+]
 
 
 class Row(NamedTuple):
@@ -330,3 +354,27 @@ if __name__ == "__main__": test_page()
     assert rows_of(lines, "GET /page")[0].place == places[1]
     wait_for(lambda: receiver.total("calls", route="/page") == 1, 30, "the request arrives")
     assert not receiver.select("runs")
+
+
+@pytest.mark.parametrize("is_launched", [False, True])
+def test_the_magic_prints_the_table_of_one_cell(launcher: Launcher, is_launched: bool) -> None:
+    launched = launcher.command(f"CELLS = {MAGIC_CELLS!r}\n{MAGIC_NOTEBOOK}")
+    command = launched if is_launched else [sys.executable, "job.py"]
+    variables = launcher.variables | {"_PHLARE_LOCAL_URL": launcher.closed_url}
+
+    ended = subprocess.run(command, cwd=launcher.folder, env=variables, capture_output=True, text=True, check=True)
+
+    _, loaded, (_, first), plain, (status, second), wrong, _, is_running = json.loads(ended.stdout)
+    seconds, *lines = first.splitlines()
+    row = rows_of(lines, "1 notebook cell took")[0]
+    assert (row.place, row.below) == ("pause (In[1]:3)", ["| time.sleep(1)"])
+    assert row.value == pytest.approx(float(seconds), rel=0.3)
+    assert (status, rows_of(second.splitlines(), "1 notebook cell took")[0].place) == ("error", "<module> (In[5]:2)")
+    assert "sleep(1)" not in second
+    assert "cannot upload" not in first + second
+    assert loaded == plain == ["ok", ""]
+    assert wrong[0] == "error"
+    assert is_running == ["ok", f"{is_launched}\n"]
+    if is_launched:
+        rows = rows_of(ended.stderr.splitlines(), f"{len(MAGIC_CELLS)} notebook cells took")
+        assert {row.place: row.below for row in rows}["<module> (In[7]:3)"] == ["| time.sleep(1.5)"]
