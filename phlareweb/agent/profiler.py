@@ -19,7 +19,7 @@ from phlareweb.agent.calls import Call, current_call, failure_stack
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.constants import Caller
 from phlareweb.agent.delivery.channel import Channel, report_once
-from phlareweb.agent.delivery.profiles import LabelPairs, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
 from phlareweb.agent.errors import is_own_error
 from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
@@ -151,6 +151,11 @@ class ProcessProfiler:
         """See :meth:`Channel.report_cell`."""
         if self.is_running:
             self._channel.report_cell(path, text)
+
+    def report_tests(self, times: Samples) -> None:
+        """See :meth:`Channel.report_tests`."""
+        if self.is_running:
+            self._channel.report_tests(times)
 
     def begin_table(self, cells: Sequence[tuple[str, str, str]]) -> None:
         """See :meth:`Channel.begin_table`. The samples so far are not in the table."""

@@ -112,7 +112,9 @@ TIMELINE = ProfileSchema("timeline", (("wall", _NS),))
 RUN_STATES = THREAD_STATES._replace(name="run_states")
 #: The only frame has the text of a notebook's cell as its name, and the path that the cell's frames have.
 CELLS = ProfileSchema("cells", (("cells", _COUNT),))
-NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, TIMELINE, RUN_STATES, CELLS)
+#: The only frame is a test's function. The times are those of the test itself, and of its setup and teardown.
+TEST_TIMES = ProfileSchema("test_times", (("cases", _COUNT), ("call", _NS), ("fixtures", _NS)))
+NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, TIMELINE, RUN_STATES, CELLS, TEST_TIMES)
 
 #: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
 STILL_RUNNING: LabelPairs = (("call_state", "running"),)

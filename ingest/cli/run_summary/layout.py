@@ -98,10 +98,14 @@ def place_of(site: CallSite) -> str:
     return f"{site.function} ({file_name(site.file)}:{site.line})" if site.line else site.qualified_name
 
 
+def inline_source(text: str) -> str:
+    """Word source text that follows its place on the same line."""
+    return f" | {text[:_MAX_TEXT_CHARS]}{'…' * (len(text) > _MAX_TEXT_CHARS)}" if text else ""
+
+
 def _tree_lines(run: SavedRun) -> Iterator[str]:
     for depth, line, time_ns in call_tree(line_paths(run.stacks, run.own_code).duration, TREE_ROWS):
-        text = text_of(run, line)
-        source = f" | {text[:_MAX_TEXT_CHARS]}{'…' * (len(text) > _MAX_TEXT_CHARS)}" if text else ""
+        source = inline_source(text_of(run, line))
         yield f"{_percent(time_ns, run.duration_ns):>6} {_time(time_ns):>7} {'  ' * depth}{place_of(line)}{source}"
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -13,6 +13,7 @@ from ingest.cli.run_summary.layout import caller_detail
 from ingest.cli.run_summary.line_paths import LinePaths, PathTimes, line_paths
 from ingest.cli.run_summary.program_costs import ProgramCosts
 from ingest.cli.run_summary.saved_run import SavedRun, SavedSource
+from ingest.cli.run_summary.slow_tests import SlowTests
 from ingest.cli.run_summary.tables import Summary, SummarySize, Table, program_times, summarize
 from ingest.insights.line_costs.costs import FULL_RATE_SAMPLE_NS, CostKind
 from ingest.profiles.stacks.call_sites import CallSite
@@ -35,11 +36,13 @@ class RunReport:
         """``start_ns`` is the Unix time at which the program started. A file that has changed since has no text."""
         self._start_ns, self._program = start_ns, ProgramCosts(command_package)
         self._source = SourceRequest(start_ns, 0, 0)
+        self._tests = SlowTests()
         self.cells = CellTexts()
 
-    def add(self, profiles: Iterable[ProcessProfile], source: SourceRequest) -> None:
+    def add(self, profiles: Sequence[ProcessProfile], source: SourceRequest) -> None:
         """Add the profiles of a process."""
         self._program.add(profiles, source.packages)
+        self._tests.add(profiles, self._program.own_code)
         self._source = source._replace(loaded_after_ns=self._start_ns)
 
     def function_at(self, site: CallSite) -> dict[int, str]:
@@ -60,6 +63,7 @@ class RunReport:
 
         def summary(size: SummarySize) -> Summary:
             tables, notes = summarize(program, self, size)
+            tables += self._tests.tables(self, size.handlers)
             return Summary([_with_callers(one, paths.duration) if is_whole(one) else one for one in tables], notes)
 
         long_summary = summary(_PAGE_SIZE)

@@ -17,12 +17,12 @@ from typing import Any
 from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.procfs import children_cpu_ns, program_start_ns
-from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Samples, Stack
 from phlareweb.agent.delivery.program_name import is_server, is_test_run, run_name
 from phlareweb.agent.delivery.protocol import Destination, ProcessMessage, Request, RunStart, SamplingSettings
 from phlareweb.agent.errors import is_own_error, is_own_frame, suppress_own
 from phlareweb.agent.release import checkout_of_fork
-from phlareweb.agent.schemas import CELLS
+from phlareweb.agent.schemas import CELLS, TEST_TIMES
 from phlareweb.agent.stacks import stack_of
 
 #: A message that exceeds the socket's buffer waits at most this long for the uploader to read it.
@@ -161,6 +161,10 @@ class Channel:
         """Pass the source text of a notebook's cell to the uploader, which sends it on only with ``--source``."""
         cell = ProcessProfile(CELLS, 0, 0, {(((text, path, 0),), ()): [1]})
         self._request(self._message(Request.NOTHING, profiles=[cell]), 0)
+
+    def report_tests(self, times: Samples) -> None:
+        """Pass samples of ``TEST_TIMES`` to the report of ``phlare run``."""
+        self._request(self._message(Request.NOTHING, profiles=[ProcessProfile(TEST_TIMES, 0, 0, times)]), 0)
 
     def begin_table(self, cells: Sequence[tuple[str, str, str]]) -> None:
         """Have the uploader collect a table of lines from now on. ``cells`` is ``ProcessMessage.cells``."""

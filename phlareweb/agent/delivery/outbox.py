@@ -91,6 +91,8 @@ class Outbox:
                 self._reporter.record_cell(path, text)
                 if table := self.tables.get(process.message.origin_pid):
                     table.add_cell(path, text)
+        if tests := [profile for profile in profiles if profile.schema == schemas.TEST_TIMES]:
+            self._reporter.record(dict(process.labels), tests, process.source)
         residual = next((profile.samples for profile in profiles if profile.schema == schemas.WALL_RESIDUAL), {})
         if process.run is not None:
             message = process.message

@@ -21,6 +21,7 @@ from phlareweb.agent.integrations import (
     jobs,
     notebooks,
     orms,
+    pytest_sessions,
     servers,
     starlette,
     templates,
@@ -47,6 +48,7 @@ def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> Non
         register(integration.HOOKS)
     register(child_processes.HOOKS)
     register(notebooks.HOOKS)
+    register(pytest_sessions.HOOKS)
     statements = StatementCache() if config.sql else None
     for integration in (orms, drivers):
         register(integration.HOOKS, statements)

@@ -378,3 +378,34 @@ def test_the_magic_prints_the_table_of_one_cell(launcher: Launcher, is_launched:
     if is_launched:
         rows = rows_of(ended.stderr.splitlines(), f"{len(MAGIC_CELLS)} notebook cells took")
         assert {row.place: row.below for row in rows}["<module> (In[7]:3)"] == ["| time.sleep(1.5)"]
+
+
+@pytest.mark.parametrize("workers", [(), ("-p", "xdist.plugin", "-n", "2")])
+def test_the_slowest_tests_have_their_durations_and_lines(launcher: Launcher, workers: tuple[str, ...]) -> None:
+    code = """\
+import asyncio, time, unittest, pytest
+def pause(seconds):
+    time.sleep(seconds)
+@pytest.fixture
+def database():
+    time.sleep(0.4)
+@pytest.mark.parametrize("name", ["ann", "bob"])
+def test_cases(name):
+    pause(0.7)
+def test_fixture(database): pass
+class Suite(unittest.IsolatedAsyncioTestCase):
+    async def test_async(self):
+        await asyncio.gather(asyncio.sleep(1), asyncio.sleep(1))
+        assert False
+"""
+    command = launcher.command(code, runner=("-m", "pytest", "--durations=0", "--durations-min=0", *workers))
+    ended = subprocess.run(command, cwd=launcher.folder, env=launcher.variables, capture_output=True, text=True)
+
+    rows = {row.place.split()[0]: row for row in rows_of(ended.stderr.splitlines(), "The slowest of 4 tests")}
+    for name, row in rows.items():
+        pattern = rf"(?m)^([\d.]+)s \w+ +job.py::{name.replace('.', '::')}"
+        assert row.value == pytest.approx(sum(map(float, re.findall(pattern, ended.stdout))), abs=0.04)
+    assert rows["test_cases"].below[0].endswith(" pause (job.py:3) | time.sleep(seconds)")
+    assert " Suite.test_async (job.py:13) | await asyncio.gather(" in rows["Suite.test_async"].below[0]
+    assert rows["test_fixture"].parts["setup and teardown"] >= 0.4
+    assert rows["test_fixture"].below == []
