@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from functools import lru_cache, partial
+from types import FrameType
 from typing import Any
 
 from phlareweb.agent.calls import now_ns
@@ -76,7 +77,7 @@ def _query_hook(
 def _hook_psycopg(profiler: ProcessProfiler, statements: StatementCache | None, psycopg: Any) -> None:
     def wait_for_pipeline(connection: Any) -> Timing | None:
         """In pipeline mode, ``execute`` only sends. A later fetch, commit or sync waits for all queries so far."""
-        return timed(profiler, QUERY, lambda *_: (SQL, None, 0, 0)) if getattr(connection, "_pipeline", None) else None
+        return timed(profiler, QUERY, _time_only) if getattr(connection, "_pipeline", None) else None
 
     execute = _query_hook(profiler, statements, "postgresql")
     for prefix, is_async in (("", False), ("Async", True)):
@@ -135,9 +136,37 @@ def _hook_sqlite(profiler: ProcessProfiler, statements: StatementCache | None, s
 
     def observe_fetch(_cursor: object, _size: object, duration_ns: int, *_rest: object) -> None:
         """SQLite runs a query only up to its first row, and does the rest while the rows are fetched."""
-        profiler.count_query(now_ns() - duration_ns, (SQL, None, 0, 0))
+        if not _is_in_aiosqlite(sys._getframe().f_back):
+            profiler.count_query(now_ns() - duration_ns, (SQL, None, 0, 0))
 
     _observe_methods(profiler, sqlite3.Cursor, ("fetchall", "fetchmany"), observe_fetch)
+
+
+def _is_in_aiosqlite(frame: FrameType | None) -> bool:
+    return frame is not None and str(frame.f_globals.get("__name__")).startswith("aiosqlite.")
+
+
+def _hook_aiosqlite(profiler: ProcessProfiler, statements: StatementCache | None, core: Any) -> None:
+    """Time the method through which a coroutine has the connection's thread call ``sqlite3``."""
+    classify = query_classifier(statements)
+
+    def execute(connection: Any, function: Any, query: Any) -> Timing | None:
+        is_query = "execute" in (name := getattr(function, "__name__", ""))
+        if not (is_query or name.startswith("fetch")):
+            return None
+        caller = sys._getframe(1).f_back
+        while caller is not None and _is_in_aiosqlite(caller):
+            caller = caller.f_back
+        if caller is not None and _is_internal(str(caller.f_globals.get("__name__"))):
+            return None
+        return timed(profiler, QUERY, classify if is_query else _time_only, (query, "sqlite", connection))
+
+    wrap(core.Connection, "_execute", around=execute)
+
+
+def _time_only(*_arguments: object) -> Outcome:
+    """Classify a wait for the results of a query that has been counted already."""
+    return SQL, None, 0, 0
 
 
 def _hook_psycopg2(profiler: ProcessProfiler, statements: StatementCache | None, psycopg2: Any) -> None:
@@ -147,6 +176,7 @@ def _hook_psycopg2(profiler: ProcessProfiler, statements: StatementCache | None,
 HOOKS = {
     "MySQLdb.cursors": partial(_hook_mysql, "BaseCursor", False),
     "aiomysql.cursors": partial(_hook_mysql, "Cursor", True),
+    "aiosqlite.core": _hook_aiosqlite,
     "asyncpg": _hook_asyncpg,
     "mysql.connector.cursor": partial(_hook_mysql, "MySQLCursor", False),
     "mysql.connector.cursor_cext": partial(_hook_mysql, "CMySQLCursor", False),

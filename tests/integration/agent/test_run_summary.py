@@ -409,3 +409,21 @@ class Suite(unittest.IsolatedAsyncioTestCase):
     assert " Suite.test_async (job.py:13) | await asyncio.gather(" in rows["Suite.test_async"].below[0]
     assert rows["test_fixture"].parts["setup and teardown"] >= 0.4
     assert rows["test_fixture"].below == []
+
+
+def test_the_queries_and_fetches_of_aiosqlite_are_sql_time_once(launcher: Launcher) -> None:
+    code = """\
+import asyncio, time, aiosqlite
+COUNT = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 2000000) SELECT i FROM n WHERE i < 3"
+async def main():
+    async with aiosqlite.connect(":memory:") as db:
+        began = time.monotonic()
+        rows = [await (await db.execute(COUNT)).fetchall() for _ in range(3)]
+        print(time.monotonic() - began)
+asyncio.run(main())
+"""
+    done = launcher.run(code)
+
+    row = rows_of(done.lines, "job.py took")[0]
+    assert (row.place, row.parts["SQL"]) == ("main (job.py:6)", pytest.approx(float(done.stdout), rel=0.1))
+    assert any(line.endswith("3 queries") and row.place in line for line in done.lines)
