@@ -37,6 +37,7 @@ from phlareweb.agent.stack_links import task_link
 from phlareweb.agent.stacks import stack_of
 from phlareweb.agent.tasks import follow_rename
 from phlareweb.agent.trio_runs import TrioRuns
+from phlareweb.agent.wrapping import wrap
 
 _MAX_STATEMENTS = 10_000
 #: Suspended tasks are sampled once in this many wall-clock periods, because that needs the GIL.
@@ -123,6 +124,7 @@ class NativeRecorder(Recorder):
                 self._import_hooks.register("greenlet", lambda _module: self._greenlets.add_thread())
             _native.hook_kills(posix.kill, posix.killpg, self._channel.report_kill)
             _native.hook_sys_exit(sys.exit, self._channel.note_exit_call)
+            self._import_hooks.register("_sitebuiltins", self._hook_quitter)
             if _native.hook_exit():
                 self.send_exit_status = _native.send_exit_status
         self._watches_asyncio = False
@@ -168,6 +170,10 @@ class NativeRecorder(Recorder):
         """See :class:`GreenletWatcher`."""
         _native.note_main_greenlet(main_context)
         self._watch_tasks()
+
+    def _hook_quitter(self, module: Any) -> None:
+        """The built-ins ``exit`` and ``quit`` raise ``SystemExit`` themselves."""
+        wrap(module.Quitter, "__call__", before=lambda _quitter, status: self._channel.note_exit_call(status))
 
     def _watch_tasks(self) -> None:
         module = vars(self._loops.asyncio.tasks) if self._loops.asyncio else {}

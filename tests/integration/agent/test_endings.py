@@ -82,6 +82,7 @@ def test_a_job_that_is_stopped_has_failed_but_is_no_death(receiver: ProfileRecei
         ("print(1)\nprint(1 +)", "SyntaxError", (2,)),
         ("from sys import exit\ndef stop(): exit(3)\nstop()", "process ended: exit status 3", (2, 3)),
         ("import sys\nsys.exit('No input.')", "process ended: exit status 1", (2,)),
+        ("print(1)\nexit(6)", "process ended: exit status 6", (2,)),
         ("import os\nos._exit(4)", "process ended: exit status 4", (2,)),
         ("import sys\ntry: sys.exit(2)\nfinally: raise SystemExit(5)", "process ended: exit status 5", ()),
     ],
