@@ -39,12 +39,13 @@ class Size(NamedTuple):
 
 
 SIZES = sized({"small": Size(1500, 150), "large": Size(15_000, 15)}, {"small": Size(50, 300)})
+_WAITS_FOR_CHECKS = sized(True, False)
 _OURS, _OTHER = "this checkout", "other checkout"
 #: A server counts as idle below this share of a core.
 _IDLE_CORES = 0.1
 
-#: Milliseconds of CPU time, by case and then by size and checkout.
-Costs = dict[str, dict[tuple[str, str], float]]
+#: Milliseconds of CPU time, by case, size and checkout.
+Costs = dict[str, dict[str, dict[str, float]]]
 
 
 def server_seconds(installation: Installation) -> float:
@@ -112,42 +113,45 @@ def measure(case: Case, installations: Mapping[str, Installation], rounds: Seque
 def measure_size(name: str, options: argparse.Namespace, costs: Costs) -> None:
     """Add the cost of each selected case to ``costs``."""
     size = SIZES[name]
+
+    def record(case_name: str, by_checkout: dict[str, float]) -> None:
+        costs[case_name][name] = by_checkout
+        if ours := by_checkout.get(_OURS):
+            figure = {"name": f"{case_name}, {name}", "value": round(ours, 1), "unit": "ms"}
+            if other := by_checkout.get(_OTHER):
+                figure |= {"other": round(other, 1), "ratio_to": round(ours / other, 2)}
+            print(json.dumps(figure), flush=True)
+
     with tempfile.TemporaryDirectory() as scratch, ExitStack() as servers:
         installations = {
             label: Installation(checkout, servers.enter_context(running(checkout, Path(scratch, str(at), "data"), 1)))
             for at, (label, checkout) in enumerate(checkouts(options).items())
         }
-        costs["phlareweb demo"] |= {(name, checkout): cost for checkout, cost in fill(installations, size).items()}
+        record("phlareweb demo", fill(installations, size))
         rounds = [generated_inputs(size, options.seed, number) for number in range(options.rounds)]
         for installation in installations.values():
             for inputs in rounds:
                 upload(FileFormat.PPROF, installation, inputs)()
-            if sized(True, False):
+            if _WAITS_FOR_CHECKS:
                 wait_until_idle(installation)
         # A trial has no time for every command.
         for case in (*requests(installations[_OURS]), *list(commands())[:: sized(1, 6)]):
             if re.search(options.only, case.name):
-                measured = measure(case, installations, rounds)
-                costs[case.name] |= {(name, checkout): cost for checkout, cost in measured.items()}
+                record(case.name, measure(case, installations, rounds))
 
 
-def show(costs: Costs, sizes: Sequence[str]) -> None:
-    """Print each figure, and then a table. The most expensive case comes first."""
-    rows = []
-    for name, cost in sorted(costs.items(), key=lambda item: -item[1].get((sizes[-1], _OURS), 0)):
-        cells = []
-        for size in sizes:
-            ours, other = cost.get((size, _OURS)), cost.get((size, _OTHER))
-            if ours is None:
-                cells.append("failed")
-                continue
-            figure = {"name": f"{name}, {size}", "value": round(ours, 1), "unit": "ms"}
-            print(
-                json.dumps(figure | ({"other": round(other, 1), "ratio_to": round(ours / other, 2)} if other else {}))
-            )
-            cells.append(formatted(ours) + (f" ({ours / other:.2f} of {formatted(other)})" if other else ""))
-        rows.append(f"| {name} | {' | '.join(cells)} |")
-    print(f"\n| CPU time, ms | {' | '.join(sizes)} |", "| --- |" + " ---: |" * len(sizes), *rows, sep="\n")
+def show_table(costs: Costs, sizes: Sequence[str]) -> None:
+    """Print all costs, the highest first."""
+    print(f"\n| CPU time, ms | {' | '.join(sizes)} |", "| --- |" + " ---: |" * len(sizes), sep="\n")
+    for name, cost in sorted(costs.items(), key=lambda item: -item[1][sizes[-1]].get(_OURS, 0)):
+        print(f"| {name} | {' | '.join(_cell(cost[size]) for size in sizes)} |")
+
+
+def _cell(by_checkout: Mapping[str, float]) -> str:
+    ours, other = by_checkout.get(_OURS), by_checkout.get(_OTHER)
+    if ours is None:
+        return "failed"
+    return formatted(ours) + (f" ({ours / other:.2f} of {formatted(other)})" if other else "")
 
 
 def main() -> None:
@@ -163,8 +167,8 @@ def main() -> None:
     costs: Costs = defaultdict(dict)
     for size in sizes:
         measure_size(size, options, costs)
-    show(costs, sizes)
-    sys.exit(any((size, _OURS) not in cost for cost in costs.values() for size in sizes))
+    show_table(costs, sizes)
+    sys.exit(any(_OURS not in cost[size] for cost in costs.values() for size in sizes))
 
 
 if __name__ == "__main__":
