@@ -41,8 +41,8 @@ class Size(NamedTuple):
 SIZES = sized({"small": Size(1500, 150), "large": Size(15_000, 15)}, {"small": Size(50, 300)})
 _WAITS_FOR_CHECKS = sized(True, False)
 _OURS, _OTHER = "this checkout", "other checkout"
-#: A server counts as idle below this share of a core.
-_IDLE_CORES = 0.1
+#: A server counts as idle if it uses less than this share of a core for this long.
+_IDLE_CORES, _IDLE_MS = 0.1, 100
 
 #: Milliseconds of CPU time, by case, size and checkout.
 Costs = dict[str, dict[str, dict[str, float]]]
@@ -70,11 +70,10 @@ def cpu_ms(installation: Installation, work: Callable[[], object]) -> float:
 
 
 def wait_until_idle(installation: Installation) -> None:
-    """Wait for the checks of the demo's history, whose CPU time would count for the cases."""
+    """Wait for a pause in the periodic checks, whose CPU time would count for the next case."""
 
     def is_idle() -> bool:
-        has_findings = json.loads(installation.request("/api/v1/attention"))["judged_ms"]
-        return has_findings and cpu_ms(installation, partial(time.sleep, 1)) < 1000 * _IDLE_CORES
+        return cpu_ms(installation, partial(time.sleep, _IDLE_MS / 1000)) < _IDLE_MS * _IDLE_CORES
 
     wait_for(is_idle, 600, "the server is idle")
 
@@ -103,7 +102,10 @@ def measure(case: Case, installations: Mapping[str, Installation], rounds: Seque
         for checkout in sorted(costs, reverse=bool(inputs.number % 2)):
             installation = installations[checkout]
             try:
-                costs[checkout].append(cpu_ms(installation, case.prepare(installation, inputs)))
+                work = case.prepare(installation, inputs)
+                if _WAITS_FOR_CHECKS:
+                    wait_until_idle(installation)
+                costs[checkout].append(cpu_ms(installation, work))
             except CaseFailedError as error:
                 print(f"{case.name} failed in {checkout}: {error}", file=sys.stderr)
                 del costs[checkout]
@@ -132,8 +134,6 @@ def measure_size(name: str, options: argparse.Namespace, costs: Costs) -> None:
         for installation in installations.values():
             for inputs in rounds:
                 upload(FileFormat.PPROF, installation, inputs)()
-            if _WAITS_FOR_CHECKS:
-                wait_until_idle(installation)
         # A trial has no time for every command.
         for case in (*requests(installations[_OURS]), *list(commands())[:: sized(1, 6)]):
             if re.search(options.only, case.name):
