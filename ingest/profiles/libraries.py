@@ -61,7 +61,8 @@ def library_of(name: str, file: str = "", binary: str = "") -> str:
 @lru_cache(_CACHED_FUNCTIONS)
 def _library_of(name: str, file: str, binary: str) -> str:
     file = file.replace("\\", "/")
-    if written := _FILE_IN_NAME.fullmatch(name):
+    # The pattern backtracks at every character, and most names lack what it needs.
+    if (":" in name or name.endswith(")")) and (written := _FILE_IN_NAME.fullmatch(name)):
         file = file or (written["before"] or written["behind"] or written["script"]).replace("\\", "/")
         name = written["function"] or name
     return _by_file(name, file) or _by_name(name) or _native(name, binary)
@@ -96,7 +97,7 @@ def _by_file(name: str, file: str) -> str:
 
 
 def _by_name(name: str) -> str:
-    if _SHARED_OBJECT.match(name):
+    if _shared_object(name):
         return ""
     if _V8.match(name):
         return "node:V8"
@@ -115,11 +116,16 @@ def _native(name: str, binary: str) -> str:
     base = binary.replace("\\", "/").rpartition("/")[2]
     if name.endswith("_[k]") or _KERNEL.match(base):
         return "native:kernel"
-    if found := _SHARED_OBJECT.match(name) or _SHARED_OBJECT.match(base):
+    if found := _shared_object(name) or _shared_object(base):
         return f"native:{found[1]}"
     if base in ("", "async-profiler"):  # async-profiler reports itself as the binary of every frame
         return UNKNOWN
     return f"native:{found[1] if (found := _NAMESPACE.match(name)) else base.strip('[]')}"
+
+
+def _shared_object(text: str) -> re.Match[str] | None:
+    """Match a text that begins with a shared object's path. The slow pattern runs only if a suffix may occur."""
+    return _SHARED_OBJECT.match(text) if ".so" in text or ".d" in text else None
 
 
 def _python_package(file: str) -> str:

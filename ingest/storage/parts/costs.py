@@ -11,7 +11,7 @@ callers of a function or library add up to its total.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -157,6 +157,13 @@ def _batches(samples: Iterable[GroupedSamples]) -> Iterator[GroupedSamples]:
 
 def _view(symbols: Symbols, services: Sequence[str], samples: GroupedSamples, choice: CostFilter) -> Costs:
     """Return the equivalent of narrowing the table of all calls, which has hundreds of rows per service."""
+    if choice.view is CostView.CALLS and choice.function is not None:
+        # Naming the libraries takes most of the time, so first drop the stacks that lack the function's name.
+        by_name = _Tree.of(symbols, samples, lambda *_: choice.library)
+        needed = by_name.samples_with(choice)
+        if not len(needed):
+            return SCHEMA.empty_table()
+        samples = GroupedSamples(samples.key[needed], samples.value[needed])
     tree = _Tree.of(symbols, samples)
     if choice.view is CostView.LIBRARIES:
         return _libraries(tree, services)
@@ -198,7 +205,9 @@ class _Tree:
     value: I64
 
     @classmethod
-    def of(cls, symbols: Symbols, samples: GroupedSamples) -> _Tree:
+    def of(
+        cls, symbols: Symbols, samples: GroupedSamples, library: Callable[[str, str, str], str] = library_of
+    ) -> _Tree:
         """Build the tree of these samples' stacks. Inlined functions become separate frames."""
         service, sample_node = np.divmod(samples.key, 1 << 32)
         is_used = np.zeros(symbols.node_count, np.bool_)
@@ -212,7 +221,7 @@ class _Tree:
         columns = used.function_name[function], used.function_filename[function], used.mapping_filename[mapping]
         numbers = {(UNKNOWN, ""): 0}
         number_of_frame = [
-            numbers.setdefault((library_of(texts[name], texts[file], texts[binary]), texts[name]), len(numbers))
+            numbers.setdefault((library(texts[name], texts[file], texts[binary]), texts[name]), len(numbers))
             for name, file, binary in zip(*(column.tolist() for column in columns), strict=True)
         ]
         every = np.ones(used.node_count, np.int64)
@@ -230,6 +239,11 @@ class _Tree:
 
     def with_calls_into(self, choice: CostFilter) -> _Tree:
         """Return the tree with only those samples whose stack has a function that ``choice`` selects."""
+        needed = self.samples_with(choice)
+        return replace(self, leaves=self.leaves[needed], service=self.service[needed], value=self.value[needed])
+
+    def samples_with(self, choice: CostFilter) -> I64:
+        """Return the indexes of the samples whose stack has a function that ``choice`` selects."""
         is_chosen = np.array(
             [
                 library == choice.library and choice.function in (None, name)
@@ -239,8 +253,7 @@ class _Tree:
         is_below, ancestors = is_chosen[self.function], self.parents
         while ancestors.any():  # each round doubles the distance
             is_below, ancestors = is_below | is_below[ancestors], ancestors[ancestors]
-        needed = np.flatnonzero(is_below[self.leaves])
-        return replace(self, leaves=self.leaves[needed], service=self.service[needed], value=self.value[needed])
+        return np.flatnonzero(is_below[self.leaves])
 
     def library_numbers(self) -> tuple[Any, U32]:
         """Return the distinct libraries as an Arrow array, and each node's index into it."""
