@@ -53,3 +53,4 @@ def serve_calls(functions: Sequence[Callable[..., Any]], seconds: int, most_byte
         signal.setitimer(signal.ITIMER_PROF, 0)
         del result
         gc.collect()
+        gc.freeze()  # the first calls load kernels, which every later collection would visit
