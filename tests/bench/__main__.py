@@ -53,6 +53,7 @@ MODULES = (
     "breadth",
     "accuracy",
     "waits",
+    "loop",
 )
 ROOT = Path(__file__).resolve().parents[2]
 _GOAL = re.compile(r"(<=|>=|<|>)? *([0-9.]+)")

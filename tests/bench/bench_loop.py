@@ -160,7 +160,7 @@ def main() -> None:
         project = _prepare(options.folder or Path(temporary), [pin for name in packages for pin in REQUIREMENTS[name]])
         if regressions:
             reports = _show_regressions(project, regressions)
-            show("longest report", max(len(report.strip().splitlines()) for report in reports), "lines", "<= 42")
+            show("longest report", max(len(report.strip().splitlines()) for report in reports), "lines", "<= 40")
         if options.comparisons:
             _show_false_claims(project, packages, options.comparisons, options.rivals)
         _show_exit(project, sized(7, 1))
