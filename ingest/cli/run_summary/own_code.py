@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from ingest.profiles.stacks.call_sites import CallSite, is_dispatcher, is_own_file
 from phlareweb.agent.delivery.profiles import Frame, Stack
+from phlareweb.agent.delivery.run_profile import MAX_SAMPLES
 
 #: Lines of code, outermost first.
 LinePath = tuple[CallSite, ...]
@@ -31,6 +32,7 @@ class OwnCode(NamedTuple):
         return own_lines(stack, self.packages) or own_lines(stack, (*self.packages, self.command_package))
 
 
+@lru_cache(maxsize=MAX_SAMPLES)  # the program's exit waits for several passes over all stacks
 def own_lines(stack: Stack, packages: tuple[str, ...]) -> LinePath:
     """Return the application's lines, by the rule of ``site_nodes.nearest_own``. A comprehension is in its line."""
     lines: list[CallSite] = []
