@@ -76,7 +76,7 @@ struct thread {
 
 extern struct hidden_thread sampling_thread, task_thread;
 extern _Atomic uint64_t calls_begun, calls_ended;
-extern pid_t run_thread; /* the main thread of a program that may be a run, also in its forks; or 0 */
+extern pid_t run_thread;               /* the main thread of a program that may be a run, also in its forks; or 0 */
 extern atomic_bool run_outlasts_calls; /* as in a test suite */
 
 /* Any other program that has begun a call is likely to be a server, which must not pay for the path of a run. */
