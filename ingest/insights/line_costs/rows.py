@@ -32,7 +32,7 @@ EXIT: Final = CallSite("[interpreter exit]", "", 0)
 NAMED_ROWS: Final = {
     NO_SITE: ("Framework and libraries", "None of your code is on these stacks, apart from middleware."),
     NOT_SAMPLED: ("Not sampled", "This time was measured, but no sample shows where it was spent."),
-    COLLECTOR: ("Garbage collection", "Allocations trigger it, and its cost grows with the number of live objects."),
+    COLLECTOR: ("Python's garbage collector", "Allocations trigger it, and its cost grows with the live objects."),
     EXIT: ("Interpreter exit", "After the program's last line, Python frees its objects and runs their finalizers."),
     SUBPROCESSES: (
         "Subprocesses",
