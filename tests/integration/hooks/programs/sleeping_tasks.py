@@ -10,11 +10,18 @@ async def wait(event):
     return time.monotonic() - began
 
 
+async def set_later(event):
+    """Starts after all other tasks, so that their wait spans many cycles even on a busy machine."""
+    await asyncio.sleep(6)
+    event.set()
+    return 0
+
+
 async def main():
     finished = [asyncio.create_task(asyncio.sleep(0)) for _ in range(1000)]
     await asyncio.gather(*finished)
-    asyncio.get_running_loop().call_later(3, (event := asyncio.Event()).set)
-    print(sum(await asyncio.gather(*[wait(event) for _ in range(8000)])))
+    event = asyncio.Event()
+    print(sum(await asyncio.gather(*[wait(event) for _ in range(8000)], set_later(event))))
 
 
 asyncio.run(main())
