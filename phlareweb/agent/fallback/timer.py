@@ -86,12 +86,18 @@ class MainThreadTimer:
             pass
 
     def _hook_wakeup_descriptor(self) -> None:
+        def disarm() -> None:
+            """It must not fire before the new descriptor is noted. If it is armed again, a whole period begins."""
+            if self._is_armed:
+                self._is_armed = False
+                self._rt.timer_settime(self._id, 0, _Timespecs(), None)
+
         def note_descriptor(_previous: int, descriptor: Any) -> None:
             caller = sys._getframe(1).f_back
             package = str(caller and caller.f_globals.get("__name__")).partition(".")[0]
             self._wakeup, self._is_tolerated = int(descriptor), package in _TOLERANT_PACKAGES
             self.update()
 
-        set_wakeup_fd = wrapper(_signal.set_wakeup_fd, after=note_descriptor)
+        set_wakeup_fd = wrapper(_signal.set_wakeup_fd, before=disarm, after=note_descriptor)
         for module in filter(None, (_signal, sys.modules.get("signal"))):
             module.set_wakeup_fd = set_wakeup_fd
