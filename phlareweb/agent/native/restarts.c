@@ -6,7 +6,6 @@
  */
 #include "restarts.h"
 
-#include <linux/futex.h>
 #include <sys/syscall.h>
 #include <ucontext.h>
 
@@ -25,6 +24,9 @@ static const unsigned char CALL_INSTRUCTION[] = {0x01, 0x00, 0x00, 0xd4};
 #endif
 
 #ifdef CALL_NUMBER
+/* From <linux/futex.h>, which musl does not ship. */
+enum { FUTEX_WAIT = 0, FUTEX_WAIT_BITSET = 9, FUTEX_CMD_MASK = 127 };
+
 /* The calls that signal(7) lists as restarted only with SA_RESTART. Others, such as clone, are always restarted. */
 static const long INTERRUPTIBLE_CALLS[] = {
     SYS_read,    SYS_readv,   SYS_write,    SYS_writev,  SYS_ioctl,  SYS_openat,  SYS_wait4, SYS_waitid, SYS_accept,
