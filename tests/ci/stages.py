@@ -105,7 +105,8 @@ STAGES = (
         "cluster",
         _below("tests/integration", "archive chaos cluster compaction retention worker"),
         inputs=(
-            *("phlareweb", "ring"),
+            "ring",
+            *_below("phlareweb", "archive celery.py celery_main.py gateway postgresql probes settings.py up"),
             *_below("ingest", "adapters application bootsteps.py config.py distributor ingester jobs maintenance"),
             *_below("ingest", "management migrations models operations querier query_executor scheduling storage"),
             *_below("ingest", "tasks.py wiring"),

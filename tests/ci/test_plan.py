@@ -132,12 +132,13 @@ def test_a_pass_expires_after_a_day():
 
 
 @pytest.mark.parametrize(
-    ("path", "stage"), [("ingest/distributor/push.py", "hosts"), ("phlareweb/agent/native/memory.c", "profiler")]
+    ("path", "stages"),
+    [("ingest/distributor/push.py", ["cluster", "hosts"]), ("phlareweb/agent/native/memory.c", ["profiler"])],
 )
-def test_no_budget_postpones_the_stages_of_the_write_path_and_the_profiler(path, stage):
+def test_no_budget_postpones_the_stages_of_the_write_path_and_the_profiler(path, stages):
     run(*OTHERS)
     write(path)
-    assert run(budget_minutes=-1) == [*FIXED, stage]
+    assert run(budget_minutes=-1) == [*FIXED, *stages]
 
 
 def test_an_unknown_stage_is_rejected():
