@@ -129,12 +129,11 @@ static void end_doze_for_work(int64_t now) {
 
 static void on_timer(int number, siginfo_t *info, void *context) {
     (void)number;
-    int saved_errno = errno;
-    keep_interruption(context);
-    errno = saved_errno;
     unsigned slot = (unsigned)info->si_value.sival_int;
     if (info->si_code != SI_TIMER || slot >= MAX_THREADS || !is_recording) return;
     struct thread *thread = &threads[slot];
+    int saved_errno = errno;
+    keep_interruption(context, thread->waits_for_lock);
     int64_t now = read_clock(CLOCK_MONOTONIC);
     int ticks = count_ticks(thread);
     if (sampling_thread.is_dozing) end_doze_for_work(now);

@@ -55,11 +55,14 @@ static bool has_interrupting_signal(const sigset_t *blocked) {
 }
 
 /* For a restart, the kernel has moved the thread back to the call's instruction. This moves it on, with EINTR. */
-void keep_interruption(ucontext_t *context) {
+void keep_interruption(ucontext_t *context, bool waits_for_lock) {
     mcontext_t *registers = &context->uc_mcontext;
     if (!is_interruptible((long)CALL_NUMBER(*registers), (long)SECOND_ARGUMENT(*registers))) return;
-    /* Python's handlers run in the main thread, which is also the one that the kernel wakes for them. */
-    if (!has_interrupting_signal(&context->uc_sigmask) || current_tid() != process_id) return;
+    /* Another thread may have taken the signal since this one has blocked it. A lock's wait is therefore always
+     * interrupted, which is harmless: Python runs the handlers, if any, and waits again. */
+    bool is_retried = waits_for_lock && CALL_NUMBER(*registers) == SYS_futex;
+    if (!is_retried && !has_interrupting_signal(&context->uc_sigmask)) return;
+    if (current_tid() != process_id) return; /* Python's handlers run in the main thread */
     const unsigned char *instruction = (const unsigned char *)NEXT_INSTRUCTION(*registers);
     for (size_t at = 0; at < sizeof CALL_INSTRUCTION; at++)
         if (instruction[at] != CALL_INSTRUCTION[at]) return;
@@ -67,7 +70,7 @@ void keep_interruption(ucontext_t *context) {
     CALL_RESULT(*registers) = -EINTR;
 }
 #else
-void keep_interruption(ucontext_t *context) {
-    (void)context;
+void keep_interruption(ucontext_t *context, bool waits_for_lock) {
+    (void)context, (void)waits_for_lock;
 }
 #endif
