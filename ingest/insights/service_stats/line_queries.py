@@ -37,6 +37,7 @@ from ingest.profiles.call_types import (
     THREAD_STATES,
     WALL_TIME,
 )
+from ingest.profiles.calls import LABEL_ROUTE
 from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import StackProfile
@@ -78,8 +79,9 @@ def read_breakdown(reader: PageReader, sel: Selection, stats: CallSummary, has_o
         for cost in stack_costs(reader.call_stacks(sel, profile_type), kind, calls)
     ]
     states = state_fractions(state_times(reader.stacks(sel, THREAD_STATES)))
-    # Only runs have this profile, and their samples have no counts.
-    meanwhile = [] if wall_counts else stack_costs(reader.stacks(sel, MEANWHILE), CostKind.MEANWHILE, calls)
+    # Only runs have this profile. They have no route, and their samples have no counts.
+    may_be_run = not wall_counts and all(matcher.name != LABEL_ROUTE or matcher.matches("") for matcher in sel.matchers)
+    meanwhile = stack_costs(reader.stacks(sel, MEANWHILE), CostKind.MEANWHILE, calls) if may_be_run else []
     return CallCosts(wall, cpu, sql, queries, outgoing, states, meanwhile).breakdown(calls, duration_ns / calls)
 
 
