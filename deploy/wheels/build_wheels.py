@@ -93,7 +93,7 @@ def add_prebuilt(server: Path) -> None:
         shutil.copytree(cached, server / kernel_cache.SHIPPED / cached.name, ignore=shutil.ignore_patterns("*.tmp*"))
     write_bundles(server / "static", server / "prebuilt" / "bundles")
     with tempfile.TemporaryDirectory() as data_dir:
-        environment = os.environ | {"PHLARE_DATA_DIR": data_dir}
+        environment = os.environ | {"PHLARE_DATA_DIR": data_dir, "DJANGO_SETTINGS_MODULE": "phlareweb.settings"}
         subprocess.run([sys.executable, "manage.py", "collect_static"], cwd=ROOT, env=environment, check=True)
         pack_collected(Path(data_dir, "static"), server / "prebuilt" / "static")
 
