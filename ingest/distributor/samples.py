@@ -294,10 +294,11 @@ class SampleDistributor:
             return samples
         groups = [series_of_metric(identity) for identity in known.identities(samples.numbers[rows])]
         beyond = self._series.admit(tenant, groups, limits) if self._series.unknown(tenant, groups, limits) else {}
+        beyond_rows = rows[list(beyond)]
         is_within = np.ones(len(samples.numbers), np.bool_)
-        for number, why in beyond.items():
-            is_within[rows[number]] = False
-            rejected.add(why, int(samples.counts[rows[number]]))
+        is_within[beyond_rows] = False
+        for why, count in zip(beyond.values(), samples.counts[beyond_rows].tolist(), strict=True):
+            rejected.add(why, count)
         generation = self._series.era()
         within = [group for number, group in enumerate(groups) if number not in beyond]
         if generation and not self._series.unknown(tenant, within, limits):  # otherwise the registry was unavailable

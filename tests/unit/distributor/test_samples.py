@@ -9,7 +9,7 @@ import pytest
 
 from ingest.distributor.batcher import PushWait, Write
 from ingest.distributor.ha_tracker import Replica
-from ingest.distributor.metric_series_cache import IdentifiedSeries, MetricSeriesCache
+from ingest.distributor.metric_series_cache import IdentifiedSeries, MetricSeriesCache, NumberedSamples
 from ingest.distributor.ports import Batch, NoReplicaSet, ReplicaSet
 from ingest.distributor.samples import MAX_EXEMPLARS_PER_MINUTE
 from ingest.distributor.series import UNAVAILABLE_SECONDS, WINDOW_SECONDS, SeriesLimiter
@@ -159,6 +159,30 @@ def test_series_is_looked_up_once_per_window_and_every_time_while_the_registry_i
     clock.seconds += WINDOW_SECONDS
     assert [rejected("a", "b"), rejected("a", "b")] == [0, 0]
     assert registry.calls[3:] == [2]
+
+
+def test_series_beyond_the_limit_do_not_each_cost_a_pass_over_the_request(
+    ingesters: ScriptedIngesters, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    counts, passes = NumberedSamples.counts.fget, []
+    monkeypatch.setattr(NumberedSamples, "counts", property(lambda samples: passes.append(samples) or counts(samples)))
+
+    def passes_for(series_count: int) -> int:
+        clock, sizes = Clock(), [1 + number % 3 for number in range(series_count)]
+        samples = ingesters.distributor(
+            limits_of=lambda tenant: replace(DEFAULT_LIMITS, max_global_series_per_tenant=2),
+            series=SeriesLimiter(MemoryRegistry(clock), clock),
+        ).samples
+        message = b"".join(
+            series({"__name__": f"m{number}"}, [(NOW_MS - age, 1.0) for age in range(size, 0, -1)])
+            for number, size in enumerate(sizes)
+        )
+        passes.clear()
+        stored, rejected = samples.push("team-a", message, "push").items
+        assert (stored.samples, rejected.dropped) == (sum(sizes[:2]), {Reason.SERIES_LIMIT: sum(sizes[2:])})
+        return len(passes)
+
+    assert passes_for(200) == passes_for(20)
 
 
 @pytest.mark.parametrize(
