@@ -144,7 +144,8 @@ def _arrow(graph: CallGraph, call: tuple[int, int, int, bool], unit: str) -> str
     caller, callee, weight, is_dotted = call
     part = weight / graph.total
     dotted = " style=dotted" if is_dotted else ""
-    tooltip = _quote([f"{graph.names[caller]} -> {graph.names[callee]}"])
+    # Only a box has the whole name: the arrows can be as many as the square of the boxes.
+    tooltip = _quote([" -> ".join(graph.names[end][:_MAX_NAME_CHARS] for end in (caller, callee))])
     return (
         f"N{caller + 1} -> N{callee + 1} [label={_quote([quantity(weight, unit)])} weight={1 + int(100 * part)} "
         f"penwidth={1 + int(5 * part)} tooltip={tooltip}{dotted}]"

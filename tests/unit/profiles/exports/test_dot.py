@@ -96,3 +96,11 @@ def test_a_quantity_has_three_digits_and_the_unit_that_fits(value: int, unit: st
 
 def test_share_of_a_zero_total_is_zero_percent() -> None:
     assert [share(0, 0), share(1, 3), share(1, 10_000)] == ["0.0 %", "33.3 %", "0.010 %"]
+
+
+def test_a_long_name_is_written_once_however_many_arrows_it_has() -> None:
+    names = [letter * 5000 for letter in "abcdef"]
+    stacks = [(plain(caller, callee), 1) for caller in names for callee in names]
+    graph = dot_graph(build_profile(stacks), "count")
+    assert graph.count(" -> N") == len(stacks)
+    assert [graph.count(name) for name in names] == [1] * len(names)
