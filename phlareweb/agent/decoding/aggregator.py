@@ -149,7 +149,8 @@ class EventAggregator:
         """
         # The server divides CPU time by calls, so the time of a call must not wait for a later upload.
         self._settle_meters(due=self._calls.counted)
-        residual = self._profiles[schemas.WALL_RESIDUAL] = self._calls.settle_wall_time(self._profiles[schemas.WALL])
+        residual = self._calls.settle_wall_time(self._profiles[schemas.WALL], self._end_ns - self._start_ns)
+        self._profiles[schemas.WALL_RESIDUAL] = residual
         profiles, self._profiles = self._profiles, defaultdict(dict)
         profiles |= self._calls.drain()
         profiles[schemas.STALLS] = self._stalls.drain()

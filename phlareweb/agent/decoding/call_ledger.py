@@ -337,9 +337,9 @@ class CallLedger:
         """All labels of the calls that were counted since the last :meth:`settle_wall_time`."""
         return self._wall.durations
 
-    def settle_wall_time(self, profile: Samples) -> Samples:
+    def settle_wall_time(self, profile: Samples, elapsed_ns: int) -> Samples:
         """See :meth:`WallAttribution.settle`."""
-        return self._wall.settle(profile)
+        return self._wall.settle(profile, elapsed_ns)
 
     def drain(self) -> SamplesBySchema:
         """Return the profiles of the calls since the last ``drain``."""

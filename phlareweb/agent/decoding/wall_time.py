@@ -48,13 +48,13 @@ class WallAttribution:
         self._shortest_ns[labels] = min(self._shortest_ns.get(labels, shortest_ns), shortest_ns)
         self._periods_ns[labels] = max(period_ns, _PERIOD_NS)
 
-    def settle(self, profile: Samples) -> Samples:
-        """Add the wall time since the last call to ``profile``, and return its ``WALL_RESIDUAL``."""
+    def settle(self, profile: Samples, elapsed_ns: int) -> Samples:
+        """Add the wall time of the last ``elapsed_ns`` to ``profile``, and return its ``WALL_RESIDUAL``."""
         residual: Samples = {}
         for labels, duration_ns in (+self.durations).items():
             sampled = self.sampled[labels]
             sampled_ns, unseen_ns = total_weight(sampled), 0
-            if self._has_unseen_waits(labels, duration_ns, sampled_ns):
+            if self._has_unseen_waits(labels, duration_ns, sampled_ns, elapsed_ns):
                 unseen_ns = max(duration_ns - sampled_ns, 0)
             elif sampled_ns and is_dense(duration_ns, self._periods_ns[labels], sampled, self._shortest_ns[labels]):
                 sampled_ns = duration_ns
@@ -66,16 +66,19 @@ class WallAttribution:
             table.clear()
         return residual
 
-    def _has_unseen_waits(self, labels: LabelPairs, duration_ns: int, sampled_ns: int) -> bool:
+    def _has_unseen_waits(self, labels: LabelPairs, duration_ns: int, sampled_ns: int, elapsed_ns: int) -> bool:
         """Return whether a handler has fewer samples than chance explains.
 
         A call may wait where the sampler sees no stack, as between the chunks of a stream. Scaling the samples would
         charge that wait to the code that was seen. Samples are evenly spaced, so a long call is off by about one of
-        them. Of short calls, one upload shows only a large deficit, so it is also summed over uploads (a CUSUM test).
+        them. Concurrent calls are sampled at the same instants, so their errors add up instead of cancelling out.
+        Of short calls, one upload shows only a large deficit, so it is also summed over uploads (a CUSUM test).
         """
         count = sum([count for _, count in self.sampled[labels].values()])
         weight_ns = max(self._periods_ns[labels], _PERIOD_NS, sampled_ns // (count or 1))
         deficit_ns = max(0, self._unexplained_ns[labels] + duration_ns - round(_CUSUM_SLACK * sampled_ns))
         self._unexplained_ns[labels] = min(deficit_ns, 2 * _CUSUM_SAMPLES * weight_ns)
-        error_ns = _SAMPLING_ERRORS * math.sqrt(min(duration_ns, self._calls[labels] * weight_ns) * weight_ns)
+        calls = self._calls[labels]
+        concurrency = min(max(duration_ns / (elapsed_ns or 1), 1), calls)
+        error_ns = _SAMPLING_ERRORS * math.sqrt(min(duration_ns, calls * concurrency * weight_ns) * weight_ns)
         return duration_ns - sampled_ns > error_ns or deficit_ns > _CUSUM_SAMPLES * weight_ns

@@ -8,7 +8,7 @@ import pytest
 
 from phlareweb.agent.decoding.wall_time import WallAttribution, most_specific
 
-MS, PERIOD_MS = 10**6, 50
+MS, PERIOD_MS, UPLOAD_MS = 10**6, 50, 10_000
 LABELS = (("route", "/export"),)
 RENDER = ((("render", "views.py", 3),), LABELS)
 
@@ -20,7 +20,7 @@ def shares(wall, duration_ms, visible_ms, uploads=400):
         wall.add_calls(LABELS, duration_ms, duration_ms * MS, MS, 0)
         if count := sum(rng.random() < 1 / PERIOD_MS for _ in range(visible_ms)):
             wall.sampled[LABELS][RENDER] = [count * PERIOD_MS * MS, count]
-        residual_ns += wall.settle(samples)[(), LABELS][0]
+        residual_ns += wall.settle(samples, UPLOAD_MS * MS)[(), LABELS][0]
     assert sum(values[0] for values in samples.values()) + residual_ns == uploads * duration_ms * MS
     return Counter({stack[0][0]: values[0] / (uploads * duration_ms * MS) for (stack, _), values in samples.items()})
 
@@ -33,6 +33,27 @@ def test_sampling_noise_is_not_taken_for_a_wait_without_a_stack(duration_ms):
 @pytest.mark.parametrize("duration_ms", [150, 800, 5000])
 def test_a_wait_without_a_stack_is_not_charged_to_the_code_that_ran(duration_ms):
     assert shares(WallAttribution(), duration_ms, duration_ms // 5)["render"] == pytest.approx(0.2, abs=0.05)
+
+
+def gaps_of_long_calls(seed, concurrency, visible_share):
+    """Return how many of 50 uploads have a gap. Their calls run in bursts, and those of a burst share their samples."""
+    rng, gaps, call_ms, period_ms = Random(seed), 0, 1000, 200
+    bursts = UPLOAD_MS // call_ms
+    for _ in range(50):
+        wall, samples = WallAttribution(), {}
+        wall.add_calls(LABELS, bursts * concurrency, UPLOAD_MS * concurrency * MS, call_ms * MS, 0)
+        count = concurrency * sum(round(rng.gauss(visible_share * call_ms / period_ms, 0.6)) for _ in range(bursts))
+        wall.sampled[LABELS][RENDER] = [count * period_ms * MS, count]
+        wall.settle(samples, UPLOAD_MS * MS)
+        gaps += samples.keys() != {RENDER}
+    return gaps
+
+
+@pytest.mark.parametrize("concurrency", [1, 4, 8])
+@pytest.mark.parametrize("seed", range(3))
+def test_concurrent_calls_get_a_gap_for_an_unseen_wait_but_not_for_their_common_sampling_error(seed, concurrency):
+    assert gaps_of_long_calls(seed, concurrency, visible_share=1) == 0
+    assert gaps_of_long_calls(seed, concurrency, visible_share=0.5) == 50
 
 
 def test_a_smaller_wait_without_a_stack_shows_over_many_uploads():
