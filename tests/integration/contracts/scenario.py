@@ -216,6 +216,7 @@ def _commands(times: Timetable) -> Iterator[Step]:
     yield request("/prometheus/config/v1/rules/ci")
     yield command("phlareweb rules load empty.yaml --namespace ci", output="any")
     yield command("phlareweb tenant set leaver max-label-names-per-series 20", output="any")
+    yield command("phlareweb tenant set leaver rollup-retention default", output="any")
     yield command("phlareweb tenant remove leaver --dry-run", output="any")
 
 
@@ -263,6 +264,10 @@ def _programs() -> Iterator[Step]:
     yield command("phlare run --init --service init -- python -c 'raise SystemExit(3)'", output="any")
     yield command("phlare run --html work.html --service saved -- python -m work", output="any")
     yield command("""python -c 'print(open("work.html").read())'""", mentions=("work.py",))
+    yield command("phlare run --save work.run --service saved -- python -m work", output="any")
+    yield command("phlare run --against work.run --service saved -- python -m work", output="any")
+    yield command("phlare show work.run --json", mentions=("work.py",))
+    yield command("phlare push work.run --service saved", output="any")
     yield from run("library", "python app.py", PHLARE_AGENT_URL="$URL")
     yield values("library", "step", profile_type=CPU)
     yield from run("jobs", "phlare run -- python jobs.py --url x", OTEL_SERVICE_NAME="storefront")
