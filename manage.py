@@ -5,7 +5,7 @@ import os
 import sys
 from importlib.util import find_spec
 
-from phlareweb.up import preload
+from phlareweb.server.up import preload
 
 
 def main() -> None:
@@ -14,7 +14,7 @@ def main() -> None:
             "This Python lacks packages of the server: run `make up` once, then .venv/bin/python manage.py COMMAND"
         )
     preload.prepare(sys.argv[1:])
-    from phlareweb.launcher.manage import run
+    from phlareweb.server.launcher.manage import run
 
     # The import above has removed the value of another project.
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")

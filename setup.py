@@ -96,7 +96,7 @@ setup(
         "server": requirements(),
         # The profiler needs no other package. The extra remains so that existing requirements stay valid.
         "agent": [],
-        # For all `phlare` commands except `run`. Must match CLIENT_MINIMUMS in phlareweb/launcher/dependencies.py.
+        # For all `phlare` commands except `run`. Must match CLIENT_MINIMUMS in phlareweb/server/launcher/dependencies.py.
         "client": ["click>=8.2", "protobuf>=7.35.1", "py-spy>=0.4.4", "tqdm>=4.66", "urllib3>=2.6.3"],
         # For `phlareweb.open` and `phlare sql`.
         "sql": ["duckdb>=2.0", "pyarrow>=26.0"],

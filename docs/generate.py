@@ -17,10 +17,10 @@ import django
 from django.conf import settings
 from django.core.management import BaseCommand, get_commands, load_command_class
 
-from ingest.cli import run, show
-from ingest.cli.main import cli
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
-from phlareweb.config.tenant_limits import variable_name
+from phlareweb.cli import run, show
+from phlareweb.cli.main import cli
+from phlareweb.server.config.tenant_limits import variable_name
 
 DOCS = Path(__file__).resolve().parent
 DESCRIPTIONS = DOCS.parent / "phlareweb" / "config" / "descriptions.toml"

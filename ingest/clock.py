@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 
 def unix_ms() -> int:

@@ -11,7 +11,7 @@ import os
 import warnings
 from typing import Any
 
-from phlareweb.host import server_process
+from phlareweb.server.host import server_process
 
 # isort: split
 import django
@@ -22,7 +22,7 @@ from django.conf import settings
 
 from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
-from phlareweb.config.checks import reject_bad_environment
+from phlareweb.server.config.checks import reject_bad_environment
 
 if "REMAP_SIGTERM" in server_process.IGNORED_VARIABLES:
     # The command `celery` has imported this module before ours, and the module reads the variable only once.
@@ -57,7 +57,7 @@ if settings.ROLE:
     reject_old_server(settings.REDIS_URL)
     reject_newer_database()
 if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
-    from phlareweb.probes.role_checks import install
+    from phlareweb.server.probes.role_checks import install
 
     install()  # imported lazily, because it loads an HTTP server
 if settings.ROLE == "ingester":

@@ -6,7 +6,7 @@ library. That costs 13 MiB and 0.1 s in each of five processes.
 
 from __future__ import annotations
 
-from phlareweb.host import server_process  # noqa: F401
+from phlareweb.server.host import server_process  # noqa: F401
 
 # isort: split
 import click
@@ -15,7 +15,7 @@ from celery.bin.beat import beat
 from celery.bin.worker import worker
 
 from phlareweb.celery import app
-from phlareweb.up.preload import rarely_collect
+from phlareweb.server.up.preload import rarely_collect
 
 
 def main() -> None:

@@ -30,10 +30,10 @@ def phlareweb() -> None:
     """Run a management command."""
     _prepare("phlareweb")
     os.environ["DJANGO_SETTINGS_MODULE"] = "phlareweb.settings"  # overrides another project's value
-    from phlareweb.up import preload
+    from phlareweb.server.up import preload
 
     preload.prepare(sys.argv[1:])
-    from phlareweb.launcher import manage
+    from phlareweb.server.launcher import manage
 
     manage.run(["phlareweb", *sys.argv[1:]])
 
@@ -42,16 +42,16 @@ def phlare() -> None:
     """Run the client."""
     if sys.argv[1:2] == ["run"]:
         _prefer_own_modules()
-        from ingest.cli.run import run
+        from phlareweb.cli.run import run
 
         run(sys.argv[2:])
     if sys.argv[1:2] == ["show"]:
         _prefer_own_modules()
-        from ingest.cli.show import show
+        from phlareweb.cli.show import show
 
         show(sys.argv[2:])
     _prepare("phlare")
-    from ingest.cli.main import cli
+    from phlareweb.cli.main import cli
 
     cli(prog_name="phlare")
 
@@ -64,7 +64,7 @@ def _prefer_own_modules() -> None:
 
 def _prepare(command: str) -> None:
     """Install a command's dependencies if needed, and put the project's packages first on ``sys.path``."""
-    from phlareweb.launcher import dependencies
+    from phlareweb.server.launcher import dependencies
 
     requirements = HOME / "requirements.txt"
     needs = dependencies.client_needs(requirements) if command == "phlare" else dependencies.server_needs(requirements)

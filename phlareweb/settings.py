@@ -1,7 +1,7 @@
 """Settings for all processes, read once from ``PHLARE_*`` variables. docs/reference/settings.md lists them.
 
 This module must import quickly, because the supervisor, the scheduler and every command load it. A test checks that it
-does not import numpy, numba or pyarrow. Invalid values never raise; see :mod:`phlareweb.config.env`.
+does not import numpy, numba or pyarrow. Invalid values never raise; see :mod:`phlareweb.server.config.env`.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from ingest.config import IngestConfig
 from ingest.operations.duties import scheduled_tasks
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
 from phlareweb.agent.config import agent_config
-from phlareweb.config import admin_theme, service_urls
-from phlareweb.config.access_settings import own_host_names, own_origins
-from phlareweb.config.azure_settings import azure_problems
-from phlareweb.config.credentials import credentials
-from phlareweb.config.env import Environment, Problem, ProblemId
-from phlareweb.config.logs import FORMATS, LEVELS, configure_structlog, logging_config
-from phlareweb.config.queue_redis import queue_redis
-from phlareweb.config.sso_settings import sso_config
-from phlareweb.config.tenant_limits import limits_from_environment
-from phlareweb.config.web_server import web_server
 from phlareweb.host.data_dir import default_data_dir, redis_socket
 from phlareweb.host.home import HOME
+from phlareweb.server.config import admin_theme, service_urls
+from phlareweb.server.config.access_settings import own_host_names, own_origins
+from phlareweb.server.config.azure_settings import azure_problems
+from phlareweb.server.config.credentials import credentials
+from phlareweb.server.config.env import Environment, Problem, ProblemId
+from phlareweb.server.config.logs import FORMATS, LEVELS, configure_structlog, logging_config
+from phlareweb.server.config.queue_redis import queue_redis
+from phlareweb.server.config.sso_settings import sso_config
+from phlareweb.server.config.tenant_limits import limits_from_environment
+from phlareweb.server.config.web_server import web_server
 from ring.config import RingConfig
 
 BASE_DIR = HOME
@@ -257,7 +257,7 @@ if AZURE_CONTAINER:
 FILE_UPLOAD_PERMISSIONS = None
 STORAGES: dict[str, dict[str, Any]] = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage", "OPTIONS": {"location": DATA_DIR / "files"}},
-    "staticfiles": {"BACKEND": "phlareweb.web.static_files.StaticFilesStorage"},
+    "staticfiles": {"BACKEND": "phlareweb.server.web.static_files.StaticFilesStorage"},
     "blocks": _blocks,
 }
 
@@ -329,7 +329,7 @@ SECRET_KEY, ADMIN_TOKEN, ADMIN_TOKEN_IS_KEPT, METRICS_TOKEN = credentials(
     env, DATA_DIR, needs_admin_token=ROLE in ("", "web")
 )
 #: True if all clients need credentials, False if none does, and None if only the server's owner does not. A web process
-#: may turn None into True when it starts; see phlareweb.web.access_start.
+#: may turn None into True when it starts; see phlareweb.server.web.access_start.
 ACCESS_ENABLED = env.env_switch("PHLARE_ACCESS_ENABLED")
 #: The web server's listen address. ``up`` binds to it.
 BIND = env.env_text("PHLARE_BIND", "127.0.0.1")
@@ -383,8 +383,8 @@ INSTALLED_APPS = [
 # GZipMiddleware, because views compress their own responses depending on size and content.
 MIDDLEWARE = [
     "django.middleware.security.SecurityMiddleware",  # first, so that static files get its headers
-    "phlareweb.web.static_files.StaticFilesMiddleware",  # early, so that static files skip the rest
-    "phlareweb.web.request_ids.RequestIdMiddleware",  # before everything that logs
+    "phlareweb.server.web.static_files.StaticFilesMiddleware",  # early, so that static files skip the rest
+    "phlareweb.server.web.request_ids.RequestIdMiddleware",  # before everything that logs
     "ingest.ui.page_headers.PageHeadersMiddleware",
     "ingest.ui.time_zone.TimeZoneMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",  # lazy: costs nothing until a view uses the session
@@ -397,7 +397,7 @@ MIDDLEWARE = [
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
 ]
 UNFOLD = admin_theme.UNFOLD
-ROOT_URLCONF = "phlareweb.urls"
+ROOT_URLCONF = "phlareweb.server.urls"
 WSGI_APPLICATION = "phlareweb.wsgi.application"
 TEMPLATES = [
     {
@@ -418,10 +418,10 @@ USE_TZ = True
 TIME_ZONE = "UTC"
 USE_I18N = False
 #: Date and time formats for the admin.
-FORMAT_MODULE_PATH = "phlareweb.formats"
+FORMAT_MODULE_PATH = "phlareweb.server.formats"
 STATIC_URL = f"{BASE_PATH}/static/"
 STATICFILES_DIRS = [path for path in [BASE_DIR / "static"] if path.is_dir()]
-#: Content-hashed copies of the static files. Without them, the originals are served. See phlareweb.web.static_files.
+#: Content-hashed copies of the static files. Without them, the originals are served. See phlareweb.server.web.static_files.
 STATIC_ROOT = DATA_DIR / "static"
 STATIC_SHARING_ENABLED = env.env_bool("PHLARE_STATIC_SHARING_ENABLED", True)
 WHITENOISE_USE_FINDERS = True

@@ -1,6 +1,6 @@
 """Runs the web server with the production settings: ``python -m phlareweb.web_main --host 0.0.0.0 --port 4040``.
 
-``granian phlareweb.wsgi:application`` serves the same site, but without the request limits of :mod:`phlareweb.gateway`.
+``granian phlareweb.wsgi:application`` serves the same site, but without the request limits of :mod:`phlareweb.server.gateway`.
 That command also allows only 1 024 connections, including idle connections, and closes idle connections after a minute.
 It does not report a client's port, so even the server's owner needs credentials there.
 """
@@ -19,7 +19,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from phlareweb.host import server_process  # noqa: F401
+from phlareweb.server.host import server_process  # noqa: F401
 
 # isort: split
 from granian.constants import Interfaces, Loops
@@ -27,9 +27,16 @@ from granian.errors import FatalError
 from granian.http import HTTP1Settings
 from granian.server import Server
 
-from phlareweb.config.env import Environment
-from phlareweb.config.web_server import BACKLOG, MAX_CONNECTIONS, OTHER_FILES, WebServer, connections_within, web_server
-from phlareweb.gateway import event_loop  # noqa: F401 (registers the workers' event loop)
+from phlareweb.server.config.env import Environment
+from phlareweb.server.config.web_server import (
+    BACKLOG,
+    MAX_CONNECTIONS,
+    OTHER_FILES,
+    WebServer,
+    connections_within,
+    web_server,
+)
+from phlareweb.server.gateway import event_loop  # noqa: F401 (registers the workers' event loop)
 
 #: The grace period for in-flight requests at shutdown.
 KILL_SECONDS = 12
@@ -60,7 +67,7 @@ def _serve(arguments: argparse.Namespace) -> None:
         port=arguments.port,
         interface=Interfaces.RSGI,
         websockets=False,
-        loop=Loops.auto,  # see phlareweb.gateway.event_loop
+        loop=Loops.auto,  # see phlareweb.server.gateway.event_loop
         workers=arguments.workers,
         backlog=BACKLOG,
         backpressure=connections,
@@ -96,7 +103,7 @@ def _load_gateway(settings: WebServer) -> Callable[..., object]:
 
     # isort: split
     from ingest.wiring.queries import ADMISSION
-    from phlareweb.gateway.application import Gateway
+    from phlareweb.server.gateway.application import Gateway
 
     return Gateway(application, settings, ADMISSION)
 

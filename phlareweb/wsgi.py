@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Any
 
-from phlareweb.host import server_process  # noqa: F401
+from phlareweb.server.host import server_process  # noqa: F401
 
 # isort: split
 from django.conf import settings
@@ -15,10 +15,10 @@ from django.urls import is_valid_path
 from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
 from ingest.jit import compilation
-from phlareweb.config.checks import log_warnings, reject_bad_environment
-from phlareweb.up.launch import die_with_parent
-from phlareweb.up.preload import rarely_collect
-from phlareweb.web.base_path import BasePath
+from phlareweb.server.config.checks import log_warnings, reject_bad_environment
+from phlareweb.server.up.launch import die_with_parent
+from phlareweb.server.up.preload import rarely_collect
+from phlareweb.server.web.base_path import BasePath
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "phlareweb.settings")
 
@@ -33,8 +33,8 @@ rarely_collect()
 _site = get_wsgi_application()
 # Imported here, because these modules need the Django apps that the line above sets up.
 from ingest.api.push_application import PushApplication  # noqa: E402
-from phlareweb.web.access_start import settle_access  # noqa: E402
-from phlareweb.web.query_application import QueryApplication  # noqa: E402
+from phlareweb.server.web.access_start import settle_access  # noqa: E402
+from phlareweb.server.web.query_application import QueryApplication  # noqa: E402
 
 if settings.ROLE == "web":
     settle_access()
@@ -42,7 +42,7 @@ application: Any = PushApplication(QueryApplication(_site))
 _why_closed = None
 if settings.ROLE == "web" and compilation.progress() is not None:
     from ingest.application.health_status import has_started
-    from phlareweb.web.starting_site import StartingSite
+    from phlareweb.server.web.starting_site import StartingSite
 
     application = StartingSite(application, has_started, compilation.progress)
     _why_closed = application.why_closed

@@ -19,8 +19,8 @@ from importlib.resources import files
 from pathlib import Path
 
 from ingest.jit import kernel_cache
-from phlareweb.web.bundling import write_bundles
-from phlareweb.web.static_files import pack_collected
+from phlareweb.server.web.bundling import write_bundles
+from phlareweb.server.web.static_files import pack_collected
 
 ROOT = Path(__file__).resolve().parents[2]
 #: Zig's target for each platform tag.

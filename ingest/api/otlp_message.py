@@ -7,8 +7,9 @@ multiply by the period. CPU nanoseconds are therefore written as samples with a 
 from __future__ import annotations
 
 from ingest.api.pprof_message import decode_pprof_message
-from ingest.api.proto import otlp_pb2, profile_pb2
+from ingest.api.proto import otlp_pb2
 from ingest.scheduling.cancellation import check_wanted
+from phlareweb.common.proto import profile_pb2
 
 SERVICE_NAME = "service.name"
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.exports.stacks import too_large
 from ingest.querier.types import QueryRejectedError
 from ingest.scheduling.account import reserve_memory
+from phlareweb.common.proto import profile_pb2
 
 MAX_BYTES: Final = 1 << 25
 #: One byte can be a frame. It takes 8 bytes in an array that grows by doubling, and more in the converted form.

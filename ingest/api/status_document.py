@@ -19,7 +19,7 @@ from ingest.operations.disk_forecast import DiskForecast, advice_for
 from ingest.operations.facts import Service
 from ingest.operations.health import Component, Health, worst
 from ingest.operations.health_status import HealthState
-from ingest.text.units import elapsed
+from phlareweb.common.text.units import elapsed
 
 TEXT_COLUMNS = ("name", "kind", "health", "latency", "detail")
 #: Maps the overall state to a component health. Components have no "degraded" state.

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from ingest.application.files import get_upload_times
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_MINUTE
+from phlareweb.common.time_units import NS_PER_MINUTE
 
 IDEMPOTENCY_KEY = "Idempotency-Key"
 _MAX_WINDOW_NS = 30 * NS_PER_MINUTE

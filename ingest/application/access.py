@@ -11,7 +11,6 @@ from django.conf import settings
 from django.db import transaction
 from django.utils.crypto import salted_hmac
 
-from ingest.access.new_tenants import NewTenant, find_new
 from ingest.access.tokens import RANDOM_BYTES, KnownToken, is_prefix, new_token
 from ingest.access.types import AccessAction, Scope
 from ingest.adapters import login_backend, sso_backend
@@ -26,6 +25,7 @@ from ingest.models import ApiToken
 from ingest.operations.types import Actor
 from ingest.wiring.singleton import singleton
 from ingest.wiring.tenants import get_redis_of_copies
+from phlareweb.common.new_tenants import NewTenant, find_new
 
 # Re-exported for the API and the pages, which may not import adapters.
 count_denied = login_backend.count_denied

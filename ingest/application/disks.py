@@ -12,8 +12,8 @@ from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.cluster.disk_records import disk_forecasts
 from ingest.adapters.redis.keys import UNSAVED_DISKS_KEY
 from ingest.operations.disk_forecast import DiskForecast
-from ingest.time_units import NS_PER_MS
 from ingest.wiring.tenants import get_redis_of_copies
+from phlareweb.common.time_units import NS_PER_MS
 
 
 def current_disk_forecasts() -> list[DiskForecast]:

@@ -28,9 +28,9 @@ from ingest.clock import unix_ms
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
 from ingest.text.receiver_urls import parse_receiver_url
-from ingest.text.urls import ServerUrl, parse_address
 from ingest.wiring.processes import get_redis
 from ingest.wiring.singleton import singleton
+from phlareweb.common.text.urls import ServerUrl, parse_address
 
 log = structlog.get_logger(__name__)
 

@@ -29,8 +29,8 @@ from ingest.application import installation
 from ingest.application.ring import COMMAND_TIMEOUT_SECONDS, FLUSH_SECONDS, flush_all
 from ingest.models import ProfileDeletion
 from ingest.operations.types import Actor, IngesterCommand, ServiceUnreachableError
-from ingest.time_units import NS_PER_MS
 from ingest.wiring.processes import get_redis, get_ring
+from phlareweb.common.time_units import NS_PER_MS
 from ring.errors import NotReadyError
 
 #: Within this time, every process has noticed a deleted token or rule, and every worker has cleared its cache.

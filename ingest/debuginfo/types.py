@@ -5,34 +5,20 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from enum import StrEnum
 from typing import Final, Protocol
 
 from ingest.storage.files.fs import escape_component
+from phlareweb.common.profiles.debug_state import DebugState
 
 #: A GNU build ID. It is usually a 20-byte SHA-1, but linkers accept other lengths.
 _BUILD_ID: Final = re.compile(r"(?:[0-9a-f]{2}){2,32}")
 
-#: The response header that gives the state of the last upload when a client offers a file. Reading it needs only the
-#: push permission.
-STATE_HEADER: Final = "Phlare-Debuginfo-State"
 #: An upload that has not finished after this long is considered abandoned.
 STALE_MS: Final = 7 * 60_000
 #: How long to wait before querying a debuginfod server again for a binary that it did not have.
 MISSING_MS: Final = 86_400_000
 #: How long to wait before retrying a binary after a debuginfod server failed.
 RETRY_MS: Final = 5 * 60_000
-
-
-class DebugState(StrEnum):
-    """State of a binary's debug information."""
-
-    WANTED = "wanted"  #: its frames were shown as addresses, and nothing has been uploaded
-    MISSING = "missing"  #: like WANTED, and the debuginfod server does not have it either
-    UPLOADING = "uploading"
-    UPLOADED = "uploaded"  #: waiting for a worker to extract the symbols
-    READY = "ready"
-    UNUSABLE = "unusable"  #: unreadable, or contains no symbols
 
 
 @dataclass(frozen=True, slots=True)

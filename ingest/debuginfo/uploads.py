@@ -7,11 +7,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, Final
 
-from ingest.debuginfo.types import STALE_MS, DebugFile, DebugFiles, DebugState, is_build_id, object_key
-from ingest.profiles.elf import read_elf_head
+from ingest.debuginfo.types import STALE_MS, DebugFile, DebugFiles, is_build_id, object_key
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import BucketError
+from phlareweb.common.profiles.debug_state import DebugState
+from phlareweb.common.profiles.elf import read_elf_head
 
 #: An unreadable file is not requested again for a day, because agents offer the same file at every start.
 UNUSABLE_MS: Final = 86_400_000

@@ -12,12 +12,12 @@ from dataclasses import dataclass
 import click
 import urllib3
 
-from ingest.api.proto import push_pb2
-from ingest.cli.server import BUSY_RETRY_OPTIONS, Server, ServerUnreachableError, why_unreachable
 from ingest.demo.schedule import NEW_RELEASES, RELEASE_STEP_SECONDS, Push
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.labels import LABEL_DELTA
 from ingest.profiles.suspects import DEMO_CLIENT
+from phlareweb.cli.server import BUSY_RETRY_OPTIONS, Server, ServerUnreachableError, why_unreachable
+from phlareweb.common.profiles.call_types import CPU_TIME
+from phlareweb.common.proto import push_pb2
 
 #: Maximum attempts per push, including the first.
 MAX_ATTEMPTS = 8

@@ -10,7 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 
 RECORDINGS_DIR = Path(__file__).parent / "recordings"
 

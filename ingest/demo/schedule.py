@@ -16,7 +16,7 @@ import xxhash
 
 from ingest.alerting.rules.alerts import NEVER_NOTIFY
 from ingest.demo.library import DemoRecording, Leak
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 #: The length of one simulated day.
 DAY_SECONDS = 40 * 60

@@ -31,7 +31,7 @@ from typing import Protocol
 
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.units import format_bytes
+from phlareweb.common.text.units import format_bytes
 
 #: Seconds of the rate that a distributor leases in advance.
 LEASE_SECONDS = 0.1

@@ -40,7 +40,7 @@ from ingest.promql.series import TooManySamplesError
 from ingest.storage.metrics.exemplars import exemplar_labels
 from ingest.storage.metrics.samples import METADATA, Flags, V, identity_of
 from ingest.storage.metrics.union import F64
-from ingest.time_units import NS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MINUTE, NS_PER_MS
 
 #: Size of the per-process cache of stored metric metadata, at about 700 bytes per entry.
 MAX_DESCRIBED: Final = 50_000

@@ -6,15 +6,12 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
+from phlareweb.common.text.fork_advice import IN_EACH_FORK
+
 #: Agents that sample only the process that starts them. Forked children send no profiles, and the server cannot detect
 #: this from the pushes.
 SEES_NO_FORKS: Final = frozenset({"com.grafana.pyroscope/python", "pyspy"})
 
-#: Advice for profiling forked children with those agents.
-IN_EACH_FORK: Final = (
-    "Call pyroscope.configure in each forked process. With gunicorn, use the post_fork hook; with a process "
-    "pool, its initializer; with Celery, the worker_process_init signal."
-)
 
 #: Example code that sets a label, per agent.
 LABEL_LINES: Final = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ingest.inbox.buffer import MAX_VALUE_CHARS
 from ingest.inbox.types import Row
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 
 def may_quote(row: Row, deletion: Deletion, created_ms: int) -> bool:

@@ -11,9 +11,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
-from ingest.inbox.agents import BY_HAND, IN_EACH_FORK, LABEL_LINES, SEES_NO_FORKS, faults_of
+from ingest.inbox.agents import BY_HAND, LABEL_LINES, SEES_NO_FORKS, faults_of
 from ingest.inbox.types import PushStatus, Row
-from ingest.text.units import counted
+from phlareweb.common.text.fork_advice import IN_EACH_FORK
+from phlareweb.common.text.units import counted
 
 _SECOND_MS, _MINUTE_MS = 1_000, 60_000
 #: The number of profiles after which a sender counts as regular. A regular sender counts as stopped once it has missed

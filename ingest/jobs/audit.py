@@ -23,10 +23,10 @@ from ingest.adapters.db.database import release_connection, renew
 from ingest.adapters.redis.keys import AUDIT_PREFIX
 from ingest.operations.identity import MismatchError
 from ingest.querier.types import UnavailableError
-from ingest.time_units import NS_PER_HOUR, NS_PER_SECOND
 from ingest.wiring import processes
 from ingest.wiring.compaction import get_sum_maintenance
 from ingest.wiring.singleton import singleton
+from phlareweb.common.time_units import NS_PER_HOUR, NS_PER_SECOND
 
 
 @dataclass(frozen=True, slots=True)

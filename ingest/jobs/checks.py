@@ -44,20 +44,20 @@ from ingest.operations.duties import Duty
 from ingest.operations.health_status import judge
 from ingest.operations.job_lane import JobKey, JobLane
 from ingest.operations.periodic import CoalescingRunner
-from ingest.profiles.call_types import OUTGOING_CALLS
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.profiles.reasons import Reason
 from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError, Vector
 from ingest.querier.types import UnavailableError
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
 from ingest.wiring.calls import get_verdicts
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.metrics import get_comparer, get_duration_history
 from ingest.wiring.queries import background_account
 from ingest.wiring.singleton import singleton
+from phlareweb.common.profiles.call_types import OUTGOING_CALLS
+from phlareweb.common.time_units import NS_PER_MS
 from ring.core.availability import Coverage
 
 log = structlog.get_logger(__name__)

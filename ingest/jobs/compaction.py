@@ -21,7 +21,6 @@ from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.maintenance.compaction.worker import JobResult
 from ingest.operations.duties import Duty
 from ingest.querier.types import UnavailableError
-from ingest.time_units import ALL_DAYS
 from ingest.wiring import processes
 from ingest.wiring.compaction import (
     get_compaction_scope,
@@ -31,6 +30,7 @@ from ingest.wiring.compaction import (
     get_sum_maintenance,
     get_sums_scope,
 )
+from phlareweb.common.time_units import ALL_DAYS
 
 log = structlog.get_logger(__name__)
 

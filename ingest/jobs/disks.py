@@ -18,8 +18,8 @@ from ingest.adapters.write_path.metrics import show_disks
 from ingest.operations.disk_forecast import BUCKET_DISK, DiskForecast
 from ingest.operations.identity import IDENTITY_KEY
 from ingest.storage.files.fs import free_bytes
-from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
+from phlareweb.common.time_units import NS_PER_MS
 
 
 def measure_disks() -> None:

@@ -20,8 +20,8 @@ from ingest.jobs import checks
 from ingest.polling_thread import PollingThread
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
-from ingest.text.urls import parse_address
 from ingest.wiring import processes
+from phlareweb.common.text.urls import parse_address
 from ring.core.availability import Coverage
 
 log = structlog.get_logger(__name__)

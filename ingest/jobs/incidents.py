@@ -29,9 +29,9 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.destinations import match_destinations, read_traffic
 from ingest.jobs import rules
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.time_units import MS_PER_MINUTE
 from ingest.wiring import processes
 from ingest.wiring.singleton import singleton
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 log = structlog.get_logger(__name__)
 

@@ -19,8 +19,8 @@ from ingest.insights.reports.report import Report
 from ingest.insights.reports.weekly import DELAY_MS, WeeklyReports, last_monday_ms, message_of
 from ingest.operations.duties import Duty
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.time_units import MS_PER_WEEK
 from ingest.wiring import processes
+from phlareweb.common.time_units import MS_PER_WEEK
 
 log = structlog.get_logger(__name__)
 

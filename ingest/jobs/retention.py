@@ -26,10 +26,10 @@ from ingest.maintenance.retention.service import (
 )
 from ingest.querier.types import UnavailableError
 from ingest.storage.files.errors import StorageError
-from ingest.time_units import NS_PER_HOUR
 from ingest.wiring import processes
 from ingest.wiring.pages import get_adhoc_profiles
 from ingest.wiring.retention import get_metric_retention, get_retention, get_rollup_retention
+from phlareweb.common.time_units import NS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 

@@ -10,11 +10,11 @@ from typing import Any
 import click
 from django.core.management.base import CommandError
 
-from ingest.access.new_tenants import find_new
 from ingest.adapters.tenants.tenant_names import known_tenants
-from ingest.cli.new_tenants import rejection_of
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import validate_tenant
+from phlareweb.cli.new_tenants import rejection_of
+from phlareweb.common.new_tenants import find_new
 
 
 def add_yes(parser: ArgumentParser) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from argparse import ArgumentTypeError
 
-from ingest.text.units import no_count, no_duration, parse_count, parse_duration
+from phlareweb.common.text.units import no_count, no_duration, parse_count, parse_duration
 
 
 def whole_number(text: str) -> int:

@@ -3,7 +3,7 @@ from typing import Any
 from django.conf import settings
 from django.db import migrations
 
-from ingest.text.token_text import without_tokens
+from phlareweb.common.text.token_text import without_tokens
 
 
 def forget_credentials(apps: Any, _schema_editor: Any) -> None:

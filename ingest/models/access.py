@@ -12,7 +12,7 @@ from django.utils.timezone import get_current_timezone
 from ingest.access.types import Role
 from ingest.models.tenants import is_tenant_id
 from ingest.profiles.tenant import MAX_TENANT_BYTES
-from ingest.text.units import format_timestamp
+from phlareweb.common.text.units import format_timestamp
 
 #: Maximum number of active tokens per tenant. The same number of revoked tokens is retained.
 MAX_TOKENS = 1000

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from django.db import models
 
-from ingest.debuginfo.types import DebugState
 from ingest.profiles.tenant import MAX_TENANT_BYTES
+from phlareweb.common.profiles.debug_state import DebugState
 
 
 class DebugFileRecord(models.Model):

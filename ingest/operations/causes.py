@@ -11,7 +11,7 @@ from ingest.operations.duty_status import DutyStatus
 from ingest.operations.facts import EMPTY_REPORT, MUTE, Condition, DamagedBlock, HealthFacts, RedisFaultKind, Service
 from ingest.operations.outcomes import FailureReason, Failures
 from ingest.profiles.tenant import DEFAULT_TENANT, SERVER_QUEUE, UNAUTHENTICATED_QUEUE
-from ingest.text.units import counted, elapsed
+from phlareweb.common.text.units import counted, elapsed
 from ring.core.desc import MAIN_REDIS
 from ring.core.findings import Severity, placement_findings
 from ring.core.replication import min_success

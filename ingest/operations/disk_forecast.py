@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-from ingest.text.units import counted, quantity
+from phlareweb.common.text.units import counted, quantity
 
 #: The name of a local bucket's disk. It is no valid ingester id.
 BUCKET_DISK: Final = "(bucket)"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 
 #: The longest wait that is honoured. The Python profiler keeps its spool for as long.
 MAX_BACKLOG_AGE_NS = 7 * NS_PER_DAY

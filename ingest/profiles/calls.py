@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from ingest.profiles.labels.selector import Matcher, make_matcher, names_metrics, parse_trusted_selector
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.route_patterns import handler_title
+from phlareweb.common.text.route_patterns import handler_title
 
 LABEL_ROUTE: Final = "route"
 LABEL_ENDPOINT: Final = "endpoint"  #: the route, as Datadog's profilers name it

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.labels import (
     LABEL_NAME,
@@ -28,6 +27,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import StackProfile, Symbols
 from ingest.profiles.stacks.projection import prune
 from ingest.profiles.stacks.site_nodes import node_sites
+from phlareweb.common.profiles.call_types import CPU_TIME
 
 #: The leaf of all measured time without a stack. As a root, it is work that the sampler cannot see.
 NOT_SAMPLED: Final = "[not sampled]"

@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, fingerprint, label_value
 from ingest.profiles.stacks.columns import I64, U64, Labels
-from ingest.time_units import NS_PER_MINUTE, NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_MINUTE, NS_PER_SECOND
 
 _MAX_NS: Final = 2**63 - 1
 

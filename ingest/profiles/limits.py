@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Any
 
-from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE
+from phlareweb.common.time_units import NS_PER_HOUR, NS_PER_MINUTE
 
 MIB = 1 << 20
 

@@ -22,7 +22,6 @@ from ingest.profiles.labels.labels import (
     with_sample_labels,
     without_directives,
 )
-from ingest.profiles.labels.profile_type import is_gauge_type
 from ingest.profiles.labels.relabel import RelabelRule, relabel
 from ingest.profiles.labels.relabel_text import relabeling_of
 from ingest.profiles.labels.sample_labels import label_sets_within
@@ -48,6 +47,7 @@ from ingest.profiles.record.record import encode_record
 from ingest.profiles.stacks.columns import Labels, ProfileGroup, SampleType, Symbols
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import ValidatedProfile, check_profile, check_size
+from phlareweb.common.profiles.profile_type import is_gauge_type
 
 _NO_SPANS = np.zeros(0, np.uint64)
 #: Limits of the cache that maps sample label sets to series: the number of entries (about 2 kB each), and the

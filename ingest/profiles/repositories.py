@@ -15,7 +15,7 @@ from typing import Final
 from ingest.profiles.labels.relabel import Labels
 from ingest.profiles.labels.selector import Matcher, parse_trusted_selector, select_labels
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.profiles.source_links import Repository, page_pattern
+from phlareweb.common.profiles.source_links import Repository, page_pattern
 
 #: The label names of Pyroscope's GitHub integration.
 LABEL_REPOSITORY: Final = "service_repository"

@@ -16,8 +16,8 @@ from ingest.profiles.labels.relabel import Labels
 from ingest.profiles.labels.selector import Matcher, names_metrics, parse_trusted_selector, select_labels, selector_text
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.units import no_duration, parse_duration, parse_stored_duration
-from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
+from phlareweb.common.text.units import no_duration, parse_duration, parse_stored_duration
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_SECOND
 
 #: Retention periods may be longer than any other duration setting.
 MAX_RETENTION_NS = 3660 * NS_PER_DAY

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 
 from ingest.profiles.stacks.columns import SampleType
-from ingest.time_units import NS_PER_DAY, NS_PER_MINUTE
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_MINUTE
 
 
 class Suspect(StrEnum):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.token_text import TOKEN
+from phlareweb.common.text.token_text import TOKEN
 
 #: Longest tenant id in bytes (all valid characters are ASCII).
 MAX_TENANT_BYTES = 150

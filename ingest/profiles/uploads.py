@@ -18,12 +18,12 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.text import utf8_file
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType, StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
+from phlareweb.common.profiles.profile_type import ProfileType
 
 _PLACEHOLDER_NAME = "upload"
 _LABELS = ((LABEL_NAME, _PLACEHOLDER_NAME), (LABEL_SERVICE_NAME, _PLACEHOLDER_NAME))

@@ -33,7 +33,7 @@ from ingest.profiles.pprof.digest_kernels import digest_strings
 from ingest.profiles.pprof.text_kernels import repair_texts
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import U64
-from ingest.text.units import shown_ns
+from phlareweb.common.text.units import shown_ns
 
 #: Each sample type is a series. Profilers send up to about 15.
 MAX_SAMPLE_TYPES = 256

@@ -49,7 +49,7 @@ from ingest.promql.syntax import bare, conditions, fixed_labels, metric_name
 from ingest.scheduling.account import reserve_memory
 from ingest.scheduling.cancellation import check_wanted, reading_while
 from ingest.scheduling.errors import QueryCancelledError
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_SECOND
 
 Value = Vector | Scalar | str
 

@@ -9,7 +9,7 @@ from typing import Final
 from ingest.profiles.labels.selector import matcher_text, quoted_name
 from ingest.promql import nodes
 from ingest.promql.aggregate import number_text
-from ingest.time_units import MS_PER_DAY, MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_SECOND
 
 #: An expression with more characters is split into lines.
 _MAX_LINE_CHARS: Final = 100

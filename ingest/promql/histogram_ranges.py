@@ -15,7 +15,7 @@ from ingest.promql.notes import IGNORED_IN_RANGE, MIXED_SCHEMAS, MIXED_TYPES, NO
 from ingest.promql.range_functions import OF_ONE_RANGE, Windows
 from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Vector, check_buckets, some_of
 from ingest.promql.window_kernels import EXTRAPOLATION
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_SECOND
 
 #: Functions that depend only on timestamps, not on values.
 _OF_TIMES: Final = frozenset(

@@ -34,7 +34,7 @@ from ingest.promql.syntax import bare
 from ingest.promql.tokens import Token, number_of, tokenize
 from ingest.scheduling.cancellation import check_wanted
 from ingest.text.regex import RegexBudget
-from ingest.time_units import MS_PER_DAY, MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_SECOND
 
 #: Large enough for several regular expressions of the maximum length.
 MAX_CHARS: Final = 262_144

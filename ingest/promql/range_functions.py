@@ -11,7 +11,7 @@ import numpy as np
 from ingest.promql import window_kernels as kernels
 from ingest.promql.batches import cancellable_batches
 from ingest.promql.series import F64, I64, Flags, IndexedHistograms, Labels, QueryError, Scalar, Series, Vector
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_SECOND
 
 #: A kernel visits about this many samples between two checks for cancellation, which takes a fraction of a second.
 _SAMPLES_PER_BATCH: Final = 5_000_000

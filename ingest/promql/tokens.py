@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from ingest.profiles.labels.string_literal import TextSyntaxError, read_string
 from ingest.promql.series import QuerySyntaxError
-from ingest.time_units import MS_PER_DAY, MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_SECOND
 
 _TOKEN: Final = re.compile(
     r"""(?P<space> \s+ | \#[^\r\n]* )

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from ingest.jit.decorators import inlined_kernel, kernel
 from ingest.profiles.stacks.columns import I64
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_SECOND
 
 F64 = NDArray[np.float64]
 Flags = NDArray[np.bool_]

@@ -11,18 +11,25 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, Protocol
 
-from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, CALLS, FAILURES, QUEUE_TIME, QUEUED_CALLS
 from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_METHOD, LABEL_ROUTE, LABEL_TASK, LABEL_VARIANT
-from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.profiles.call_types import (
+    BUCKET_CALLS,
+    BUCKET_DURATION,
+    CALLS,
+    FAILURES,
+    QUEUE_TIME,
+    QUEUED_CALLS,
+)
+from phlareweb.common.profiles.durations import DurationHistogram
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 DURATION: Final = "profile_call_duration_seconds"
 FAILURE_RATIO: Final = "profile_call_failure_ratio"

@@ -11,7 +11,6 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ingest.profiles.call_types import CPU_SURPLUS
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.cpu_estimate import BETWEEN_SAMPLES, NOT_SAMPLED, SURPLUS, SampledTime
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME
@@ -19,6 +18,7 @@ from ingest.profiles.labels.selector import none_of
 from ingest.profiles.libraries import UNKNOWN
 from ingest.querier.types import Selection
 from ingest.storage.parts.costs import KEYS, SCHEMA, VALUES, Costs, added, narrowed
+from phlareweb.common.profiles.call_types import CPU_SURPLUS
 
 _compute: Any = pc
 

@@ -16,16 +16,16 @@ from typing import Any, Final, Literal
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ingest.profiles.call_types import CALLS, CPU_SURPLUS, CPU_TIME
 from ingest.profiles.cost_filter import CostFilter, CostView
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.cost_estimates import estimated_costs, leaving_out
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
 from ingest.query_executor.messages import CostsReply
 from ingest.storage.parts.costs import MAX_FUNCTIONS, Costs, added, decode_costs, summed
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.profiles.call_types import CALLS, CPU_SURPLUS, CPU_TIME
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import NS_PER_MS
 
 Order = Literal["self", "total"]
 

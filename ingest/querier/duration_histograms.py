@@ -8,10 +8,10 @@ from typing import Final, TypeVar
 
 import numpy as np
 
-from ingest.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.totals import Totals
 from ingest.storage.parts.grouping import sum_by
+from phlareweb.common.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
 
 K = TypeVar("K")
 

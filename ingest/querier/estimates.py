@@ -8,7 +8,6 @@ from dataclasses import replace
 import msgspec
 import numpy as np
 
-from ingest.profiles.call_types import CPU_SURPLUS, CPU_TIME
 from ingest.profiles.cpu_estimate import (
     SampledTime,
     estimate_cpu_time,
@@ -28,6 +27,7 @@ from ingest.query_executor.sampled_rows import Term
 from ingest.query_executor.slices import merged_profiles
 from ingest.storage.parts.sample_sums import with_chosen_stacks
 from ingest.storage.parts.totals import Totals
+from phlareweb.common.profiles.call_types import CPU_SURPLUS, CPU_TIME
 
 
 def with_surplus(sel: Selection) -> Selection:

@@ -57,7 +57,7 @@ from ingest.query_executor.samples import OF_SAMPLES
 from ingest.query_executor.series_limit import TooManySeriesError
 from ingest.query_executor.slices import LIGHT_BYTES, SLICE_BLOCKS, join_replies
 from ingest.storage.block.meta import COMPACTED
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 #: A read is retried when a source fails or a part disappears between two requests, or the ring changes. Scaling
 #: changes one ingester in each zone, and each change can cost an attempt.

@@ -17,10 +17,8 @@ import structlog
 from cachetools import LRUCache
 from pyarrow import ArrowException
 
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
@@ -34,7 +32,9 @@ from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.reader import HourSums, RollupQuery, read_function
-from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR, NS_PER_MS
+from phlareweb.common.profiles.call_types import CPU_TIME
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_HOUR, NS_PER_MS
 
 log = structlog.get_logger(__name__)
 

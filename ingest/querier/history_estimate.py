@@ -6,11 +6,11 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ingest.profiles.call_types import CPU_SURPLUS, CPU_TIME
 from ingest.profiles.cpu_estimate import BETWEEN_SAMPLES, NOT_SAMPLED, SURPLUS, SampledTime
 from ingest.profiles.stacks.columns import Labels
 from ingest.storage.rollups.reader import HourSums, RollupQuery
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.profiles.call_types import CPU_SURPLUS, CPU_TIME
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Values by profile type and function. None stands for all functions.
 _Values = Counter[tuple[str, str | None]]

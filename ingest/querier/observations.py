@@ -12,7 +12,7 @@ import numpy as np
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.stacks.columns import I64
 from ingest.query_executor.messages import FunctionSumsReply, PointsReply, ReadReply, ReadRequest, i64_column
-from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.time_units import MS_PER_MINUTE, NS_PER_MS
 
 #: Number of steps per side.
 STEPS: Final = 48

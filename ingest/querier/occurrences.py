@@ -11,7 +11,6 @@ from typing import Any, Final
 import pyarrow as pa
 
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, select_labels
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
@@ -19,7 +18,8 @@ from ingest.querier.history import History, Span, join_spans, whole_hours
 from ingest.querier.types import QueryRejectedError
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.occurrences import LABEL, FunctionSearch, added, read_occurrences
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: Maximum number of result rows, counting each profile type separately. A search with more rows is too broad.
 MAX_OCCURRENCES: Final = 10_000

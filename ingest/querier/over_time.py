@@ -8,7 +8,7 @@ from ingest.profiles.labels.selector import matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection
 from ingest.query_executor.messages import ReadOp, ReadRequest
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Largest timestamp in milliseconds that fits int64 when converted to nanoseconds.
 MAX_MS: Final = (2**63 - 1) // NS_PER_MS - 1

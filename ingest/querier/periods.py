@@ -13,7 +13,7 @@ from ingest.profiles.stacks.columns import Labels
 from ingest.querier.over_time import MAX_MS, over_time
 from ingest.querier.types import Selection
 from ingest.query_executor.messages import IntegralReply, ReadOp, ReadRequest, TimeWeighting
-from ingest.time_units import MS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import MS_PER_DAY, NS_PER_MS
 
 #: A profile that begins in the range is followed this far beyond the end of the range.
 _BEYOND_MS: Final = 365 * MS_PER_DAY

@@ -22,7 +22,7 @@ from ingest.query_executor.messages import (
     i64_column,
     u64_column,
 )
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Decimal places of gauge values. Rounding ensures that a constant gauge stays constant under any weights.
 _DIGITS = 3

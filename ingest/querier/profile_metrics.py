@@ -21,7 +21,6 @@ import numpy as np
 
 from ingest.profiles.gauges import LOOK_BACK_NS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher
 from ingest.promql.pages import Alternatives
 from ingest.promql.series import F64, I64, STALE, Labels, QueryError, Series, with_label
@@ -31,7 +30,8 @@ from ingest.querier.history import History, HistoryPoint, HistoryQuery, Span
 from ingest.querier.recent_functions import STEP_MS, recent_lines
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 VALUE: Final = "profile_value"
 _SERVICE_VALUE: Final = "profile_service_value"

@@ -13,7 +13,7 @@ from functools import cache
 
 from ingest.profiles.stacks.columns import Labels
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 #: The labels that a sum is grouped by, and the start of its hour in Unix nanoseconds.
 HourKey = tuple[Labels, int]

@@ -18,7 +18,7 @@ from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.rollups.calls import CallsQuery, read_calls
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 

@@ -27,7 +27,7 @@ from ingest.storage.files.errors import ObjectNotFoundError, StorageError
 from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.costs import Costs, added, encode_costs
 from ingest.storage.rollups.costs import StoredCosts, read_costs
-from ingest.time_units import NS_PER_WEEK
+from phlareweb.common.time_units import NS_PER_WEEK
 
 log = structlog.get_logger(__name__)
 

@@ -17,7 +17,6 @@ import numpy as np
 import structlog
 from pyarrow import ArrowException
 
-from ingest.profiles.call_types import CPU_SURPLUS, CPU_TIME
 from ingest.profiles.cost_filter import CostFilter
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
@@ -44,7 +43,8 @@ from ingest.storage.files.object_file import open_object
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
 from ingest.storage.rollups.schema import CALLS_1H, GAUGE_VERSION
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.profiles.call_types import CPU_SURPLUS, CPU_TIME
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 

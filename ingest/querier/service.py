@@ -21,7 +21,7 @@ from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
 from ingest.profiles.function_sums import FunctionSums
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SAMPLE_LABELS
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import matchers_to_json, selector_text
 from ingest.profiles.limits import Limits, strictest
 from ingest.profiles.pprof.encode import count_frames, encode_pprof
@@ -83,7 +83,8 @@ from ingest.query_executor.samples import OF_SAMPLES
 from ingest.query_executor.series_limit import MAX_TRUNCATED
 from ingest.scheduling.account import note_query
 from ingest.storage.rollups.flamegraphs import BLOCK_NODES
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import NS_PER_MS
 
 #: A metadata query without a range covers the last hour, as in Pyroscope.
 _DEFAULT_RANGE_MS = 3_600_000

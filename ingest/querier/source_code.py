@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.repositories import REPOSITORY_LABELS, RepositoryRule, repository_of
-from ingest.profiles.source_links import Repository
 from ingest.querier.types import TimeSeries
+from phlareweb.common.profiles.source_links import Repository
 
 
 def labels_to_query(rules: Sequence[RepositoryRule]) -> tuple[str, ...]:

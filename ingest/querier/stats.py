@@ -8,7 +8,7 @@ from dataclasses import astuple
 from ingest.querier.fanout import FanoutResult
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import DataStats, Extent
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 
 def extent_of(found: FanoutResult, stored: BlockTotals) -> Extent | None:

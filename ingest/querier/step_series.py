@@ -17,7 +17,7 @@ from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries
 from ingest.query_executor.messages import IntegralReply, PointsReply, ReadReply, f64_column, i64_column
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 _Reply = TypeVar("_Reply", IntegralReply, PointsReply)
 

@@ -39,7 +39,7 @@ from ingest.query_executor.timeline import steps_of
 from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.totals import Totals
 from ingest.storage.sums.manifest import HOURS_PER_DAY
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
 
 #: The lengths of periods, each a multiple of the next. A period starts at a multiple of its length since 1970.
 PERIOD_DAYS: Final = (32, 8, 4)

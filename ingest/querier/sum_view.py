@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.sums.manifest import HOURS_AHEAD, HOURS_BACK, HOURS_PER_DAY, Manifest, block_checksum
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 _INEXACT = -1
 

@@ -33,7 +33,7 @@ from ingest.query_executor.timeline import steps_of
 from ingest.scheduling.account import MEMORY_PER_REPLY_BYTE, reserve_memory
 from ingest.storage.sums.manifest import HOURS_AHEAD, HOURS_BACK, HOURS_PER_DAY, STEP_NS, Manifest, sums_folder
 from ingest.storage.sums.reader import LABEL_INTEGRAL
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 #: A run costs round trips for itself and for the gap after it, so only the longest few are used, and those of a week.
 MAX_RUNS: Final = 4

@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.sample_filter import EVERY_SAMPLE, SampleFilter
 from ingest.profiles.stacks.columns import Labels
 from ingest.profiles.stacks.frame_options import EVERY_FRAME, FrameOptions
 from ingest.scheduling.errors import UnavailableError as UnavailableError  # noqa: PLC0414 (exported)
+from phlareweb.common.profiles.profile_type import ProfileType
 
 T = TypeVar("T")
 

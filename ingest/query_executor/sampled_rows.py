@@ -12,7 +12,6 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.call_types import CPU_SURPLUS
 from ingest.profiles.cpu_estimate import NodeKinds
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
@@ -27,6 +26,7 @@ from ingest.storage.parts.part import Rows, RowSource
 from ingest.storage.parts.sample_kernels import row_totals
 from ingest.storage.parts.series_table import Series, group_rows_by, group_series
 from ingest.storage.parts.totals import Totals
+from phlareweb.common.profiles.call_types import CPU_SURPLUS
 
 _OF_SURPLUS: Final = Matcher(LABEL_PROFILE_TYPE, "=", CPU_SURPLUS.id)
 _SENDER_LABELS: Final = (LABEL_SERVICE_NAME, "release", LABEL_SPY)

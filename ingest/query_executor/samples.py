@@ -29,7 +29,7 @@ from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.files.errors import StorageError
 from ingest.storage.metrics.order import SeriesRange, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 OF_SAMPLES: Final = frozenset({ReadOp.SAMPLES, ReadOp.SAMPLE_SERIES})
 #: Maximum number of float samples per reply (about 50 MiB); histograms count by their size in floats. Above this limit,

@@ -36,7 +36,7 @@ from ingest.storage.parts.grouping import group_rows
 from ingest.storage.parts.part import Rows, RowSource
 from ingest.storage.parts.series_table import group_rows_by
 from ingest.storage.parts.weighting import processes
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Maximum number of (row, step) pairs that are computed at once. Each pair takes about 64 bytes.
 _MAX_CELLS: Final = 1 << 20

@@ -26,7 +26,7 @@ from ingest.storage.parts.group_sums import GroupSums
 from ingest.storage.parts.grouping import distinct, sum_by
 from ingest.storage.parts.part import Rows, RowSource
 from ingest.storage.parts.series_table import Series, group_series
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)

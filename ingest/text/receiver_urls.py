@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Final
 from urllib.parse import parse_qsl, urlsplit
 
-from ingest.text.urls import InvalidUrlError, ServerUrl, parse_address
+from phlareweb.common.text.urls import InvalidUrlError, ServerUrl, parse_address
 
 
 class MessageFormat(StrEnum):

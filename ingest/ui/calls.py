@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TypedDict
 
-from ingest.insights.calls.rows import ROUGH_NOTE, HandlerCost
 from ingest.insights.releases.detection import Release
 from ingest.insights.service_stats.reader import narrowed
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import Handler
 from ingest.ui.figures import shown_share
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs
+from phlareweb.common.calls.rows import ROUGH_NOTE, HandlerCost
+from phlareweb.common.profiles.call_types import CALLS
 
 
 class CallCostRow(TypedDict):

@@ -12,13 +12,13 @@ from typing import Final, TypedDict
 
 from django.utils import timezone
 
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid
-from ingest.profiles.call_types import CALLS
-from ingest.profiles.durations import BUCKET_FACTOR, DurationHistogram
-from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE, MS_PER_SECOND
 from ingest.ui.figures import as_datetime, shown_duration, shown_number
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.call_types import CALLS
+from phlareweb.common.profiles.durations import BUCKET_FACTOR, DurationHistogram
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_MINUTE, MS_PER_SECOND
 
 _MIN_BARS, _MAX_BARS = 24, 64
 _TICKS: Final = 5

@@ -22,11 +22,11 @@ from ingest.insights.service_stats.services import MIN_PERIOD_MS, read_services
 from ingest.profiles.outcomes import StatusClass, explain_reason
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_SECOND
 from ingest.ui.figures import shown_duration, shown_number, shown_rate, shown_share
 from ingest.ui.form_errors import form_error
 from ingest.ui.service_scope import ServiceScope
 from ingest.ui.tenancy import tenants_of_page
+from phlareweb.common.time_units import MS_PER_SECOND
 
 #: Per table. A crawler has a destination for each site.
 _MAX_ROWS: Final = 100

@@ -10,11 +10,6 @@ from typing import Final, TypedDict
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
-from ingest.insights.calls.rows import UNKNOWN
-from ingest.insights.calls.summary import CallSummary
-from ingest.insights.line_costs.costs import CostKind, StackCost
-from ingest.insights.line_costs.rows import LineCosts
 from ingest.insights.releases.packages import read_version_changes
 from ingest.insights.service_stats.baselines import OTHERS
 from ingest.insights.service_stats.endpoints import ENDPOINT_MEASURES, baseline_calls, breakdowns, slow_instance
@@ -24,11 +19,8 @@ from ingest.insights.service_stats.own_paths import OwnPaths, handler_rows
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.stack_costs import stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid
-from ingest.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
 from ingest.profiles.calls import Handler, handler_of
 from ingest.profiles.labels.selector import Matcher, selector_text
-from ingest.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION, RUNS
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.querier.types import Selection
 from ingest.ui.charts import HistogramChart, TimeChartContext, histogram_chart
 from ingest.ui.figures import call_figures, shown_duration, shown_number, shown_share
@@ -37,6 +29,14 @@ from ingest.ui.line_table import LineTable, LineTableContext, excerpt
 from ingest.ui.process_state import RunningPanel, StallNotice, running_panel, stall_notice
 from ingest.ui.service_scope import ServiceScope
 from ingest.ui.statuses import status_charts
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from phlareweb.common.calls.rows import UNKNOWN
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.line_costs.costs import CostKind, StackCost
+from phlareweb.common.line_costs.rows import LineCosts
+from phlareweb.common.profiles.call_sites import NO_SITE, CallSite
+from phlareweb.common.profiles.call_types import FAILURES, SAMPLED_WALL, WALL_TIME
+from phlareweb.common.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION, RUNS
 
 #: The values of ``show``. Those of exemplar calls are also the values of their label ``outcome``.
 _VIEWS: Final = {"": "All calls", "slow": "Slowest 1 %", "failed": "Failed"}

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 from typing import TypedDict
 
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
-from ingest.insights.line_costs.costs import CostKind
 from ingest.insights.releases.verdicts import ReleaseVerdict
 from ingest.insights.service_stats.endpoints import baseline_handlers, total_durations
 from ingest.insights.service_stats.outside_calls import OutsideWork
 from ingest.profiles.calls import Handler
-from ingest.text.service_lines import OUTSIDE_CALLS, SHOW_OUTSIDE
 from ingest.ui.figures import call_figures, shown_duration, shown_share
 from ingest.ui.line_table import stacked_bar
 from ingest.ui.releases import (
@@ -23,6 +19,10 @@ from ingest.ui.releases import (
     release_verdict,
 )
 from ingest.ui.service_scope import ServiceScope
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.line_costs.costs import CostKind
+from phlareweb.common.text.service_lines import OUTSIDE_CALLS, SHOW_OUTSIDE
 
 
 class HandlerRow(TypedDict):

@@ -5,11 +5,11 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Final
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
-from ingest.insights.calls.rows import UNKNOWN
-from ingest.insights.calls.summary import CallSummary
-from ingest.text.units import counted, quantity
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind
+from phlareweb.common.calls.rows import UNKNOWN
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.text.units import counted, quantity
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: The smallest number of cores that is displayed.
 _MIN_CORES: Final = 0.001

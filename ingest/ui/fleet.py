@@ -25,14 +25,14 @@ from ingest.application.incidents import get_links
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.activity import aligned
 from ingest.insights.service_stats.reader import PageReader
-from ingest.profiles.notices import APPROXIMATE_NOTICE
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.rollups import ROLLUPS
 from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, UnavailableError
-from ingest.time_units import MS_PER_HOUR
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring.calls import get_page_reader
+from phlareweb.common.text.notices import APPROXIMATE_NOTICE
+from phlareweb.common.time_units import MS_PER_HOUR
 
 T = TypeVar("T")
 

@@ -21,8 +21,6 @@ from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.kinds import FINDING_LABELS, FindingKind
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import UnavailableError
-from ingest.text.units import quantity
-from ingest.time_units import NS_PER_SECOND
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, shown_age, shown_cores, shown_duration, shown_number, shown_share
 from ingest.ui.fleet import fleet_page
@@ -31,6 +29,8 @@ from ingest.ui.incidents import FindingRow, IncidentCard, SparklineContext, inci
 from ingest.ui.services import service_table
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.ui.views import origin
+from phlareweb.common.text.units import quantity
+from phlareweb.common.time_units import NS_PER_SECOND
 
 
 class FindingsContext(TypedDict, total=False):

@@ -17,13 +17,13 @@ from ingest.profiles.cost_filter import CostView
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.libraries import language_and_name
-from ingest.profiles.notices import LOWER_BOUND_NOTICE
 from ingest.querier.costs import Cost, CostQuery, CostReport, cost_report, monthly
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 from ingest.ui.figures import shown_cores, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
 from ingest.wiring import processes
+from phlareweb.common.text.notices import LOWER_BOUND_NOTICE
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 #: Default row limits of the main list and of the drill-down lists, and the limit that the "more" link requests.
 _ROWS, _ROWS_OF_ONE, _ALL_ROWS = 200, 15, 1000

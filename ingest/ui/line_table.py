@@ -8,18 +8,6 @@ from dataclasses import dataclass, field
 from textwrap import dedent
 from typing import Final, TypedDict
 
-from ingest.insights.line_costs.breakdown import NOT_SAMPLED
-from ingest.insights.line_costs.costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
-from ingest.insights.line_costs.rows import (
-    KIND_NAMES,
-    NAMED_ROWS,
-    PROFILER,
-    LineCosts,
-    LineRow,
-    has_own_code,
-    is_own_work,
-    time_parts,
-)
 from ingest.insights.releases.analysis.growth import SiteGrowth, library_name
 from ingest.insights.releases.analysis.upgrades import describe_upgrades
 from ingest.insights.releases.packages import VersionChanges
@@ -32,12 +20,24 @@ from ingest.insights.service_stats.line_table import (
     line_rows,
     own_callers,
 )
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
-from ingest.text.service_lines import IN_PARALLEL
 from ingest.ui.figures import shown_number, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
+from phlareweb.common.line_costs.breakdown import NOT_SAMPLED
+from phlareweb.common.line_costs.costs import DESTINATION_FILE, STATEMENT_FILE, CostKind, StackCost
+from phlareweb.common.line_costs.rows import (
+    KIND_NAMES,
+    NAMED_ROWS,
+    PROFILER,
+    LineCosts,
+    LineRow,
+    has_own_code,
+    is_own_work,
+    time_parts,
+)
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.service_lines import IN_PARALLEL
 
 _MAX_LEAVES, _MAX_CALLERS, _CONTEXT_LINES = 4, 4, 3
 #: A notable change is highlighted if the line changed by this factor.

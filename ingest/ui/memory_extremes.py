@@ -10,14 +10,14 @@ from typing import Final, TypedDict
 from ingest.insights.process_state.memory import CgroupMemory, read_cgroups, read_mapped_memory, read_peak
 from ingest.insights.process_state.reader import upload_at
 from ingest.insights.service_stats.timelines import TimeGrid
-from ingest.profiles.process_state import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
 from ingest.profiles.processes import host_of, process_title
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.site_nodes import call_sites
-from ingest.time_units import MS_PER_MINUTE
 from ingest.ui.charts import TimeChartContext
 from ingest.ui.figures import as_datetime, shown_bytes, shown_share
 from ingest.ui.service_scope import ServiceScope
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.process_state import CGROUP_LIMIT, HEAP_PEAK, RESIDENT
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 _MAX_LINES: Final = 5
 #: A cgroup is current if it was reported this shortly before the end.

@@ -26,18 +26,18 @@ from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.process_state.workers import WorkerTime, read_worker_time
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.stalls import read_stalls
-from ingest.profiles.call_types import STALL_TIME
 from ingest.profiles.calls import Handler
-from ingest.profiles.process_state import DEATHS, RUNNING_CALLS, WORKER_CAPACITY
 from ingest.profiles.processes import process_title
-from ingest.profiles.stacks.call_sites import CallSite
-from ingest.text.service_lines import stall_sentences
-from ingest.text.units import elapsed
 from ingest.ui.charts import TimeChartContext
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_share
 from ingest.ui.linked_events import linked_event
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring.metrics import get_duration_history
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.call_types import STALL_TIME
+from phlareweb.common.profiles.process_state import DEATHS, RUNNING_CALLS, WORKER_CAPACITY
+from phlareweb.common.text.service_lines import stall_sentences
+from phlareweb.common.text.units import elapsed
 
 _MAX_HANDLERS, _MAX_LINES, _MAX_THREADS = 10, 5, 20
 _MAX_POOLS: Final = 3

@@ -10,8 +10,6 @@ from itertools import islice
 from typing import Final, TypedDict
 from urllib.parse import parse_qsl
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.findings.findings import difference
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_discounted, describe_handler
@@ -22,11 +20,13 @@ from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdict
 from ingest.insights.service_stats.services import with_calls
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.querier.types import QueryRejectedError
-from ingest.time_units import MS_PER_HOUR
 from ingest.ui.figures import as_datetime, call_figures, shown_measure, shown_share, sign_of
 from ingest.ui.service_scope import ServiceScope
 from ingest.wiring.calls import get_verdicts
 from ingest.wiring.metrics import get_comparer
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.time_units import MS_PER_HOUR
 
 _VERDICTS: Final = {
     ComparisonVerdict.SLOWER: "worse",

@@ -28,10 +28,10 @@ from ingest.insights.service_stats.usage import Period
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
-from ingest.time_units import MS_PER_WEEK
 from ingest.ui.service_frame import REPORT, ServiceFrame, frame_context
 from ingest.ui.tenancy import tenants_of_page
 from ingest.wiring import processes
+from phlareweb.common.time_units import MS_PER_WEEK
 
 #: Number of past weeks that the page offers.
 _WEEKS: Final = 8

@@ -11,14 +11,14 @@ from ingest.insights.process_state.documents import schedule_documents
 from ingest.insights.process_state.runs import ScriptRun, previous_run, read_failure_stack, read_runs
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.service_stats.endpoints import run_changes, run_costs
-from ingest.profiles.call_types import BACKLOG_WALL
-from ingest.profiles.process_state import RUNS
 from ingest.profiles.processes import host_of
-from ingest.text.process_state_lines import every
 from ingest.ui.figures import as_datetime, shown_bytes, shown_duration, shown_number
 from ingest.ui.line_table import LineTable, LineTableContext
 from ingest.ui.linked_events import linked_event
 from ingest.ui.service_scope import ServiceScope
+from phlareweb.common.profiles.call_types import BACKLOG_WALL
+from phlareweb.common.profiles.process_state import RUNS
+from phlareweb.common.text.process_state_lines import every
 
 _MAX_RUNS: Final = 20
 _FIGURES: Final = {"duration": "Duration", "cpu": "CPU time", "queries": "Queries", "peak": "Peak memory"}

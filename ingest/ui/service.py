@@ -11,9 +11,6 @@ from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
-from ingest.insights.line_costs.costs import CostKind
 from ingest.insights.service_stats.activity import read_activity
 from ingest.insights.service_stats.line_queries import read_heap, read_queries, read_shares
 from ingest.insights.service_stats.outside_calls import (
@@ -26,13 +23,6 @@ from ingest.insights.service_stats.outside_calls import (
 from ingest.insights.service_stats.scope import read_handler_calls
 from ingest.insights.service_stats.stack_costs import stack_costs
 from ingest.insights.service_stats.timelines import CallTimeline, TimeGrid, read_points
-from ingest.profiles.call_types import CALL_DURATION, PROFILER_COST, QUERY_DURATION
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.process_state import RUNS
-from ingest.text.profiler_cost import NOT_INCLUDED, describe_cost
-from ingest.text.service_lines import SHOW_OUTSIDE
-from ingest.text.units import quantity
-from ingest.time_units import NS_PER_MS
 from ingest.ui.calls import CallCostTable, cost_table
 from ingest.ui.charts import TimeChartContext, shown_time
 from ingest.ui.checks import checks_tab
@@ -58,6 +48,16 @@ from ingest.ui.runs import is_between_runs, runs_tab
 from ingest.ui.service_frame import FLAME_GRAPH, REPORT, tab_names
 from ingest.ui.service_scope import ServiceScope
 from ingest.ui.statuses import status_charts
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.line_costs.costs import CostKind
+from phlareweb.common.profiles.call_types import CALL_DURATION, PROFILER_COST, QUERY_DURATION
+from phlareweb.common.profiles.process_state import RUNS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.profiler_cost import NOT_INCLUDED, describe_cost
+from phlareweb.common.text.service_lines import SHOW_OUTSIDE
+from phlareweb.common.text.units import quantity
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Memory growth is measured from this fraction of a release's period on, which leaves out its start-up.
 _WARM_UP: Final = 0.2

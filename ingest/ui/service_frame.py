@@ -10,7 +10,13 @@ from ingest.api.access.tenancy import Scope
 from ingest.api.http.rejections import RequestRejectedError
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.services import ServiceTypes, read_types
-from ingest.profiles.call_types import (
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher, selector_text
+from ingest.profiles.reasons import Rejection
+from ingest.querier.types import QueryRejectedError, UnavailableError
+from ingest.ui.fleet import DEFAULT_START, FleetPage
+from ingest.ui.tenancy import tenants_of_page
+from phlareweb.common.profiles.call_types import (
     ADDRESSED_CALLS,
     DESTINATION_OUTCOMES,
     OUTGOING_CALLS,
@@ -18,13 +24,7 @@ from ingest.profiles.call_types import (
     QUEUED_CALLS,
     TASKS_SENT,
 )
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher, selector_text
-from ingest.profiles.process_state import DEATHS, RUNS
-from ingest.profiles.reasons import Rejection
-from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.ui.fleet import DEFAULT_START, FleetPage
-from ingest.ui.tenancy import tenants_of_page
+from phlareweb.common.profiles.process_state import DEATHS, RUNS
 
 FLAME_GRAPH: Final = "flame graph"
 REPORT: Final = "report"

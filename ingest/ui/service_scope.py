@@ -10,13 +10,13 @@ from ingest.insights.service_stats.baselines import BEFORE, baselines_of, period
 from ingest.insights.service_stats.scope import ComparedService, read_compared
 from ingest.insights.service_stats.timelines import TimeGrid
 from ingest.profiles.calls import Handler
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.ui.charts import TimeCharts
 from ingest.ui.figures import as_datetime
 from ingest.ui.fleet import FleetPage
 from ingest.ui.services import ServiceFigures, service_figures
+from phlareweb.common.profiles.profile_type import ProfileType
 
 
 class ServiceContext(TypedDict):

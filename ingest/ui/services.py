@@ -10,15 +10,15 @@ from typing import Final, TypedDict
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.thresholds import RELEASE_MINUTES
 from ingest.insights.service_stats.pulse import RECENT_MINUTES, Pulse, Trends, read_averages, read_recent, read_trends
 from ingest.insights.service_stats.services import ServiceSummary, read_services
-from ingest.profiles.call_types import CALLS
-from ingest.time_units import MS_PER_MINUTE
 from ingest.ui import sparklines
 from ingest.ui.figures import as_datetime, call_figures, shown_age, shown_bytes, shown_cores, shown_rate
 from ingest.ui.fleet import FleetPage
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_types import CALLS
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: The table of a larger tenant has only its first rows, unless the user asks for all.
 MAX_ROWS: Final = 30

@@ -6,12 +6,12 @@ from typing import Final
 
 from ingest.insights.calls.arrays import F64
 from ingest.insights.service_stats.outcomes import read_outcome_steps
-from ingest.profiles.call_types import CALL_OUTCOMES
 from ingest.profiles.outcomes import CallOutcome, StatusClass, explain_reason
 from ingest.querier.types import Selection
 from ingest.ui.charts import TimeChartContext
 from ingest.ui.figures import shown_number
 from ingest.ui.service_scope import ServiceScope
+from phlareweb.common.profiles.call_types import CALL_OUTCOMES
 
 _MAX_LINES: Final = 5
 _MAX_TOTALS: Final = 8

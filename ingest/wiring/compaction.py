@@ -31,8 +31,8 @@ from ingest.storage.merge.bounds import BOUNDS, bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.series_list import listed_metrics
-from ingest.time_units import ALL_DAYS
 from ingest.wiring.singleton import singleton
+from phlareweb.common.time_units import ALL_DAYS
 
 #: Maximum number of new jobs per tenant and planning run.
 _JOBS_PER_RUN = 50

@@ -15,7 +15,7 @@ from django.core.checks import CheckMessage, Error, register
 from phlareweb.agent.config import Start
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.delivery.program_name import with_role
-from phlareweb.config.variables import ProblemId
+from phlareweb.common.variables import ProblemId
 
 _NOTICES = (ProblemId.UNKNOWN_VARIABLE, ProblemId.DOUBTFUL_VALUE)
 

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from phlareweb.agent.delivery.validation import is_server_url, parse_labels
 from phlareweb.agent.release import Checkout
-from phlareweb.config.variables import Problem, ProblemId, Variables
+from phlareweb.common.variables import Problem, ProblemId, Variables
 
 #: As in pyproject.toml. The profiler may run in an environment that lacks its metadata.
 VERSION = "0.16.0"

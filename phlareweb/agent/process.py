@@ -17,7 +17,7 @@ from phlareweb.agent.integrations.registry import register_integrations
 from phlareweb.agent.profiler import ProcessProfiler
 from phlareweb.agent.release import read_checkout, release_of_other_tools
 from phlareweb.agent.uwsgi import defer_to_workers
-from phlareweb.config.variables import Problem, Variables
+from phlareweb.common.variables import Problem, Variables
 
 _installed: list[ProcessProfiler] = []
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from phlareweb.archive.errors import ArchiveError, library
-from phlareweb.config.variables import Variables
+from phlareweb.common.variables import Variables
 
 S3 = "s3://"
 

@@ -1,4 +1,4 @@
-// The entry point of all pages, bundled with its imports into one file (phlareweb/web/bundling.py). A page's own
+// The entry point of all pages, bundled with its imports into one file (phlareweb/server/web/bundling.py). A page's own
 // modules run only on that page.
 import { onDemand } from './lib/on_demand.js';
 import './shell/shell.js';

@@ -41,7 +41,7 @@ from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VE
 from ingest.storage.rollups.writer import write_rollup
 from ingest.storage.sums.manifest import HOURS_PER_DAY, BlockSpan, HourIndex, HourKey, Manifest, SummedHour, sums_folder
 from ingest.storage.sums.reader import SumBlock
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
 from tests.bench.fleet.history import SERVICES, resampled
 from tests.bench.size import sized
 from tests.support.cluster.seaweedfs import bulk_load

@@ -217,7 +217,7 @@ def served(name: str, folder: Path, profiles_to: str, profiler: str) -> Iterator
     address = str(port) if name == "fastapi" else f"127.0.0.1:{port}"
     command = [sys.executable, *SERVERS[name], address]
     if profiler == PHLARE:
-        command = [sys.executable, "-m", "ingest.cli", "run", "--url", profiles_to, "--", *command]
+        command = [sys.executable, "-m", "phlareweb.cli", "run", "--url", profiles_to, "--", *command]
     paths = f"{folder}{os.pathsep}{ROOT}"
     environment = {**clean_environment(), "PYTHONPATH": paths}
     with subprocess.Popen(command, cwd=folder, env=environment) as process, ExitStack() as ending:
@@ -322,7 +322,7 @@ TIMED = "import time\ndef work():\n {}\nstart = time.process_time()\nwork()\npri
 
 def measure_memory(profiles_to: str) -> None:
     """Print how much more CPU time each pattern takes with ``--memory``."""
-    phlare_run = [sys.executable, "-m", "ingest.cli", "run", "--memory", "--url", profiles_to, "--"]
+    phlare_run = [sys.executable, "-m", "phlareweb.cli", "run", "--memory", "--url", profiles_to, "--"]
 
     def seconds(*command: str) -> float:
         return float(subprocess.check_output(command, env=clean_environment(), stderr=subprocess.DEVNULL))

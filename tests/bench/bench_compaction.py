@@ -25,7 +25,7 @@ from ingest.storage.head.head import Head
 from ingest.storage.merge.compact import compact
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 from ingest.storage.rollups.writer import write_rollup
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.bench.size import sized
 from tests.bench.synthetic import synthetic_profile
 from tests.support.storage.merging import ulids

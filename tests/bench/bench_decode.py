@@ -14,9 +14,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.pprof.decode import decode_pprof
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
+from phlareweb.common.proto import profile_pb2
 from tests.bench.size import sized
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES
 

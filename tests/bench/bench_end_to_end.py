@@ -23,12 +23,12 @@ from typing import Any
 import numpy as np
 import psutil
 
-from ingest.api.proto import profile_pb2
 from ingest.ingester.store import IngesterStore, StoreConfig
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.record.record import encode_record
 from ingest.storage.files.fs import directory_bytes
+from phlareweb.common.proto import profile_pb2
 from tests.bench.load import labels, recorded_profile
 from tests.bench.pprof_pushes import read_pprof, resampled_pprof_bytes
 from tests.bench.size import sized

@@ -21,7 +21,7 @@ from ingest.jit.decorators import warm_up_core
 from ingest.profiles.record.record import PushRecord
 from ingest.profiles.stacks.columns import ProfileGroup, SampleType, Symbols
 from ingest.storage.head.head import Head
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.bench.bench_storage import TENANT, server, show, write_month
 from tests.bench.bench_ui import ARGUMENTS, RUNS
 from tests.bench.size import sized

@@ -32,8 +32,8 @@ from urllib.parse import urlencode
 import msgspec
 import psutil
 
-from ingest.profiles.call_types import CPU_TIME
 from ingest.storage.files.fs import directory_bytes
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record
 from tests.bench.size import sized

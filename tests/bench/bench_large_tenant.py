@@ -29,7 +29,7 @@ from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.merge.bounds import bounds_within
 from ingest.storage.merge.compact import compact
 from ingest.storage.parts.content import PickedSamples
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.bench.size import sized
 from tests.bench.synthetic import synthetic_profile
 from tests.support.storage.merging import ulids

@@ -27,7 +27,8 @@ import grpc
 import numpy as np
 import psutil
 
-from ingest.api.proto import profile_pb2, push_pb2, querier_pb2
+from ingest.api.proto import querier_pb2
+from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.bench import load
 from tests.bench.bench_end_to_end import show
 from tests.bench.bench_fleet import server_cpu_seconds

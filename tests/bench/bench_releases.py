@@ -57,7 +57,7 @@ def call(port: int, route: str) -> bool:
 def running(cluster: Cluster, service: str, release: str) -> Iterator[int]:
     """Run one release, and yield its port."""
     port, (program, *arguments) = free_port(), SERVERS[service]
-    phlare = [sys.executable, "-m", "ingest.cli", "run", "--url", f"http://127.0.0.1:{cluster.port}"]
+    phlare = [sys.executable, "-m", "phlareweb.cli", "run", "--url", f"http://127.0.0.1:{cluster.port}"]
     command = [str(Path(sys.executable).with_name(program)), *(one.format(port=port) for one in arguments)]
     with subprocess.Popen(
         [*phlare, "--service", service, "--", *command],

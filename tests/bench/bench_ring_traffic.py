@@ -17,7 +17,7 @@ from pathlib import Path
 
 import redis
 
-from phlareweb.up.redis_server import find_server, server_command
+from phlareweb.server.up.redis_server import find_server, server_command
 from ring.client import RingClient
 from ring.config import RingConfig
 from ring.core.desc import RingDesc

@@ -22,9 +22,9 @@ from pathlib import Path
 from statistics import mean
 from urllib.parse import urlencode
 
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.cpu_estimate import NOT_SAMPLED
 from phlareweb.agent.delivery.worker_groups import WARM_UP_SECONDS
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.bench.bench_end_to_end import running, show
 from tests.bench.fleet.clocked_app import ROUTES
 from tests.bench.profiler_cpu import SETTLING_SECONDS, STEADY, YOUNG, phlare_of

@@ -34,7 +34,7 @@ from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.fs import directory_bytes
 from ingest.storage.head.head import Head
 from ingest.storage.merge.compact import compact
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.bench.size import sized
 from tests.bench.synthetic import synthetic_profile
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster

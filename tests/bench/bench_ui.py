@@ -18,7 +18,7 @@ from typing import Any
 
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
-from phlareweb.web.bundling import BUNDLES, bundled
+from phlareweb.server.web.bundling import BUNDLES, bundled
 from tests.bench.size import sized
 from tests.support.browser.flame.stage import graph, serving
 from tests.support.browser.ring_documents import ring_document

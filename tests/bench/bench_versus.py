@@ -28,8 +28,9 @@ from urllib.parse import urlsplit
 import psutil
 from google.protobuf.json_format import ParseDict
 
-from ingest.api.proto import profile_pb2, querier_pb2
+from ingest.api.proto import querier_pb2
 from ingest.storage.files.fs import directory_bytes
+from phlareweb.common.proto import profile_pb2
 from tests.bench import hour
 from tests.bench.bench_end_to_end import Load, cpu_seconds, push, running, show
 from tests.bench.load import PROFILES, Connection

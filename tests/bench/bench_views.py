@@ -29,7 +29,7 @@ from urllib.parse import urlencode
 
 import psutil
 
-from ingest.profiles.call_types import CPU_TIME
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.history import SERVICE, WEEKLY_LABEL, labels_of, write_history, write_sums
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record

@@ -22,7 +22,7 @@ from urllib.parse import urlencode
 
 import psutil
 
-from ingest.profiles.call_types import CPU_TIME
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.bench.bench_agent import uploader_of
 from tests.bench.bench_end_to_end import running, show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, gunicorn_command, send_requests

@@ -29,7 +29,7 @@ import psutil
 import psycopg
 from ulid import ULID
 
-from ingest.profiles.call_types import CPU_TIME
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.bench.bench_end_to_end import show
 from tests.bench.bench_views import Server
 from tests.bench.fleet.history import SERVICE, SERVICES

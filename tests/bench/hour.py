@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from ingest.api.proto import profile_pb2
 from ingest.demo.library import load_recordings
+from phlareweb.common.proto import profile_pb2
 from tests.bench.load import packed, request
 
 CPU_TYPE = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from ingest.api.proto import profile_pb2, push_pb2
+from phlareweb.common.proto import profile_pb2, push_pb2
 
 ROOT = Path(__file__).resolve().parents[2]
 CORPUS = Path(os.environ.get("PHLARE_CORPUS_DIR") or ROOT.parent / "shared" / "corpus")

@@ -11,9 +11,9 @@ from datetime import UTC, datetime
 from itertools import count
 from urllib.parse import urlencode
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.exports.formats import ExportFormat
 from ingest.text.regex import MAX_TOTAL_COST, estimate_cost
+from phlareweb.common.proto import profile_pb2
 from tests.bench.size import sized
 from tests.support.formats import datadog
 from tests.support.formats.jfr import recording_writer as jfr

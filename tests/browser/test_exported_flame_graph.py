@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from ingest.cli.run_summary.comparison import compare_runs
-from ingest.cli.run_summary.page import run_page
 from ingest.profiles.exports.flame_page import flame_page
 from ingest.profiles.exports.flame_svg import flame_svg
 from ingest.profiles.flamegraph.flamegraph import build_flamegraph
+from phlareweb.cli.run_summary.comparison import compare_runs
+from phlareweb.cli.run_summary.page import run_page
 from tests.support.agent.run_reports import finished_run, saved_run_of
 from tests.support.browser.screens import picture
 from tests.support.profiles.export_cases import CAPTION, HOSTILE, STACKS

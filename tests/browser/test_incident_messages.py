@@ -7,7 +7,7 @@ from collections import defaultdict
 import pytest
 from playwright.sync_api import expect
 
-from ingest.api.proto import profile_pb2, push_pb2
+from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.support.browser.service_pages import check_layout, open_row
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.drill.recording import load

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
-from ingest.api.proto import push_pb2
-from ingest.profiles.process_state import HEAP_PEAK, LAST_STACKS
+from phlareweb.common.profiles.process_state import HEAP_PEAK, LAST_STACKS
+from phlareweb.common.proto import push_pb2
 from tests.support.browser.axe import violations
 from tests.support.browser.screens import OpenPage, fits_its_width, picture, screens
 from tests.support.cluster.cluster import Cluster, wait_for

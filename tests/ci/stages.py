@@ -86,7 +86,12 @@ STAGES = (
     Stage(
         "pages",
         ("tests/browser",),
-        inputs=("static", "templates", "phlareweb/web", *_below("ingest", "api/access api/rest demo insights ui")),
+        inputs=(
+            "static",
+            "templates",
+            "phlareweb/server/web",
+            *_below("ingest", "api/access api/rest demo insights ui"),
+        ),
         minutes=20,
         workers=4,
     ),
@@ -122,7 +127,7 @@ STAGES = (
             "clients api/test_openapi_conformance.py cli/test_profiler_files.py otlp/test_go_client_protocols.py",
         ),
         inputs=(
-            *("README.md", "docs/tutorial.md", "phlareweb/agent", "phlareweb/gateway"),
+            *("README.md", "docs/tutorial.md", "phlareweb/agent", "phlareweb/server/gateway"),
             *_below("ingest", "api cli profiles/formats profiles/pprof"),
         ),
         minutes=15,
@@ -172,7 +177,7 @@ STAGES = (
     Stage(
         "newcomer",
         command="make newcomer",
-        inputs=("manage.py", "phlareweb/launcher", "phlareweb/up", "tests/ci/newcomer.py"),
+        inputs=("manage.py", "phlareweb/server/launcher", "phlareweb/server/up", "tests/ci/newcomer.py"),
         minutes=15,
     ),
 )

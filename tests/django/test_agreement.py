@@ -14,11 +14,11 @@ from django.http import HttpRequest
 from django.test import Client
 
 from ingest.api.mcp.toolbox import TOOLS
-from ingest.cli.main import cli
-from ingest.cli.server import Parameters, Server, ServerResponse
 from ingest.profiles.exports.formats import ExportFormat
 from ingest.ui import urls as page_urls
 from ingest.ui.service import tab_contents
+from phlareweb.cli.main import cli
+from phlareweb.cli.server import Parameters, Server, ServerResponse
 from tests.support.agreement.ledger import END_MS, SCRIPT, Figure, Ledger, Range, generate
 from tests.support.agreement.probe import Probe, Reading, rounded
 from tests.support.agreement.views import VIEWS, WITHOUT_FIGURES

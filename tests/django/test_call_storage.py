@@ -9,8 +9,8 @@ import pytest
 
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.calls import CostPerCall, cost_per_call
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.tenant import DEFAULT_TENANT
+from phlareweb.common.profiles.call_types import CALLS
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import in_process

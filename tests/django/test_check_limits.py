@@ -12,7 +12,7 @@ from ingest.insights.findings.usage import check_usage
 from ingest.jobs import checks
 from ingest.profiles.limits import Limits
 from ingest.querier.types import QueryRejectedError
-from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_HOUR
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings

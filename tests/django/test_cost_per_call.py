@@ -12,13 +12,13 @@ from urllib.parse import urlencode
 import pytest
 from django.test import Client
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.findings import call_table
 from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.detection import Releases
-from ingest.profiles.call_types import QUERIES
 from ingest.profiles.labels.selector import parse_selector
 from ingest.querier.types import Selection
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_types import QUERIES
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process

@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from ingest.api.connect import pusher, querier
-from ingest.api.proto import push_pb2
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode
+from phlareweb.common.proto import push_pb2
 from tests.support.profiles.pprof import pprof
 from tests.support.site.api_site import Site, site
 

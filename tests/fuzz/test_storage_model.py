@@ -22,7 +22,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.querier.types import Selection
 from ingest.storage.files.errors import BucketError
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.installation import OWNERS, Installation
 from tests.support.storage.merging import ulids
 from tests.support.storage.pushes import Group, Model, by_names, read_names, samples

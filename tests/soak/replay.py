@@ -28,7 +28,7 @@ from typing import Any
 from ingest.ingester.store import IngesterStore, StoreConfig
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import PushRecord, decode_record, encode_record, iter_records
-from ingest.text.units import parse_bytes
+from phlareweb.common.text.units import parse_bytes
 from tests.bench.bench_end_to_end import ROOT, resampled_records
 from tests.support.cluster.memory import memory_of
 from tests.support.kernels import warm_up_all

@@ -19,7 +19,7 @@ from ingest.adapters.db.database import database
 from ingest.clock import unix_ms
 from ingest.models import ReceiverStateRecord
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_SECOND
 
 
 class DurableReceiverRecords(ReceiverRecords):

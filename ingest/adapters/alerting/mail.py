@@ -19,7 +19,7 @@ from ingest.adapters.alerting.bounded_connection import ForbiddenAddressError, b
 from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.text.networks import NetworkBlocklist
 from ingest.text.receiver_urls import query_parameters
-from ingest.text.urls import ServerUrl
+from phlareweb.common.text.urls import ServerUrl
 
 _DEFAULT_PORTS: Final = {"smtp": 587, "smtps": 465}
 _MAX_SUBJECT_CHARACTERS: Final = 120

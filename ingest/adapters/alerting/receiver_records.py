@@ -22,7 +22,7 @@ from ingest.adapters.redis.keys import GENERAL_QUEUE, RECEIVER_PREFIX, RECEIVERS
 from ingest.alerting.alertmanager.deliveries import DeliveryFailure
 from ingest.alerting.rules.notifier import RETRY_WITHIN_SECONDS
 from ingest.querier.types import UnavailableError
-from ingest.text.units import counted
+from phlareweb.common.text.units import counted
 
 TEST_TASK: Final = "ingest.test_receiver"
 STATE_TTL_SECONDS: Final = 30 * 86_400

@@ -33,12 +33,12 @@ from ingest.insights.releases.detection import Release
 from ingest.insights.releases.notification import Message, message_of
 from ingest.insights.releases.status import ReleaseStatus
 from ingest.profiles.comparison_side import SideSize
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import UnavailableError
 from ingest.text.chat_text import Escape, escape_for, fit_lines, is_chat_host, max_characters_for
 from ingest.text.networks import NetworkBlocklist
 from ingest.text.receiver_urls import MessageFormat
-from ingest.text.urls import ServerUrl
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.urls import ServerUrl
 
 log = structlog.get_logger(__name__)
 

@@ -23,7 +23,7 @@ from ingest.alerting.rules.worker import StoredRuleGroup
 from ingest.models import RuleGroup
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Maximum number of rule groups per tenant.
 MAX_GROUPS = 500

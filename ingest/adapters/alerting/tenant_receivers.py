@@ -17,7 +17,7 @@ from ingest.models import TenantReceiver
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
 from ingest.text.receiver_urls import parse_receiver_url
-from ingest.text.urls import InvalidUrlError
+from phlareweb.common.text.urls import InvalidUrlError
 
 #: Maximum number of receivers per tenant. Each has a thread in every worker.
 MAX_RECEIVERS: Final = 10

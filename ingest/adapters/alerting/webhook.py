@@ -13,7 +13,7 @@ import urllib3
 
 from ingest.adapters.alerting.bounded_connection import ForbiddenAddressError, bounded_pool
 from ingest.text.networks import NetworkBlocklist
-from ingest.text.urls import ServerUrl
+from phlareweb.common.text.urls import ServerUrl
 
 #: Deadline for a whole delivery, from the name lookup to the response.
 DELIVERY_SECONDS: Final = 15.0

@@ -31,7 +31,7 @@ from ingest.storage.block.meta import META_FILE, BlockMeta, metrics_folder
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, ObjectNotFoundError
 from ingest.storage.files.fs import escape_component
-from ingest.time_units import NS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_MS
 
 log = structlog.get_logger(__name__)
 

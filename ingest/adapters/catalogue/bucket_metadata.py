@@ -27,7 +27,7 @@ from ingest.profiles.tenant_limits.limit_table import LimitInfo
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.files.fs import escape_component
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 
 log = structlog.get_logger(__name__)
 

@@ -25,7 +25,6 @@ from ingest.adapters.db.database import rows_of
 from ingest.adapters.db.orm_audit import record_access
 from ingest.models import ProfileDeletion
 from ingest.operations.types import Actor
-from ingest.profiles.call_types import CPU_SURPLUS
 from ingest.profiles.cpu_estimate import for_any_type
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import (
@@ -40,8 +39,9 @@ from ingest.profiles.labels.selector import (
 from ingest.profiles.reasons import Rejection
 from ingest.storage.files.errors import StorageError
 from ingest.storage.parts.deletions import Deletion
-from ingest.text.units import shown_ns
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.profiles.call_types import CPU_SURPLUS
+from phlareweb.common.text.units import shown_ns
+from phlareweb.common.time_units import NS_PER_MS
 
 log = structlog.get_logger(__name__)
 

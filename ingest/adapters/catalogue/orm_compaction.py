@@ -41,7 +41,7 @@ from ingest.models import BlockRecord, CompactionJob, MetricBlockRecord, Profile
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import GAUGE_VERSION
-from ingest.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_MS
 
 #: How long a job's lease lasts after the worker's last heartbeat. The lease plus one worker tick is at most a minute,
 #: so another worker takes over within that time.

@@ -20,7 +20,7 @@ from ingest.query_executor.messages import BlockRef
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.block.shipper import block_key
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 _BLOCKS = (
     f"SELECT ulid, prefix, size_bytes FROM {MetricBlockRecord._meta.db_table} WHERE tenant = %s AND max_time_ns >= %s"

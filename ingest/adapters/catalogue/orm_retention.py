@@ -22,8 +22,8 @@ from ingest.operations.types import Actor
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.text.units import counted, shown_ns
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.text.units import counted, shown_ns
+from phlareweb.common.time_units import NS_PER_MS
 
 #: The actor recorded in the audit log.
 RETENTION = Actor("retention", "worker")

@@ -28,7 +28,7 @@ from ingest.querier.types import UnavailableError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.shipper import block_key
 from ingest.storage.rollups.schema import COSTS, FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
-from ingest.time_units import NS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_MS
 
 #: Selects the roll-ups in a range and the state of each roll-up's block (NULL if the block was deleted).
 _FLAMEGRAPHS = f"""

@@ -22,7 +22,7 @@ from ingest.models import BlockRecord, SumRecord
 from ingest.querier.sum_view import BlockColumns
 from ingest.querier.types import UnavailableError
 from ingest.storage.sums.manifest import BlockSpan, Manifest
-from ingest.time_units import ALL_DAYS, NS_PER_MS
+from phlareweb.common.time_units import ALL_DAYS, NS_PER_MS
 
 _MANIFESTS = f"SELECT day, manifest FROM {SumRecord._meta.db_table} WHERE tenant = %s AND day >= %s AND day < %s"
 _VISIBLE = f"""

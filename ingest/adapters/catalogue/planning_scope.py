@@ -16,7 +16,7 @@ from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.maintenance.compaction.plan import HOURS_STAY_NS
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, SumRecord
-from ingest.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
+from phlareweb.common.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
 
 #: The sweep through history advances by about this many blocks per run. A smaller catalogue is examined whole.
 SWEEP_BLOCKS: Final = 500

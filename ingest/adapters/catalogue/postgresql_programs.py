@@ -141,7 +141,7 @@ def _dbname() -> str:
     config = connection.settings_dict
     address = {"host": config["HOST"], "port": config["PORT"], "user": config["USER"], **config["OPTIONS"]}
     if address.get("target_session_attrs") == "read-write":
-        # The programs cannot find the primary behind PgBouncer; see phlareweb.postgresql.base.
+        # The programs cannot find the primary behind PgBouncer; see phlareweb.server.postgresql.base.
         with database(BackupError):
             connection.ensure_connection()
             info = connection.connection.info

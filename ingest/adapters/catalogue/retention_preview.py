@@ -19,7 +19,7 @@ from ingest.maintenance.retention.preview import Preview, Total
 from ingest.models import BlockRecord, MetricBlockRecord, RollupRecord, Tenant
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import Periods, periods_of, rollup_period_ns, rules_of_metrics
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 
 def previews(tenant: str, limits: Limits) -> Sequence[Preview]:

@@ -16,7 +16,7 @@ from ingest.storage.block.series_list import ListedSeries, listed_series
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.metrics.series_list import listed_metrics
-from ingest.text.units import format_duration
+from phlareweb.common.text.units import format_duration
 
 SeriesOf = Callable[[Bucket, str, str], Iterator[ListedSeries]]
 

@@ -40,7 +40,7 @@ from ingest.operations.types import Actor
 from ingest.storage.block.meta import META_FILE
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.fs import escape_component
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 #: The tables whose rows describe objects in the bucket, and which must therefore outlast those.
 _CATALOGUE: Final = (BlockRecord, MetricBlockRecord, RollupRecord, SumRecord, CompactionJob, ProfileDeletion)

@@ -18,7 +18,7 @@ from ingest.adapters.db.database import database
 from ingest.models import ProfileDeletion
 from ingest.operations.types import Actor
 from ingest.polling_thread import PollingThread
-from ingest.time_units import MS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import MS_PER_DAY, NS_PER_MS
 
 #: How often a worker with cached blocks looks for tombstones. Tokens and settings are polled at least as often.
 CACHE_POLL_SECONDS: Final = 5.0

@@ -8,7 +8,7 @@ from typing import Final
 
 from ingest.models import DiskRecord
 from ingest.operations.disk_forecast import DiskForecast, DiskHour, forecast_disk
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: The forecast compares hours that are a day apart. The rest bridges a night in which the server was stopped.
 _RETAINED_HOURS: Final = 48

@@ -21,7 +21,7 @@ from ingest.operations.causes import damaged_blocks_cause
 from ingest.operations.health import WAIT_SECONDS
 from ingest.querier.ports import BUCKET
 from ingest.query_executor.messages import ReadOp, ReadRequest
-from ingest.text.units import counted, quantity
+from phlareweb.common.text.units import counted, quantity
 
 #: A query for a tenant that has no data, so it is very cheap to execute.
 _PROBE_READ: Final = ReadRequest(ReadOp.LABEL_NAMES, "status-probe", "[]", 0, 1)

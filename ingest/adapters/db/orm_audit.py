@@ -9,7 +9,7 @@ from ingest.access.types import AUTOMATIC_ACTIONS, UNAUTHENTICATED_ACTIONS, Acce
 from ingest.adapters.db.database import release_connection, renew
 from ingest.models import AuditEntry
 from ingest.operations.types import ActionOutcome, Actor, RingAction, ServiceUnreachableError
-from ingest.text.token_text import without_tokens
+from phlareweb.common.text.token_text import without_tokens
 
 log = structlog.get_logger(__name__)
 

@@ -8,7 +8,7 @@ from typing import IO, Final
 import urllib3
 
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.urls import parse_address
+from phlareweb.common.text.urls import parse_address
 
 _CONNECT_SECONDS: Final = 10.0
 #: Read timeout. It is long because a server may have to fetch and unpack a package before it sends the first byte.

@@ -8,9 +8,10 @@ from typing import Final
 from django.db.models import Q
 
 from ingest.adapters.db.database import database
-from ingest.debuginfo.types import MISSING_MS, RETRY_MS, STALE_MS, DebugFile, DebugFiles, DebugState, is_build_id
+from ingest.debuginfo.types import MISSING_MS, RETRY_MS, STALE_MS, DebugFile, DebugFiles, is_build_id
 from ingest.models import DebugFileRecord
 from ingest.querier.types import UnavailableError
+from phlareweb.common.profiles.debug_state import DebugState
 
 _COLUMNS: Final = ("name", "state", "has_names", "problem", "size_bytes", "changed_at_ms")
 _MAX_NAME_CHARS: Final = 255

@@ -12,9 +12,9 @@ from typing import Any, Final
 import msgspec
 
 from ingest.adapters.files.reader_loop import serve_calls
-from ingest.profiles.elf import Segment, read_elf_head
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.addresses import NativeFrame
+from phlareweb.common.profiles.elf import Segment, read_elf_head
 
 #: Rust's legacy (C++-style) mangling appends a hash to each name and escapes punctuation.
 _RUST_HASH: Final = re.compile(r"::h[0-9a-f]{16}$")

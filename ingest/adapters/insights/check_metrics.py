@@ -8,7 +8,7 @@ from typing import Any
 from prometheus_client import Counter, Gauge, Summary
 
 from ingest.insights.findings.state import CheckRow
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_SECOND
 
 _DURATION = Summary("phlare_check_duration_seconds", "Duration of a check's run for one tenant.", ["check"])
 _FAILURES = Counter("phlare_check_failures", "Failures of a check, at most one per subject and minute.", ["check"])

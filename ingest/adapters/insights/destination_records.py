@@ -15,7 +15,7 @@ from ingest.insights.service_stats.destinations import is_address
 from ingest.models import DestinationRecord
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_DAY
+from phlareweb.common.time_units import MS_PER_DAY
 
 #: Per tenant, for matched and for named destinations each. Pages read all of them.
 MAX_DESTINATIONS: Final = 2000

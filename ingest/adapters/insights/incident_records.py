@@ -23,7 +23,7 @@ from ingest.insights.incidents.thresholds import RECURRENCE_MS, RETENTION_MS
 from ingest.models import IncidentDelivery, IncidentRecord
 from ingest.profiles.retention_rules import Periods
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import MS_PER_DAY, NS_PER_MS
 
 #: A closing message is retried for this long.
 _RETRY_MS: Final = MS_PER_DAY

@@ -9,7 +9,7 @@ from django.db.models import Q, QuerySet
 from ingest.adapters.alerting.webhook import DELIVERY_SECONDS
 from ingest.adapters.db.database import database
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_SECOND
 
 #: Longer than a delivery with its one retry. It is also the pause after a receiver has rejected a message.
 LEASE_MS: Final = round(4 * DELIVERY_SECONDS * MS_PER_SECOND)

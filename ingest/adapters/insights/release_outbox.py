@@ -15,7 +15,7 @@ from ingest.insights.releases.detection import Release
 from ingest.insights.releases.notification import WARM_UP_MS, ReleaseOutbox
 from ingest.models import ReleaseDelivery
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_DAY
+from phlareweb.common.time_units import MS_PER_DAY
 
 #: After this long, a deploy with the same two names gets a message again.
 _RETENTION_MS: Final = 30 * MS_PER_DAY

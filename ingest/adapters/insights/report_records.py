@@ -5,7 +5,7 @@ from __future__ import annotations
 from ingest.adapters.db.database import database
 from ingest.models import WeeklyReportRecord
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_DAY
+from phlareweb.common.time_units import MS_PER_DAY
 
 
 class OrmLedger:

@@ -16,7 +16,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.retention_rules import Periods
 from ingest.querier.types import Selection, UnavailableError
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_MS
 
 #: Long enough for a monthly report. A page stores an older verdict again if it needs one.
 _MAX_AGE_NS: Final = 62 * NS_PER_DAY

@@ -39,7 +39,7 @@ from ingest.inbox.documents import decode_document, encode_document, row_key
 from ingest.inbox.types import Cause, HourCount, PushStatus, Row, Tally
 from ingest.polling_thread import PollingThread
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 

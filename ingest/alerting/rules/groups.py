@@ -20,7 +20,7 @@ from ingest.promql.syntax import reads_profiles
 from ingest.text.bounded_yaml import MAX_NODES
 from ingest.text.plain_yaml import NO_BREAK_HINT, NO_BREAK_SPACE, InvalidYamlError, compose
 from ingest.text.regex import RegexBudget
-from ingest.text.units import no_count, no_duration, parse_count, parse_duration
+from phlareweb.common.text.units import no_count, no_duration, parse_count, parse_duration
 
 #: Sorted (name, value) pairs: labels or annotations.
 Texts = tuple[tuple[str, str], ...]

@@ -12,12 +12,12 @@ from functools import lru_cache
 from typing import Final
 
 from ingest.alerting.rules.groups import Rule
-from ingest.profiles.call_types import WALL_TIME
 from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_METHOD, LABEL_ROUTE, LABEL_TASK, LABEL_VARIANT
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, selector_text
 from ingest.promql.parser import parse
 from ingest.promql.syntax import conditions, selectors
+from phlareweb.common.profiles.call_types import WALL_TIME
 
 #: The label by which the rules of the alert form (static/phlare/pages/alerts/alert_presets.js) name what they measure.
 MEASURE_LABEL: Final = "phlare_measure"

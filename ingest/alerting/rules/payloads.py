@@ -19,7 +19,7 @@ from ingest.profiles.calls import handler_of
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.promql.formatting import duration_text
 from ingest.text.chat_text import Escape, escape_for, fit_lines, max_characters_for
-from ingest.text.units import counted
+from phlareweb.common.text.units import counted
 
 #: Maximum alerts per webhook message. The number of omitted alerts is sent as ``truncatedAlerts``.
 MAX_LISTED: Final = 100

@@ -17,7 +17,7 @@ import xxhash
 
 from ingest.alerting.rules.alert_groups import SeverityLevel, severity_level
 from ingest.text.receiver_urls import MessageFormat, query_parameters, without_query
-from ingest.text.urls import ServerUrl
+from phlareweb.common.text.urls import ServerUrl
 
 WebhookMessage = Mapping[str, Any]
 #: URLs with their JSON bodies. They are posted in order, and all are repeated if one fails.

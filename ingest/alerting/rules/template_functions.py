@@ -16,7 +16,7 @@ import msgspec
 
 from ingest.alerting.rules.template_times import duration_text, time_text
 from ingest.text.regex import RegexBudget, compile_regex
-from ingest.text.units import parse_duration
+from phlareweb.common.text.units import parse_duration
 
 #: Maximum length of any string that a template produces. Otherwise a short template could exhaust memory.
 MAX_CHARS: Final = 1 << 16

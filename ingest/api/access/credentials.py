@@ -34,7 +34,7 @@ from ingest.api.access.gate import CredentialsNeeded, credentials_needed
 from ingest.application.access import count_denied, get_token_table, note_denial, principal_of_user, source_address
 from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.token_text import clean_token
+from phlareweb.common.text.token_text import clean_token
 
 #: Maximum length of the Authorization header. Bounds the cost of hashing a password.
 MAX_HEADER_CHARS = 1024

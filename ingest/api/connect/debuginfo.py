@@ -26,10 +26,11 @@ from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import rejection_error
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse, as_connect_error
 from ingest.application import debuginfo
-from ingest.debuginfo.types import STATE_HEADER, DebugFile, DebugState
+from ingest.debuginfo.types import DebugFile
 from ingest.debuginfo.uploads import Offer
-from ingest.profiles.elf import MAGIC
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.profiles.debug_state import STATE_HEADER, DebugState
+from phlareweb.common.profiles.elf import MAGIC
 
 _SERVICE = "debuginfo.v1alpha1.DebuginfoService"
 UPLOAD_PATH = f"{_SERVICE}/Upload/<str:build_id>"

@@ -9,7 +9,6 @@ from operator import attrgetter
 from google.protobuf.message import DecodeError
 
 from ingest.api.access.tenancy import Scope
-from ingest.api.proto import push_pb2, types_pb2
 from ingest.api.push_handler import Endpoint, PushOrigin, reject_unread, store
 from ingest.api.rpc.codec import Codec, decode
 from ingest.api.rpc.errors import ConnectError, invalid, rejection_error
@@ -19,7 +18,8 @@ from ingest.profiles.budget import MAX_ITEMS, too_many_items
 from ingest.profiles.formats.message_fields import Fields, MalformedMessageError, TooManyFieldsError
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
 from ingest.profiles.stacks.columns import Labels
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.proto import push_pb2, types_pb2
+from phlareweb.common.time_units import NS_PER_SECOND
 
 #: ``Retry-After`` value used when the distributor does not provide one.
 _DEFAULT_RETRY_AFTER_SECONDS = 2

@@ -17,7 +17,7 @@ from ingest.api.connect.stacktraces import (
 from ingest.api.connect.timelines import select_heatmap, select_series
 from ingest.api.connect.unknown_fields import check_unknown_fields
 from ingest.api.label_names import shown_label_names, wants_utf8
-from ingest.api.proto import querier_pb2, types_pb2
+from ingest.api.proto import querier_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import invalid
 from ingest.api.rpc.method import RequestT, Rpc, RpcCall, RpcResponse
@@ -25,6 +25,7 @@ from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import DataStats, Selection
 from ingest.wiring import processes
+from phlareweb.common.proto import types_pb2
 
 SERVICE = "querier.v1.QuerierService"
 

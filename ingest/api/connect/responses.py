@@ -13,12 +13,13 @@ import msgspec
 from google.protobuf import json_format
 
 from ingest.api.pprof_message import decode_pprof_message
-from ingest.api.proto import querier_pb2, types_pb2
+from ingest.api.proto import querier_pb2
 from ingest.profiles.flamegraph.diff import FlameGraphDiff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import TimeSeries
 from ingest.scheduling.cancellation import check_wanted
+from phlareweb.common.proto import types_pb2
 
 #: Field numbers of SelectMergeStacktracesResponse.pprof, PprofProfile.profile and SeriesResponse.labels_set.
 _PPROF_FIELD, _PROFILE_FIELD, _LABELS_SET_FIELD = 5, 1, 2

@@ -8,16 +8,17 @@ from typing import Any
 
 from django.conf import settings
 
-from ingest.api.proto import types_pb2
 from ingest.api.rpc.errors import invalid, rejection_error
 from ingest.api.rpc.method import RpcCall
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import MAX_MATCHERS, Matcher, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.querier.types import Selection
 from ingest.text.regex import RegexBudget
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.proto import types_pb2
 
 #: Maximum number of profile, span or trace ids per request.
 _MAX_IDS = 10_000

@@ -17,7 +17,7 @@ from typing import Any
 from ingest.api.connect.responses import TimelineBody
 from ingest.api.connect.selection import selection_of
 from ingest.api.connect.stacktraces import profiles_header
-from ingest.api.proto import querier_pb2, types_pb2
+from ingest.api.proto import querier_pb2
 from ingest.api.rpc.codec import Body, MessageBody
 from ingest.api.rpc.errors import invalid
 from ingest.api.rpc.method import RpcCall, RpcResponse
@@ -25,6 +25,7 @@ from ingest.profiles.sample_filter import ExemplarKind
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import ProfileExemplar, TimeSeries
 from ingest.wiring import processes
+from phlareweb.common.proto import types_pb2
 
 #: Smallest step of a timeline.
 _MIN_STEP_SECONDS = 0.001

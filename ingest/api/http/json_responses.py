@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 from django.http import HttpResponse
 
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.profiles.profile_type import ProfileType
 
 
 def json_response(document: Any, status: int = 200) -> HttpResponse:

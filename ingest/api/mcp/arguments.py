@@ -19,14 +19,15 @@ from msgspec import Meta
 
 from ingest.api.mcp.text import CUT, DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, one_line
 from ingest.api.sources import check_complete
-from ingest.profiles.call_types import COUNT_NAMES, MAIN_COUNTS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector, selector_text
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryResult, Selection, included_range
-from ingest.text.units import counted, no_time, parse_time_ns, quantity
 from ingest.wiring import processes
+from phlareweb.common.profiles.call_types import COUNT_NAMES, MAIN_COUNTS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.units import counted, no_time, parse_time_ns, quantity
 
 T = TypeVar("T")
 

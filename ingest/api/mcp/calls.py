@@ -18,13 +18,13 @@ from ingest.api.mcp.arguments import (
 )
 from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.insights.calls.reader import names_one_service
-from ingest.insights.calls.rows import MEAN_TITLES, ROUGH_NOTE
 from ingest.insights.findings.findings import service_parameters
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.text.units import share
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs
+from phlareweb.common.calls.rows import MEAN_TITLES, ROUGH_NOTE
+from phlareweb.common.text.units import share
 
 #: Notes contain label values, so they are escaped like names, but may be longer.
 _NOTE_CHARS = 600

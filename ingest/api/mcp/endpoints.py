@@ -18,7 +18,8 @@ from ingest.insights.service_stats.scope import ComparedService, read_handler_ca
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
-from ingest.text.service_lines import (
+from ingest.wiring.calls import get_page_reader
+from phlareweb.common.text.service_lines import (
     OUTSIDE_CALLS,
     SHOW_OUTSIDE,
     endpoint_lines,
@@ -26,7 +27,6 @@ from ingest.text.service_lines import (
     history_lines,
     line_table_lines,
 )
-from ingest.wiring.calls import get_page_reader
 
 _LINE_CHARS: Final = 600
 

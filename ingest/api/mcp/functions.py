@@ -24,8 +24,8 @@ from ingest.profiles.stacks.callers import callers_and_callees
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.profiles.stacks.projection import function_names
 from ingest.querier.types import Selection
-from ingest.text.units import counted
 from ingest.wiring import processes
+from phlareweb.common.text.units import counted
 
 #: Maximum number of source lines per function. A response has room for fewer lines than this.
 _MAX_LINES = 1000

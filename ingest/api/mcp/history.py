@@ -29,8 +29,8 @@ from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.reasons import Rejection
 from ingest.querier.history import HistoryQuery
 from ingest.querier.types import QueryRejectedError, Selection
-from ingest.time_units import MS_PER_HOUR
 from ingest.wiring import processes
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: Longest range that is read from raw profiles. Longer ranges use hourly roll-ups.
 _FROM_PROFILES_MS: Final = 24 * MS_PER_HOUR

@@ -27,9 +27,9 @@ from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant_limits.limit_report import limit_rows
 from ingest.querier.types import Selection, UnavailableError
-from ingest.text.units import counted
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
+from phlareweb.common.text.units import counted
 
 #: A limit is reported once this fraction of it is used.
 _NEARLY_FULL: Final = 0.8

@@ -14,10 +14,10 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.service_stats.outcomes import outcomes_document
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.querier.types import Selection
-from ingest.text.outcome_lines import outcome_lines
-from ingest.text.process_state_lines import death_lines, run_lines, running_lines
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_duration_history
+from phlareweb.common.text.outcome_lines import outcome_lines
+from phlareweb.common.text.process_state_lines import death_lines, run_lines, running_lines
 
 _MAX_LISTED, _MAX_DEATHS = 20, 3
 _LINE_CHARS: Final = 400

@@ -12,10 +12,11 @@ from ingest.api.mcp.arguments import Caller, RangeArguments, complete, format_ti
 from ingest.api.mcp.text import TextBuilder, one_line
 from ingest.insights.service_stats.services import read_services
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.querier.types import Selection
-from ingest.text.units import counted
 from ingest.wiring.calls import get_page_reader
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.units import counted
 
 #: Maximum number of values listed per label.
 _VALUES: Final = 6

@@ -34,7 +34,7 @@ from ingest.api.mcp.process_state import (
 from ingest.api.mcp.services import ListServices, list_services
 from ingest.api.mcp.text import DEFAULT_BYTES, MAX_BYTES, MIN_BYTES, TextBuilder, one_line
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.text.units import no_count, parse_count
+from phlareweb.common.text.units import no_count, parse_count
 
 log = structlog.get_logger(__name__)
 

@@ -23,9 +23,9 @@ from ingest.promql.syntax import conditions, is_ordered, is_range, selectors
 from ingest.promql.tree import tree
 from ingest.querier.types import accepting_gaps
 from ingest.scheduling.account import note_query
-from ingest.text.units import no_duration, parse_duration
-from ingest.time_units import MS_PER_DAY
 from ingest.wiring.metrics import get_promql_settings, get_results_cache
+from phlareweb.common.text.units import no_duration, parse_duration
+from phlareweb.common.time_units import MS_PER_DAY
 
 #: Maximum number of points per series, as in Prometheus.
 _MAX_STEPS = 11_000

@@ -20,7 +20,7 @@ from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import F64, Flags, Labels, QueryError, QuerySyntaxError, Series, Vector
 from ingest.scheduling.account import reserve_memory
 from ingest.scheduling.cancellation import check_wanted
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_SECOND
 
 _TEXTS = pa.large_binary()
 #: Limit for the text of a result's float points. One number can have 300 digits, so their count does not bound it.

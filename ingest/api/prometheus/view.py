@@ -28,9 +28,9 @@ from ingest.promql.syntax import conditions
 from ingest.querier.samples import AllMetrics
 from ingest.querier.types import QueryRejectedError, UnavailableError
 from ingest.text.regex import RegexBudget
-from ingest.text.units import no_time, parse_time_ns
-from ingest.time_units import MS_PER_DAY, NS_PER_MS
 from ingest.wiring.metrics import check_length, get_metrics
+from phlareweb.common.text.units import no_time, parse_time_ns
+from phlareweb.common.time_units import MS_PER_DAY, NS_PER_MS
 
 #: Very small timestamps, which other routes reject as likely mistakes. Grafana's data source test sends `4`.
 _FEW_SECONDS = re.compile(r"[0-9]{1,3}")

@@ -7,5 +7,5 @@ cd "$(dirname "$0")/../../.."
 venv=$(mktemp -d)
 trap 'rm -rf "$venv"' EXIT
 "${PYTHON:-python3}" -m venv "$venv"
-"$venv/bin/pip" install --quiet "grpcio-tools==1.85.1" "protobuf==7.36.2"
-"$venv/bin/python" -m grpc_tools.protoc -I . --python_out=. --pyi_out=. ingest/api/proto/*.proto ingest/profiles/formats/jfr/*.proto
+"$venv/bin/pip" install --quiet "grpcio-tools==1.86.1" "protobuf==7.37.1"
+"$venv/bin/python" -m grpc_tools.protoc -I . --python_out=. --pyi_out=. phlareweb/common/proto/*.proto ingest/api/proto/*.proto ingest/profiles/formats/jfr/*.proto

@@ -1,5 +1,5 @@
-from ingest.api.proto import profile_pb2 as _profile_pb2
-from ingest.api.proto import types_pb2 as _types_pb2
+from phlareweb.common.proto import profile_pb2 as _profile_pb2
+from phlareweb.common.proto import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor

@@ -41,7 +41,7 @@ from ingest.application.tenants import all_tenants
 from ingest.models import ApiToken, AuditEntry
 from ingest.operations.types import Actor
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.token_text import token_name
+from phlareweb.common.text.token_text import token_name
 
 _ERRORS = {400: ErrorResponse, 401: ErrorResponse, 403: ErrorResponse}
 _AUDIT_FIELDS = ("at", "actor", "action", "instance", "tenant", "outcome", "detail", "source")

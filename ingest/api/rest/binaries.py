@@ -13,7 +13,7 @@ from ingest.api.http.json_responses import json_response
 from ingest.api.rest.serializers import ErrorResponse
 from ingest.api.rest.view import ApiView
 from ingest.application.debuginfo import get_debug_uploads
-from ingest.debuginfo.types import DebugState
+from phlareweb.common.profiles.debug_state import DebugState
 
 
 class BinaryResponse(serializers.Serializer):

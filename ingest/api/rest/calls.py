@@ -14,13 +14,13 @@ from ingest.api.rest.measures import mean_fields
 from ingest.api.rest.releases import ReleaseResponse
 from ingest.api.rest.view import ApiView
 from ingest.insights.calls.reader import names_one_service
-from ingest.insights.calls.rows import CostVerdict
 from ingest.insights.calls.series import CallSource
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.selector import selector_text
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 from ingest.wiring.calls import get_call_costs
+from phlareweb.common.calls.rows import CostVerdict
+from phlareweb.common.profiles.call_types import CPU_TIME
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 

@@ -18,9 +18,9 @@ from ingest.api.rest.serializers import ErrorResponse, SelectorQuery
 from ingest.application.deletions import deletion_document, list_deletions, new_deletion, save_deletion
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import Selection
-from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
 from ingest.wiring.metrics import count_deletable
+from phlareweb.common.time_units import NS_PER_MS
 
 _ERRORS = {400: ErrorResponse, 401: ErrorResponse, 403: ErrorResponse}
 

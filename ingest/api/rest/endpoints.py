@@ -23,8 +23,8 @@ from ingest.insights.service_stats.documents import (
 )
 from ingest.insights.service_stats.scope import ComparedService
 from ingest.querier.types import Selection
-from ingest.text.service_lines import OUTSIDE_CALLS
 from ingest.wiring.calls import get_page_reader
+from phlareweb.common.text.service_lines import OUTSIDE_CALLS
 
 _ERRORS = {400: shapes.ErrorResponse, 503: shapes.ErrorResponse}
 

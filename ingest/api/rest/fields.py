@@ -8,7 +8,7 @@ from typing import Any
 
 from rest_framework import serializers
 
-from ingest.text.units import (
+from phlareweb.common.text.units import (
     no_count,
     no_duration,
     no_percentage,

@@ -16,7 +16,6 @@ from ingest.api.rest.fields import CountField
 from ingest.api.rest.view import ApiView
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import LABEL_REVISION, RepositoryRule, parse_repositories
-from ingest.profiles.source_links import Repository, source_address
 from ingest.profiles.stacks.function_lines import SourceLine, lines_of_function
 from ingest.profiles.stacks.function_locations import function_places
 from ingest.profiles.stacks.source_listings import Listing, listings_of_function
@@ -24,6 +23,7 @@ from ingest.querier.source_code import labels_to_query, repository_of_series, va
 from ingest.querier.types import Selection
 from ingest.wiring import processes
 from ingest.wiring.tenants import get_limits
+from phlareweb.common.profiles.source_links import Repository, source_address
 
 #: Number of time steps used to find the newest revision in a range.
 _REVISION_STEPS: Final = 200

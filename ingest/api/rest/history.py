@@ -14,8 +14,8 @@ from ingest.api.rest import serializers as shapes
 from ingest.api.rest.fields import PeriodField, WordsField
 from ingest.api.rest.view import ApiView
 from ingest.querier.history import HistoryLine, HistoryQuery
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
 from ingest.wiring import processes
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR
 
 #: Longest range for which the default step is one hour.
 _BY_HOUR_MS = 3 * MS_PER_DAY

@@ -19,8 +19,8 @@ from ingest.clock import unix_ms
 from ingest.inbox.documents import LIMIT_OF, words_of
 from ingest.inbox.senders import findings_of
 from ingest.inbox.types import Row
-from ingest.time_units import MS_PER_HOUR
 from ingest.wiring.inbox import get_inbox
+from phlareweb.common.time_units import MS_PER_HOUR
 
 
 class InboxView(ApiView):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from rest_framework import serializers
 
-from ingest.insights.calls.measures import MEASURE_TABLE, MeasureInfo, MeasureKind
+from phlareweb.common.calls.measures import MEASURE_TABLE, MeasureInfo, MeasureKind
 
 
 def mean_fields(is_nullable: Callable[[MeasureInfo], bool]) -> dict[str, serializers.Field]:

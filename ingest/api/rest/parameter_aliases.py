@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from ingest.profiles.formats.app_name import parse_app_name
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.token_text import TOKEN
+from phlareweb.common.text.token_text import TOKEN
 
 _APP_NAME, _FROM, _SAMPLE_RATE, _UNITS = "name", "from", "sample_rate", "units"
 _SPELLINGS = {

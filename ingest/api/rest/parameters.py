@@ -12,7 +12,7 @@ from rest_framework import serializers
 from rest_framework.request import Request
 
 from ingest.api.rest.fields import WordsField
-from ingest.text.number_parser import trimmed
+from phlareweb.common.text.number_parser import trimmed
 
 #: Aliases for the range parameters, as Prometheus and Grafana name them.
 _OTHER_NAMES = {"start": "from", "end": "until", "to": "until", "time": "until"}

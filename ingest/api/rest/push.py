@@ -27,8 +27,8 @@ from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.pprof_file import describe_pprof
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
+from phlareweb.common.time_units import NS_PER_MS
 
 _NAME = "__name__"
 

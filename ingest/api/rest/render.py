@@ -28,13 +28,14 @@ from ingest.api.rest.view import ApiView
 from ingest.profiles.exports.dot import DEFAULT_MAX_FUNCTIONS, dot_graph
 from ingest.profiles.exports.flamebearer import flamebearer, flamebearer_diff
 from ingest.profiles.exports.timeline import snapped, step_seconds, timeline
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryResult, Selection, TimeSeries
-from ingest.text.units import no_time, parse_time_ns
-from ingest.time_units import NS_PER_MS
 from ingest.wiring import processes
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.units import no_time, parse_time_ns
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Maximum number of series in ``groups``. The series with the largest totals are returned.
 _MAX_GROUPS = 500

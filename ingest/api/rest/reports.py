@@ -32,7 +32,7 @@ from ingest.insights.reports.wording import Style, visible
 from ingest.insights.service_stats.usage import Period
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY, MS_PER_WEEK, NS_PER_MS
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_WEEK, NS_PER_MS
 
 FORMATS: Final = ("html", "markdown")
 _MAX_DAYS: Final = 92

@@ -11,14 +11,15 @@ from rest_framework import serializers
 
 from ingest.api.rest.fields import ChoiceField, CountField, DurationField, TimeField, WordsField, request_time_ns
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind
 from ingest.profiles.tenant_limits.limit_table import MAX_COUNT
 from ingest.querier.types import included_range
-from ingest.text.units import format_duration
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.units import format_duration
 
 _RANGE_HELP = "`now-1h30m`, `2h ago`, `2026-01-31T08:00` (UTC unless it has a zone), or Unix time in s, ms, µs or ns."
 

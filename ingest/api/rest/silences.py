@@ -22,7 +22,7 @@ from ingest.api.rest.view import ApiView
 from ingest.application import silences
 from ingest.profiles.labels.selector import selector_text
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.time_units import MS_PER_DAY
+from phlareweb.common.time_units import MS_PER_DAY
 
 _ERRORS = {400: ErrorResponse, 401: ErrorResponse, 403: ErrorResponse, 503: ErrorResponse}
 _MAX_DAYS: Final = 366

@@ -41,8 +41,8 @@ from ingest.profiles.formats.inspection import InspectedGraph, inspect_file, ins
 from ingest.profiles.formats.kinds import KIND_OF_SUFFIX
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.units import no_time, parse_time_ns
 from ingest.wiring import processes
+from phlareweb.common.text.units import no_time, parse_time_ns
 
 _ERRORS = {400: shapes.ErrorResponse, 413: shapes.ErrorResponse}
 _FILE = "file"

@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count
 from pathlib import Path
 
-from ingest.api.proto import push_pb2
+from phlareweb.common.proto import push_pb2
 
 _numbers = count(1)
 

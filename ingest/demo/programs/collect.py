@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 
 RECORDINGS = Path(__file__).resolve().parents[1] / "recordings"
 #: Profiles of each kind: one cycle of the programs' load.

@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import numpy as np
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.notes import total_cost, uncovered_steps
-from ingest.insights.calls.rows import HandlerCost
 from ingest.insights.calls.series import CallSeries, CountedCalls
-from ingest.insights.calls.summary import CallSummary, MeasuredTotal
 from ingest.profiles.calls import Handler
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.calls.rows import HandlerCost
+from phlareweb.common.calls.summary import CallSummary, MeasuredTotal
+from phlareweb.common.time_units import MS_PER_SECOND
 
 
 def cost_rows(counted: CountedCalls, period: tuple[int, int]) -> tuple[HandlerCost, ...]:

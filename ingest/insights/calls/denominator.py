@@ -14,13 +14,13 @@ from dataclasses import dataclass, replace
 from ingest.insights.calls.coverage import longest_run
 from ingest.insights.calls.notes import coverage_notes, source_notes, uncovered_steps
 from ingest.insights.calls.series import CallSource, CountedCalls
-from ingest.profiles.call_types import COUNT_NAMES
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.labels.selector import Matcher, make_matcher
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import Selection
-from ingest.text.units import shown_ns
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.profiles.call_types import COUNT_NAMES
+from phlareweb.common.text.units import shown_ns
+from phlareweb.common.time_units import NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,13 +11,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from ingest.insights.calls.steps import LONG_RANGE_MS
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.selector import Matcher, make_matcher
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection
+from phlareweb.common.profiles.call_types import CALLS
 
 
 def irregular_processes(

@@ -18,7 +18,7 @@ from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, SeriesSource, Vector
 from ingest.querier.types import QueryRejectedError
-from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_MINUTE, MS_PER_SECOND
 
 #: For a label of profiles, the label that stands in for it in a metric that lacks it.
 _ALIASES: Final = {LABEL_SERVICE_NAME: "job", LABEL_ROUTE: "http_route"}

@@ -13,7 +13,7 @@ from ingest.insights.calls.series import CallSeries, CallSource, CountedCalls
 from ingest.profiles.calls import WHOLE_SERVICE
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.stacks.columns import Labels
-from ingest.text.units import share
+from phlareweb.common.text.units import share
 
 #: Maximum number of processes that a note names.
 _MAX_NAMED: Final = 3

@@ -15,15 +15,15 @@ import numpy as np
 from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.coverage import HandlerSteps, covered_by_metric, covered_by_profile
 from ingest.insights.calls.kinds import CallKind, CallKinds
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.series import CallSeries
 from ingest.insights.calls.totals import CallTotals
-from ingest.profiles.call_types import CALL_DURATION, CALLS
 from ingest.profiles.calls import LABEL_CALL_STATE, Handler
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import Labels
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.profiles.call_types import CALL_DURATION, CALLS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import NS_PER_MS
 
 #: The labels of a group of series, and its total in each step.
 Line = tuple[Mapping[str, str], F64]

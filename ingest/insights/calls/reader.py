@@ -15,22 +15,11 @@ import numpy as np
 
 from ingest.insights.calls.irregular import irregular_processes, selecting
 from ingest.insights.calls.kinds import CallKind, CallKinds
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.metric import MIN_STEP_MS, CallMetric, CounterSource
 from ingest.insights.calls.pairing import Line, Pairing, only
 from ingest.insights.calls.series import CallSource, CountedCalls
 from ingest.insights.calls.steps import LONG_RANGE_MS, aligned_totals, totals_by_type
 from ingest.insights.calls.summaries import CallGroup, Summaries, summaries_of, summary_types
-from ingest.profiles.call_types import (
-    BACKLOG_ERRORS,
-    BACKLOG_WALL,
-    BUCKET_CALLS,
-    BUCKET_DURATION,
-    CALL_DURATION,
-    CALLS,
-    OUTGOING_ERRORS,
-    WALL_TIME,
-)
 from ingest.profiles.calls import (
     CALL_LABELS,
     HANDLER_LABELS,
@@ -41,9 +30,7 @@ from ingest.profiles.calls import (
     handler_of,
     parse_call_metrics,
 )
-from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
@@ -55,7 +42,20 @@ from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.profiles.call_types import (
+    BACKLOG_ERRORS,
+    BACKLOG_WALL,
+    BUCKET_CALLS,
+    BUCKET_DURATION,
+    CALL_DURATION,
+    CALLS,
+    OUTGOING_ERRORS,
+    WALL_TIME,
+)
+from phlareweb.common.profiles.durations import DurationHistogram
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_SECOND
 
 #: Limit for label groups times steps, per profile type: 40 MB.
 _MAX_CELLS: Final = 5_000_000

@@ -7,12 +7,12 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.line_costs.costs import MIN_SAMPLES
-from ingest.profiles.call_types import CPU_TIME, WALL_TIME
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.site_nodes import node_sites
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from phlareweb.common.line_costs.costs import MIN_SAMPLES
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.call_types import CPU_TIME, WALL_TIME
 
 #: The type with the number of stacks that were taken, by the type of their time.
 SAMPLE_COUNTS: Final = {

@@ -12,13 +12,13 @@ from typing import Final
 import numpy as np
 
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryResult, Selection
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
 #: Longer ranges are read in steps of whole UTC hours, which roll-ups can serve.
 LONG_RANGE_MS: Final = 12 * MS_PER_HOUR

@@ -7,14 +7,14 @@ from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
-from ingest.insights.calls.summary import CallSummary, MeasuredTotal
-from ingest.profiles.call_types import CALL_DURATION, CALLS
 from ingest.profiles.calls import Handler
-from ingest.profiles.durations import DurationHistogram
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.totals import Totals
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.calls.summary import CallSummary, MeasuredTotal
+from phlareweb.common.profiles.call_types import CALL_DURATION, CALLS
+from phlareweb.common.profiles.durations import DurationHistogram
+from phlareweb.common.profiles.profile_type import ProfileType
 
 
 class CallGroup(NamedTuple):

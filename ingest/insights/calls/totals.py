@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from ingest.insights.calls.arrays import F64
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
-from ingest.profiles.call_types import CALLS
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.profiles.call_types import CALLS
+from phlareweb.common.profiles.profile_type import ProfileType
 
 
 @dataclass(frozen=True, slots=True)

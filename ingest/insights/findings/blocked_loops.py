@@ -18,13 +18,13 @@ from ingest.insights.findings.kinds import SymptomKind
 from ingest.insights.findings.scope import CheckScope
 from ingest.insights.findings.thresholds import MAX_RISE_MS, SEVERE_TIME, STALL_MINUTES
 from ingest.insights.service_stats.stalls import stall_cause
-from ingest.profiles.call_types import CALLS, STALL_TIME, STALLS
 from ingest.profiles.calls import CALL_LABELS, LABEL_ROUTE, Handler, handler_of
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.types import Selection
-from ingest.text.units import quantity
-from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.profiles.call_types import CALLS, STALL_TIME, STALLS
+from phlareweb.common.text.units import quantity
+from phlareweb.common.time_units import MS_PER_MINUTE, NS_PER_MS
 
 #: Fractions of the time. From the first, stalls can explain slower routes; from the second, they notify on their own.
 _MIN_BLOCKED, _NOTABLE_BLOCKED = 0.03, 0.1

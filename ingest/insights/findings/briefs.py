@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import math
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
-from ingest.profiles.stacks.call_sites import CallSite
-from ingest.text.units import quantity
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.text.units import quantity
 
 ARROW = " \N{RIGHTWARDS ARROW} "
 

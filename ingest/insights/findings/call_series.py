@@ -11,22 +11,22 @@ import structlog
 
 from ingest.insights.calls.arrays import F64
 from ingest.insights.calls.kinds import CallKind, CallKinds
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.calls.step_table import StepTable
 from ingest.insights.calls.steps import of_types
 from ingest.insights.findings.series import NO_STEPS, StepTotals
 from ingest.insights.findings.thresholds import BASELINE_STEPS, HISTORY_DAYS, MIN_RISES, RELAPSE_MS
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import read_runs
-from ingest.profiles.call_types import BUCKET_CALLS, CALLS, FAILURES
 from ingest.profiles.calls import HANDLER_LABELS, LABEL_TASK, Handler, handler_of
-from ingest.profiles.durations import bucket_bound_ns
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.profiles.call_types import BUCKET_CALLS, CALLS, FAILURES
+from phlareweb.common.profiles.durations import bucket_bound_ns
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 

@@ -9,8 +9,8 @@ import msgspec
 from ingest.insights.findings.briefs import brief_site, brief_sizes
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.outcomes import Server, explain_reason
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.text.statements import short_statement
+from phlareweb.common.profiles.call_sites import NO_SITE, CallSite
 
 
 class Wait(StrEnum):

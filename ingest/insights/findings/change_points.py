@@ -23,7 +23,7 @@ from ingest.insights.findings.thresholds import (
     RisePattern,
     RiseSize,
 )
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: The start, the baseline and the new level depend on each other. They nearly always settle in two iterations.
 _MAX_ITERATIONS: Final = 3

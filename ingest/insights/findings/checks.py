@@ -24,11 +24,11 @@ from ingest.insights.findings.stalls import check_stalls
 from ingest.insights.findings.stuck_calls import check_stuck_calls
 from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES
 from ingest.insights.findings.usage import check_usage
-from ingest.profiles.call_types import CALL_DURATION, CALLS, STALLS
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
-from ingest.profiles.process_state import CGROUP_LIMIT, DEATHS, RESIDENT, RUNNING_CALLS, RUNS
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.call_types import CALL_DURATION, CALLS, STALLS
+from phlareweb.common.profiles.process_state import CGROUP_LIMIT, DEATHS, RESIDENT, RUNNING_CALLS, RUNS
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 Inventories = dict[str, ServiceInventory]
 

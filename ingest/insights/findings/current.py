@@ -19,7 +19,7 @@ from ingest.insights.findings.thresholds import (
 )
 from ingest.operations.health_status import HealthState, HealthStatus
 from ingest.profiles.labels.labels import SERIES_IS
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 _CHART_HOURS: Final = 24
 _TAKEN: Final = (PushStatus.ACCEPTED, PushStatus.CLIPPED)

@@ -19,11 +19,11 @@ from ingest.insights.process_state.deaths import Death, read_deaths, read_last_g
 from ingest.insights.process_state.reader import ProcessStateReader, of_service, upload_at
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.process_state import DEATHS, OUT_OF_MEMORY, TIMED_OUT
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
-from ingest.text.units import elapsed, quantity, shown_ns
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.profiles.process_state import DEATHS, OUT_OF_MEMORY, TIMED_OUT
+from phlareweb.common.text.units import elapsed, quantity, shown_ns
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
 
 #: The endings that come from outside, wherever the process happens to be.
 _KILLS: Final = (OUT_OF_MEMORY, "signal SIGKILL", "unknown")

@@ -35,11 +35,14 @@ from ingest.insights.process_state.deaths import read_deaths, read_last_stack
 from ingest.insights.process_state.reader import ProcessStateReader, TotalRow, of_service, upload_at
 from ingest.insights.process_state.thresholds import LOOP_CRASHES
 from ingest.insights.process_state.uploads import Silence, Uploader, read_uploaders
-from ingest.profiles.call_types import CALLS, FAILURES
 from ingest.profiles.calls import LABEL_CALL_KIND
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import (
+from ingest.profiles.processes import host_of
+from ingest.profiles.stacks.columns import Labels
+from ingest.querier.types import Selection
+from phlareweb.common.profiles.call_types import CALLS, FAILURES
+from phlareweb.common.profiles.process_state import (
     DEATHS,
     ENDED_PREFIX,
     HEARTBEATS,
@@ -49,11 +52,8 @@ from ingest.profiles.process_state import (
     TIMED_OUT,
     TRANSIENT,
 )
-from ingest.profiles.processes import host_of
-from ingest.profiles.stacks.columns import Labels
-from ingest.querier.types import Selection
-from ingest.text.units import counted, shown_ns
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+from phlareweb.common.text.units import counted, shown_ns
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 #: Covers the slowest crash loop.
 _LOOK_BACK_MS: Final = LOOP_CRASHES * MAX_RESTART_MS

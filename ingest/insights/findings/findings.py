@@ -10,7 +10,6 @@ import msgspec
 import xxhash
 
 from ingest.alerting.rules.templates import Piece
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.phases import Phase
@@ -19,8 +18,9 @@ from ingest.insights.findings.thresholds import CLEARLY_WORSE
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import selector_text
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.querier.types import Selection
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_sites import CallSite
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(FindingKind)}
 

@@ -35,7 +35,7 @@ from ingest.insights.findings.thresholds import (
 )
 from ingest.profiles.stacks.columns import I64
 from ingest.profiles.step_series import StepSeries
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Returns the cores that a process used at the given times, or None if its CPU usage is unknown.
 Load = Callable[[I64], F64 | None]

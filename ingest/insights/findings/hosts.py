@@ -8,7 +8,6 @@ from typing import Final
 import numpy as np
 
 from ingest.insights.calls.arrays import F64
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.steps import LONG_RANGE_MS, totals_by_type
 from ingest.insights.findings.call_series import measure_types
 from ingest.insights.findings.thresholds import MAX_OTHER_HOSTS_GROWTH, MIN_BAD_CALLS
@@ -17,7 +16,8 @@ from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: The first of these labels that accounts for a change is named.
 _LABELS: Final = tuple(dict.fromkeys(("host", "pod", *INSTANCE_LABELS, "node", "zone", "region", "cluster")))

@@ -9,12 +9,12 @@ from numpy.typing import NDArray
 
 from ingest.insights.findings.findings import Values
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.history import History, HistoryQuery
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_HOUR, NS_PER_HOUR
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_HOUR
 
 #: One value per hour, ending with the last complete hour. NaN means unknown.
 Hours = NDArray[np.float64]

@@ -34,7 +34,7 @@ from ingest.insights.findings.thresholds import (
 from ingest.profiles.processes import host_of
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Like :data:`~ingest.insights.findings.growth.Load`, for the process with the given labels.
 ProcessLoad = Callable[[Labels, I64], F64 | None]

@@ -19,10 +19,10 @@ from ingest.insights.findings.thresholds import MIN_LOAD_RISE, MIN_POINTS, MIN_W
 from ingest.insights.releases.analysis.summary import sentence
 from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import whole
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR
 
 HOURS_OF_WEEK: Final = 168
 _HOURS_OF_DAY: Final = 24

@@ -21,7 +21,6 @@ from ingest.insights.findings.thresholds import GROWTH_HOURS
 from ingest.insights.releases.analysis.memory import responsible_function
 from ingest.insights.releases.packages import read_profilers
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import process_matchers, process_name
 from ingest.profiles.stacks.columns import I64, Labels
@@ -31,8 +30,9 @@ from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection, whole
-from ingest.text.units import counted, quantity
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.units import counted, quantity
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE, NS_PER_MS
 
 #: The last three hours are read in fine steps, and earlier data in coarse steps.
 _FINE_MS: Final = 3 * MS_PER_HOUR

@@ -25,8 +25,8 @@ from ingest.insights.process_state.memory import CgroupMemory, read_cgroups
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.processes import host_of
 from ingest.querier.types import Selection
-from ingest.text.units import counted, quantity
-from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
+from phlareweb.common.text.units import counted, quantity
+from phlareweb.common.time_units import MS_PER_MINUTE, MS_PER_SECOND
 
 _STEP_MS: Final = 20 * MS_PER_SECOND
 #: A cgroup whose last point is older has been stopped.

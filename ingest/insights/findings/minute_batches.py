@@ -12,7 +12,7 @@ from ingest.insights.findings.series import StepTotals
 from ingest.insights.findings.service_batch import ServiceBatch
 from ingest.profiles.calls import HANDLER_LABELS
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 _QUERY: Final = MinuteQuery(SERIES_TYPES, tuple(HANDLER_LABELS))
 

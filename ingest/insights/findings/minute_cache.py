@@ -22,10 +22,10 @@ from ingest.insights.calls.step_table import StepTable
 from ingest.insights.calls.steps import of_types
 from ingest.insights.findings.service_batch import without_services
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: For all tenants. A route or task takes about 9 kB. Services that do not fit are read in full.
 CACHE_BYTES: Final = 128 << 20

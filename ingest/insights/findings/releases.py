@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings import causes
 from ingest.insights.findings.briefs import ARROW, brief_cause, brief_change, leading_measure
 from ingest.insights.findings.findings import (
@@ -40,15 +39,16 @@ from ingest.insights.releases.detection import Release, Releases
 from ingest.insights.releases.status import ReleaseStatus, read_release_times, status_in
 from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, selector_text
-from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.querier.service import Querier
 from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import QueryResult, Selection, whole
 from ingest.text.statements import short_statement
-from ingest.text.units import counted
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_sites import NO_SITE
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.units import counted
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: The comparison includes at least this much time before the start of a release.
 _BEFORE_MS: Final = 60 * MS_PER_MINUTE

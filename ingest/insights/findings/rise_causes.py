@@ -9,7 +9,6 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.reader import finished_stacks
 from ingest.insights.calls.sample_counts import has_few_samples
 from ingest.insights.calls.steps import totals_by_type
@@ -18,7 +17,6 @@ from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.hosts import read_grown_host
 from ingest.insights.findings.rise_tracking import Rise
 from ingest.insights.findings.thresholds import BURST_MS, MIN_RISES, MIN_WAIT_SHARE
-from ingest.insights.line_costs.wait_reasons import RUNNABLE
 from ingest.insights.releases.analysis.code_lines import (
     PathValues,
     cause_at,
@@ -27,7 +25,12 @@ from ingest.insights.releases.analysis.code_lines import (
     grown_line,
     path_values,
 )
-from ingest.profiles.call_types import (
+from ingest.profiles.labels.labels import label_value
+from ingest.querier.service import Querier
+from ingest.querier.types import Selection, whole
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.line_costs.wait_reasons import RUNNABLE
+from phlareweb.common.profiles.call_types import (
     CPU_TIME,
     FAILURES,
     OUTGOING_DURATION,
@@ -36,11 +39,8 @@ from ingest.profiles.call_types import (
     THREAD_STATES,
     WALL_TIME,
 )
-from ingest.profiles.labels.labels import label_value
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.querier.service import Querier
-from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 
 class RiseExplainer:

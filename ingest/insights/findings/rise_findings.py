@@ -7,8 +7,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.findings.briefs import brief_change
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Evidence, Finding, Link, Sparkline, endpoint, service_page
@@ -19,8 +17,10 @@ from ingest.insights.findings.thresholds import BURST_MS
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.insights.releases.analysis.call_summary import describe_handler
 from ingest.insights.service_stats.baselines import BEFORE
-from ingest.text.units import counted
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.text.units import counted
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 _CHART_UNITS: Final = ((MS_PER_DAY, "day"), (MS_PER_HOUR, "hour"))
 

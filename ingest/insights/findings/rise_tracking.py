@@ -14,7 +14,6 @@ import numpy as np
 from msgspec.structs import replace
 
 from ingest.insights.calls.arrays import F64
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.change_points import ChangePoint, find_rise, may_have_risen, strongest_suffix, true_runs
 from ingest.insights.findings.phases import Phase, split_phases
@@ -49,7 +48,8 @@ from ingest.insights.findings.thresholds import (
     RiseSize,
 )
 from ingest.profiles.calls import LABEL_TASK, Handler
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 #: The minutes only have to suggest a severe rise. Its uploads decide.
 _SUSPECT: Final = SUDDEN._replace(min_evidence=CLEAR_SCORE)

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from ingest.insights.calls.kinds import CallKinds
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.briefs import brief_means
 from ingest.insights.findings.call_series import (
     HourlySeriesCache,
@@ -35,10 +34,11 @@ from ingest.insights.findings.thresholds import BASELINE_STEPS, RELAPSE_MS
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import RUNS
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.process_state import RUNS
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: The ongoing rises of a service, and the ended ones that its baselines still leave out.
 Rises = tuple[Rise, ...]

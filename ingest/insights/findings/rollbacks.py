@@ -13,11 +13,11 @@ from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.releases import ReleaseAssessment
 from ingest.insights.releases.current import LOOK_BACK_MS, current_releases
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: How long a rollback is reported. This is the default range of the Services page.
 REPORTED_MS: Final = MS_PER_HOUR

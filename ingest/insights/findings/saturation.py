@@ -15,13 +15,13 @@ from ingest.insights.process_state.reader import ProcessStateReader, of_service
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.process_state.thresholds import RELIEVED_UTILIZATION, SATURATED_UTILIZATION
 from ingest.insights.process_state.workers import WorkerPool, WorkerTime, read_worker_count, read_worker_time
-from ingest.profiles.call_types import CALLS, WALL_TIME
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import LABEL_WORKER_POOL
-from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.profiles.call_sites import NO_SITE
+from phlareweb.common.profiles.call_types import CALLS, WALL_TIME
+from phlareweb.common.profiles.process_state import LABEL_WORKER_POOL
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 
 def check_saturation(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:

@@ -23,13 +23,14 @@ from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Releases
 from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import RESIDENT
 from ingest.querier.history import History
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.profiles.process_state import RESIDENT
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_SECOND
 
 S = TypeVar("S")
 

@@ -14,7 +14,7 @@ from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.hours import Hours, sparkline_values
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.thresholds import SENT_HOURS, START_TOLERANCE_HOURS, STOP_TOLERANCE_HOURS, STOPPED_HOURS
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: If more services than this stop in the same hour, they share one finding, since the cause is probably the same.
 _MAX_ALONE: Final = 3

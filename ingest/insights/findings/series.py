@@ -11,7 +11,6 @@ from typing import NamedTuple
 import numpy as np
 
 from ingest.insights.calls.arrays import F64, Mask
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.thresholds import (
     MAX_INDEPENDENT_CALLS,
     MAX_SCORED_FACTOR,
@@ -20,6 +19,7 @@ from ingest.insights.findings.thresholds import (
     OUTLIER_SPREADS,
     PRIOR_VARIANCE,
 )
+from phlareweb.common.calls.measures import Measure
 
 #: A start and an exclusive end, in Unix milliseconds.
 Period = tuple[int, int]

@@ -15,7 +15,6 @@ from functools import cached_property
 import numpy as np
 
 from ingest.insights.calls.arrays import F64, Mask
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.change_points import clip_scores, evidence_besides_burst, strongest_suffix
 from ingest.insights.findings.series import Period, StepTotals, UsualLevel
 from ingest.insights.findings.thresholds import (
@@ -30,7 +29,8 @@ from ingest.insights.findings.thresholds import (
     SUDDEN,
     RiseSize,
 )
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: Returns how many calls of a period took at least some nanoseconds, or None if only their mean is known.
 SlowCallCounter = Callable[[Period, float], float | None]

@@ -25,17 +25,17 @@ from ingest.insights.findings.thresholds import (
     STALL_MINUTES,
 )
 from ingest.insights.service_stats.stalls import instance_of, of_handler, stall_cause
-from ingest.profiles.call_types import STALL_TIME, STALLS
 from ingest.profiles.calls import CALL_LABELS, Handler, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, TimeSeries, whole
-from ingest.text.units import counted, quantity
-from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.profiles.call_types import STALL_TIME, STALLS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.units import counted, quantity
+from phlareweb.common.time_units import MS_PER_MINUTE, NS_PER_MS
 
 _STEP_MS: Final = 30_000
 _STEPS: Final = STALL_MINUTES * MS_PER_MINUTE // _STEP_MS

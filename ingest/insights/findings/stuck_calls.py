@@ -16,11 +16,11 @@ from ingest.insights.process_state.snapshots import MAX_SNAPSHOT_AGE_MS
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.process_state.thresholds import MIN_STUCK_SECONDS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.process_state import RUNNING_CALLS, age_seconds
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.querier.types import Selection
-from ingest.text.units import counted, elapsed, quantity
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.profiles.call_sites import NO_SITE, CallSite
+from phlareweb.common.profiles.process_state import RUNNING_CALLS, age_seconds
+from phlareweb.common.text.units import counted, elapsed, quantity
+from phlareweb.common.time_units import MS_PER_HOUR
 
 
 def check_stuck_calls(scope: CheckScope, last: CheckResult[None]) -> CheckResult[None]:

@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_MINUTE
 
 #: How long a suppressed change is listed after it was last seen.
 SUPPRESSED_RETENTION_MS: Final = MS_PER_DAY

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from typing import Final, NamedTuple
 
-from ingest.insights.calls.measures import Measure
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 
 class RiseSize(NamedTuple):

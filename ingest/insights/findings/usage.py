@@ -14,7 +14,7 @@ from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.senders import HISTORY_HOURS, judge_senders
 from ingest.insights.findings.thresholds import SENT_HOURS, STOPPED_HOURS
 from ingest.querier.types import whole
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: Time after the end of an hour by which its profiles have arrived.
 _LATE_MS: Final = 5 * 60_000

@@ -18,7 +18,7 @@ from ingest.insights.findings.suppression import merge_suppressed
 from ingest.insights.findings.usage import last_hour_ms
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 log = structlog.get_logger(__name__)
 

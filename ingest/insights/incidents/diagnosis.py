@@ -18,12 +18,18 @@ from ingest.insights.findings.thresholds import MIN_WAIT_SHARE
 from ingest.insights.incidents.servers import read_hanging_server, read_outcome_cause
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
 from ingest.insights.incidents.thresholds import MIN_HOLD_FACTOR, MIN_OCCUPANCY, ONSET_MS
-from ingest.insights.line_costs.costs import DESTINATION_FILE, STATEMENT_FILE
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.stacks import CountedStack
 from ingest.insights.releases.analysis.code_lines import path_values
 from ingest.insights.service_stats.dependencies import read_callees
-from ingest.profiles.call_types import (
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.weighted_stacks import WeightedStacks
+from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
+from phlareweb.common.line_costs.costs import DESTINATION_FILE, STATEMENT_FILE
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.call_types import (
     CALLS,
     FAILURES,
     OUTGOING_CALLS,
@@ -32,14 +38,8 @@ from ingest.profiles.call_types import (
     QUERY_DURATION,
     WALL_TIME,
 )
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import RESIDENT
-from ingest.profiles.stacks.call_sites import CallSite
-from ingest.profiles.stacks.columns import StackProfile
-from ingest.profiles.stacks.weighted_stacks import WeightedStacks
-from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
-from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.profiles.process_state import RESIDENT
+from phlareweb.common.time_units import MS_PER_MINUTE, NS_PER_MS
 
 #: The files and functions in which SQLAlchemy, psycopg (and so Django), asyncpg and aiomysql wait for a connection.
 _POOL_WAIT: Final = re.compile(

@@ -8,13 +8,13 @@ from typing import Final
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import RETENTION_MS
-from ingest.profiles.call_types import CALLS, FAILURES, OUTGOING_CALLS, QUERIES, WALL_TIME
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, matchers_from_json
-from ingest.profiles.process_state import DEATHS, RUNNING_CALLS
 from ingest.profiles.retention_rules import Periods
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.profiles.call_types import CALLS, FAILURES, OUTGOING_CALLS, QUERIES, WALL_TIME
+from phlareweb.common.profiles.process_state import DEATHS, RUNNING_CALLS
+from phlareweb.common.time_units import NS_PER_MS
 
 _QUOTED_TYPES: Final = (CALLS, FAILURES, OUTGOING_CALLS, QUERIES, WALL_TIME, DEATHS, RUNNING_CALLS)
 

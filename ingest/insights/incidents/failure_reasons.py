@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from ingest.insights.incidents.symptoms import Symptom
-from ingest.profiles.process_state import is_killed
+from phlareweb.common.profiles.process_state import is_killed
 
 
 def with_other_reasons(symptoms: Collection[Symptom], named: Iterable[Symptom]) -> list[Symptom]:

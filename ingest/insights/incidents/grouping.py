@@ -23,7 +23,7 @@ from ingest.insights.incidents.thresholds import (
     TOGETHER_MS,
 )
 from ingest.insights.service_stats.destinations import is_address
-from ingest.profiles.process_state import is_killed
+from phlareweb.common.profiles.process_state import is_killed
 
 #: A kind of resource, and what identifies one of that kind.
 _Resource = tuple[object, ...]

@@ -13,12 +13,12 @@ from ingest.insights.findings.shortfalls.shortfall import succeeds_again
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import CLOSING_MS
 from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.call_types import CALLS, FAILURES
 from ingest.profiles.calls import LABEL_CALL_KIND
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.call_types import CALLS, FAILURES
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: The call that ends an outage has the timestamp of its upload's start, when the service was still listed as down.
 _UPLOAD_LAG_MS: Final = 75_000

@@ -21,7 +21,7 @@ from ingest.insights.incidents.symptoms import symptoms_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, matchers_from_json
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import MS_PER_HOUR, NS_PER_MS
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_MS
 
 #: A check's state is about at least this much of the recent past, even if it has no finding.
 _STATE_MS: Final = MS_PER_HOUR

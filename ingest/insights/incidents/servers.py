@@ -20,7 +20,6 @@ from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.incidents.thresholds import ONSET_MS
 from ingest.insights.process_state.reader import ProcessStateReader, TotalRow, of_service
 from ingest.insights.process_state.stacks import CountedStack
-from ingest.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES
 from ingest.profiles.calls import HANDLER_LABELS, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.outcomes import (
@@ -37,7 +36,8 @@ from ingest.profiles.outcomes import (
 )
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 _DATABASES: Final = ("postgresql", "mysql")
 #: The files in which a call waits for each kind of server.

@@ -9,8 +9,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.findings.briefs import brief_change
 from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.findings import Condition, Evidence, Finding
@@ -19,6 +17,8 @@ from ingest.insights.findings.shortfalls.shortfall import Shortfall
 from ingest.insights.incidents.thresholds import DEATH_MS, MANY_FAILURES, ONSET_MS
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.profiles.calls import LABEL_TASK, Handler
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
 
 _OF_MEASURE: Final = {
     Measure.DURATION: SymptomKind.SLOW,

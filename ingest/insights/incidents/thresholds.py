@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_MINUTE
 
 #: Trouble notifies once it has outlasted a burst, or has occurred this often.
 RECURRING_EPISODES: Final = 3

@@ -24,7 +24,7 @@ from ingest.insights.incidents.thresholds import (
     RECURRENCE_MS,
     RECURRING_EPISODES,
 )
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: Per incident. A symptom's key may contain a line, so a long incident could collect any number.
 _MAX_PAST_SYMPTOMS: Final = 200

@@ -26,8 +26,8 @@ from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.outcomes import explain_reason, server_predicates
 from ingest.text.statements import short_statement
-from ingest.text.units import counted, elapsed
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
+from phlareweb.common.text.units import counted, elapsed
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
 _MAX_NAMED_SERVICES: Final = 5
 _MAX_STATEMENT_CHARS: Final = 120

@@ -10,9 +10,9 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from ingest.insights.process_state.thresholds import BUSY_MINUTES, LOOP_CRASHES, MAX_RESTART_SECONDS, OUTAGE_SECONDS
-from ingest.profiles.process_state import STOPPED, TRANSIENT
 from ingest.profiles.stacks.columns import Labels
-from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
+from phlareweb.common.profiles.process_state import STOPPED, TRANSIENT
+from phlareweb.common.time_units import MS_PER_MINUTE, MS_PER_SECOND
 
 OUTAGE_MS: Final = OUTAGE_SECONDS * MS_PER_SECOND
 MAX_RESTART_MS: Final = MAX_RESTART_SECONDS * MS_PER_SECOND

@@ -14,7 +14,12 @@ from ingest.insights.process_state.snapshots import MAX_SNAPSHOT_AGE_MS
 from ingest.insights.process_state.stacks import CodeStack
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.process_state import (
+from ingest.profiles.processes import LABEL_PROCESS
+from ingest.profiles.stacks.columns import Labels
+from ingest.profiles.stacks.site_nodes import call_sites
+from ingest.querier.types import Selection
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.process_state import (
     BYTES_PER_KIB,
     CGROUP_LIMIT,
     DEATHS,
@@ -25,12 +30,7 @@ from ingest.profiles.process_state import (
     LAST_STACKS,
     RESIDENT,
 )
-from ingest.profiles.processes import LABEL_PROCESS
-from ingest.profiles.stacks.call_sites import CallSite
-from ingest.profiles.stacks.columns import Labels
-from ingest.profiles.stacks.site_nodes import call_sites
-from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: The calls of this many handlers are listed with their stacks, which takes two queries each.
 _MAX_HANDLERS: Final = 5

@@ -17,9 +17,9 @@ from ingest.profiles.calls import LABEL_CALL_KIND, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.processes import process_title
-from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
+from phlareweb.common.profiles.call_sites import NO_SITE
 
 Document = dict[str, Any]
 

@@ -16,17 +16,17 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.snapshots import RunningGroup
 from ingest.insights.process_state.stuck import StuckLimit, stuck_limit, without_ended
 from ingest.insights.process_state.thresholds import HISTORY_DAYS, MIN_STUCK_SECONDS, RECENT_PERIOD_MINUTES
-from ingest.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, FAILURES
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
-from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.totals import Totals
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.profiles.call_types import BUCKET_CALLS, BUCKET_DURATION, FAILURES
+from phlareweb.common.profiles.durations import DurationHistogram
+from phlareweb.common.profiles.process_state import ENDED_PREFIX, FAILURE_DURATION
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 _PERIOD_MS: Final = RECENT_PERIOD_MINUTES * MS_PER_MINUTE
 _MAX_CACHED: Final = 500

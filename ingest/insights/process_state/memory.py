@@ -11,16 +11,16 @@ from numpy.typing import NDArray
 
 from ingest.insights.process_state.reader import ProcessStateReader, only
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.process_state import BYTES_PER_KIB, CGROUP_LIMIT, CGROUP_USAGE, RESIDENT
 from ingest.profiles.processes import process_label_names
 from ingest.profiles.sample_filter import ExemplarKind
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels
 from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.process_state import BYTES_PER_KIB, CGROUP_LIMIT, CGROUP_USAGE, RESIDENT
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_DAY
 
 #: Bounds the size of a result that has one total per upload.
 _PEAK_WINDOW_MS: Final = MS_PER_DAY

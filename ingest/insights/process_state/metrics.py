@@ -12,11 +12,11 @@ from ingest.insights.process_state.reader import ProcessStateReader, only
 from ingest.insights.process_state.snapshots import read_snapshots
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
-from ingest.profiles.process_state import DEATHS
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.call_metrics import PROCESS_DEATHS, RUNNING, SERIES_LABELS, STUCK, WINDOW_MS
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.profiles.process_state import DEATHS
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: Roll-ups have no snapshots, so every upload in the range is read. Only this much of a longer range has values.
 _MAX_SNAPSHOT_RANGE_MS: Final = 25 * MS_PER_HOUR

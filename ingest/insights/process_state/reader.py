@@ -11,15 +11,15 @@ from ingest.alerting.rules.alerts import NEVER_NOTIFY
 from ingest.insights.calls.steps import totals_by_type
 from ingest.insights.process_state.stacks import CountedStack, counted_stacks
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, fingerprint
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import RESIDENT
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryResult, Selection, whole
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.process_state import RESIDENT
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 T = TypeVar("T")
 

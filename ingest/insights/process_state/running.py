@@ -15,11 +15,11 @@ from ingest.insights.process_state.stacks import CodeStack
 from ingest.insights.process_state.stuck import StuckLimit
 from ingest.profiles.calls import LABEL_CALL_KIND, Handler
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import RUNNING_CALLS, age_seconds
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.process_state import RUNNING_CALLS, age_seconds
+from phlareweb.common.time_units import MS_PER_SECOND
 
 #: Each process has its own timestamp, so each snapshot whose stacks are read takes a query.
 MAX_SNAPSHOTS_READ: Final = 6

@@ -7,18 +7,18 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.process_state.reader import ProcessStateReader, event_id, upload_at
 from ingest.insights.process_state.stacks import CodeStack
-from ingest.profiles.call_types import FAILURES
 from ingest.profiles.calls import LABEL_CALL_KIND, LABEL_TASK
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import ENDED_PREFIX, RUN_CPU, RUN_DURATION, RUN_PEAK, RUN_QUERIES, RUNS
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, NS_PER_MS
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.call_types import FAILURES
+from phlareweb.common.profiles.process_state import ENDED_PREFIX, RUN_CPU, RUN_DURATION, RUN_PEAK, RUN_QUERIES, RUNS
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, NS_PER_MS
 
 #: How far back the previous run is searched for: hourly, nightly, weekly and monthly jobs.
 _LOOK_BACKS_MS: Final = (2 * MS_PER_HOUR, 2 * MS_PER_DAY, 8 * MS_PER_DAY, 32 * MS_PER_DAY)

@@ -13,11 +13,11 @@ from statistics import median_low
 from typing import Final, NamedTuple, TypeVar
 
 from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.call_types import CALL_DURATION, CALLS
 from ingest.profiles.calls import LABEL_TASK
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.types import QueryRejectedError, Selection
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+from phlareweb.common.profiles.call_types import CALL_DURATION, CALLS
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 T = TypeVar("T")
 

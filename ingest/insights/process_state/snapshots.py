@@ -18,11 +18,11 @@ from ingest.insights.calls.kinds import CallKind
 from ingest.insights.process_state.reader import ProcessStateReader, only
 from ingest.profiles.calls import HANDLER_LABELS, LABEL_CALL_KIND, Handler, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.process_state import RESIDENT, RUNNING_CALLS, age_seconds
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.querier.totals import Totals
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.profiles.process_state import RESIDENT, RUNNING_CALLS, age_seconds
+from phlareweb.common.time_units import MS_PER_SECOND
 
 #: No snapshot is current for longer. This allows for one lost upload at an interval of a minute.
 MAX_SNAPSHOT_AGE_MS: Final = 150 * MS_PER_SECOND

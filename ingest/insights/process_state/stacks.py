@@ -8,11 +8,11 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.process_state import EARLIER_SAMPLE
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.site_nodes import nearest_own, node_sites
 from ingest.profiles.stacks.source_listings import listings_of_function
+from phlareweb.common.profiles.call_sites import NO_SITE, CallSite
+from phlareweb.common.profiles.process_state import EARLIER_SAMPLE
 
 #: Any sender may use these profile types, so the work per profile is bounded.
 _MAX_STACKS: Final = 500

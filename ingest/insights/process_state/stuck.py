@@ -14,8 +14,8 @@ from ingest.insights.process_state.thresholds import (
     USUAL_QUANTILE,
 )
 from ingest.profiles.calls import LABEL_TASK, Handler
-from ingest.profiles.durations import BUCKET_FACTOR, DurationBucket, DurationHistogram
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.profiles.durations import BUCKET_FACTOR, DurationBucket, DurationHistogram
+from phlareweb.common.time_units import NS_PER_SECOND
 
 
 class StuckLimit(NamedTuple):

@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.process_state import HEARTBEATS, RESIDENT, STOPPED, TRANSIENT
 from ingest.profiles.processes import HOST_LABELS, host_of
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.process_state import HEARTBEATS, RESIDENT, STOPPED, TRANSIENT
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: Profilers upload at least this often. So when a network fails, their last uploads are at most this far apart.
 UPLOAD_INTERVAL_MS: Final = MS_PER_MINUTE

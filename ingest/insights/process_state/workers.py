@@ -10,9 +10,9 @@ from typing import NamedTuple
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.calls import LABEL_ROUTE, LABEL_TASK, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.process_state import LABEL_WORKER_POOL, WEB_POOL, WORKER_BUSY, WORKER_CAPACITY
 from ingest.querier.types import Selection
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.profiles.process_state import LABEL_WORKER_POOL, WEB_POOL, WORKER_BUSY, WORKER_CAPACITY
+from phlareweb.common.time_units import NS_PER_MS
 
 
 class WorkerPool(NamedTuple):

@@ -12,12 +12,10 @@ import numpy as np
 
 from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.outside import outside_calls
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.calls.sample_counts import has_few_samples
 from ingest.insights.calls.series import CallSource, CountedCalls
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import read_runs
@@ -39,11 +37,6 @@ from ingest.insights.releases.analysis.thresholds import MAJORITY, MAX_HOOK_NS, 
 from ingest.insights.releases.analysis.tracing import confirm_changes, with_causes, with_new_work
 from ingest.insights.releases.packages import Packages
 from ingest.insights.releases.stack_weights import StackWeights
-from ingest.profiles.call_types import (
-    FAILURES,
-    THREAD_STATES,
-    WALL_TIME,
-)
 from ingest.profiles.calls import (
     HANDLER_LABELS,
     LABEL_METHOD,
@@ -54,14 +47,10 @@ from ingest.profiles.calls import (
     Handler,
     handler_of,
 )
-from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, none_of
-from ingest.profiles.process_state import is_killed
 from ingest.profiles.sample_filter import SampleFilter
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.thread_states import StateTimes, state_times
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks
@@ -69,6 +58,17 @@ from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.call_types import (
+    FAILURES,
+    THREAD_STATES,
+    WALL_TIME,
+)
+from phlareweb.common.profiles.durations import DurationHistogram
+from phlareweb.common.profiles.process_state import is_killed
+from phlareweb.common.profiles.profile_type import ProfileType
 
 #: The least CPU time that counts as an independent observation: a sample at the default rate.
 _MIN_STACK_NS: Final = 10e6

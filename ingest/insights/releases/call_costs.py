@@ -14,10 +14,8 @@ import numpy as np
 
 from ingest.insights.calls.cost_table import by_handler, by_route, cost_rows, summary_of, with_zeros
 from ingest.insights.calls.denominator import Denominator, denominator_of
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.notes import coverage_notes, source_notes, total_cost
 from ingest.insights.calls.reader import CallReader
-from ingest.insights.calls.rows import CostVerdict, HandlerCost, ReleaseCosts, is_rough
 from ingest.insights.calls.series import CallSource, CountedCalls
 from ingest.insights.calls.steps import PROFILE_MS, SHORT_PERIOD_MS, step_length_ms, with_profiles
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
@@ -31,7 +29,9 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection, SourceReport
-from ingest.text.units import quantity
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.rows import CostVerdict, HandlerCost, ReleaseCosts, is_rough
+from phlareweb.common.text.units import quantity
 
 #: Steps per range.
 _STEPS: Final = 60

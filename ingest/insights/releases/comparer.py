@@ -9,7 +9,6 @@ from typing import Final, Protocol
 
 import numpy as np
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.calls.series import CallSource, CountedCalls
 from ingest.insights.calls.steps import step_length_ms, with_profiles
@@ -22,14 +21,15 @@ from ingest.insights.releases.call_comparer import CallComparer, runs_by_script
 from ingest.insights.releases.crashes import with_crashes
 from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.insights.releases.packages import Packages, with_upgrades
-from ingest.profiles.call_types import BACKLOG_WALL, SAMPLED_WALL, THREAD_STATES, WALL_TIME
-from ingest.profiles.process_state import RUNS
 from ingest.querier.observations import STEPS, refined_step_ms
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.shared_reads import read_once
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection
-from ingest.time_units import MS_PER_SECOND
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_types import BACKLOG_WALL, SAMPLED_WALL, THREAD_STATES, WALL_TIME
+from phlareweb.common.profiles.process_state import RUNS
+from phlareweb.common.time_units import MS_PER_SECOND
 
 #: Profiles that are closer in time than this count as one observation.
 _MIN_STEP_MS: Final = 5 * MS_PER_SECOND

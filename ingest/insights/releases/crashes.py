@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.process_state.deaths import read_deaths, read_last_stack
 from ingest.insights.process_state.reader import ProcessStateReader
@@ -14,6 +13,7 @@ from ingest.insights.releases.analysis.comparison import Comparison, ComparisonV
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection
+from phlareweb.common.calls.measures import Measure
 
 _CRASHED_BASELINE: Final = "The baseline crashed and served no call. Compare with an earlier release."
 

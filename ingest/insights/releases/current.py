@@ -18,7 +18,7 @@ from ingest.insights.releases.status import status_in
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: How far back releases are read. A return to a release that last ran even earlier is not detected as a rollback.
 LOOK_BACK_MS: Final = 3 * MS_PER_HOUR

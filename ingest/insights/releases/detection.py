@@ -15,7 +15,7 @@ from ingest.querier.history import History, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, SourceReport
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: Longer ranges are read from hourly roll-ups where those exist.
 _BY_HOUR_MS: Final = 3 * 24 * MS_PER_HOUR

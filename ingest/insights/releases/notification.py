@@ -12,12 +12,12 @@ from ingest.insights.releases.detection import Release, Releases
 from ingest.insights.releases.status import ReleaseStatus, release_status
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE, ReleaseVerdicts
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.text.chat_text import Escape
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: How far back to look for releases. A release that still has too few profiles after this long is never reported.
 LOOK_BACK_MS: Final = 6 * 60 * MS_PER_MINUTE

@@ -10,7 +10,6 @@ from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison
 from ingest.insights.releases.analysis.profilers import MOVED_WAITS, Profilers, describe_profilers
 from ingest.insights.releases.analysis.summary import further_causes
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_of, upgrades_between
-from ingest.profiles.call_types import PACKAGES
 from ingest.profiles.calls import CALL_LABELS
 from ingest.profiles.frame_filter import FrameFilter
 from ingest.profiles.sample_filter import SampleFilter
@@ -19,7 +18,8 @@ from ingest.profiles.stacks.weighted_stacks import WeightedStacks, function_tota
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.call_types import PACKAGES
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: A profiler repeats its list every ten minutes, with the next upload.
 _LOOK_BACK_MS: Final = 12 * MS_PER_MINUTE

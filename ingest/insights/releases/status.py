@@ -13,7 +13,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, whole
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: A release is withdrawn if other releases have sent profiles for this long after its last one, and for twice as long
 #: as its longest pause.

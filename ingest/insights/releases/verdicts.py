@@ -14,12 +14,12 @@ import msgspec
 
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.insights.releases.comparer import Comparer
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryResult, Selection
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.profiles.call_types import CALLS
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Smallest change that is reported, as a share of the service's CPU time.
 SMALLEST_CHANGE: Final = 0.01

@@ -14,7 +14,7 @@ from ingest.insights.reports.explanation import Explanation, Line
 from ingest.insights.reports.pictures import FlameGraphPicture, flames
 from ingest.insights.reports.wording import Style, format_time, number
 from ingest.profiles.labels.selector import selector_text
-from ingest.text.units import quantity
+from phlareweb.common.text.units import quantity
 
 SHARES: Final = (
     "Shares are percentages of the whole profile and include callees, so they do not depend on the total load."

@@ -6,18 +6,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison, FunctionChange
 from ingest.insights.releases.analysis.thresholds import ABSENT_SHARE
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.repositories import RepositoryRule
-from ingest.profiles.source_links import Repository, source_address
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.querier.service import Querier
 from ingest.querier.source_code import labels_to_query, repository_of_series
 from ingest.querier.types import Selection, whole
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.source_links import Repository, source_address
 
 _MAX_FUNCTIONS: Final = 5
 _MAX_LINES: Final = 3

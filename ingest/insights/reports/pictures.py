@@ -10,11 +10,11 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from ingest.insights.service_stats.usage import Steps
-from ingest.profiles.exports.colours import colour
 from ingest.profiles.exports.flame_svg import ROW_PIXELS, frame_svg
 from ingest.profiles.exports.frames import FrameBox, frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
-from ingest.text.units import share
+from phlareweb.common.flame_page.colours import colour
+from phlareweb.common.text.units import share
 
 #: Minimum fraction of the total width for a frame to be drawn, and to be labelled.
 _MIN_DRAWN, _MIN_NAMED = 0.004, 0.04

@@ -34,7 +34,7 @@ from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.repositories import RepositoryRule
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: Maximum number of comparisons in a report, and of comparisons with flame graphs.
 MAX_COMPARED: Final = 30

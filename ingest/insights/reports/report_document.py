@@ -10,7 +10,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, tzinfo
 from typing import Final
 
-from ingest.insights.calls.rows import MEAN_TITLES, ROUGH_NOTE
 from ingest.insights.findings.findings import call_table, difference, explore, per_call
 from ingest.insights.releases.analysis.comparison import ChangeKind, ComparisonVerdict
 from ingest.insights.releases.call_costs import CallTable
@@ -25,10 +24,11 @@ from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.stacks.call_sites import is_own_file
 from ingest.querier.types import Selection
-from ingest.text.units import counted, quantity, share
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
+from phlareweb.common.calls.rows import MEAN_TITLES, ROUGH_NOTE
+from phlareweb.common.profiles.call_sites import is_own_file
+from phlareweb.common.text.units import counted, quantity, share
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_WEEK
 
 _MAX_SERVICES: Final = 50
 _MAX_FUNCTIONS: Final = 10

@@ -11,7 +11,7 @@ from ingest.insights.reports.report import Event, Report
 from ingest.insights.reports.report_document import report_document
 from ingest.insights.reports.wording import Style
 from ingest.insights.service_stats.usage import Period
-from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_WEEK
 
 #: 1970-01-05 00:00 UTC.
 _A_MONDAY_MS: Final = 4 * 24 * MS_PER_HOUR

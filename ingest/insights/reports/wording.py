@@ -9,8 +9,8 @@ from typing import Final
 from urllib.parse import urlencode
 
 from ingest.text.chat_text import Escape
-from ingest.text.units import counted
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR
+from phlareweb.common.text.units import counted
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR
 
 #: (minimum duration, unit length, unit name) for formatting durations.
 _UNITS: Final = (

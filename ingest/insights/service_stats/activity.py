@@ -16,11 +16,11 @@ from typing import Final, NamedTuple
 from ingest.insights.calls.steps import SHORT_PERIOD_MS, totals_by_type
 from ingest.insights.service_stats.reader import ServiceReader, any_of, including, narrowed
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.totals import Totals
 from ingest.querier.types import Selection
 from ingest.storage.sums.manifest import STEP_NS
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 #: Longer ranges are read in whole UTC hours, which roll-ups can serve.
 HOURLY_MS: Final = 13 * MS_PER_HOUR

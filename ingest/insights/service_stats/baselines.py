@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_DAY
+from phlareweb.common.time_units import MS_PER_DAY
 
 #: The names of the baselines in URLs. A release with such a name takes precedence.
 BEFORE: Final = "@before"

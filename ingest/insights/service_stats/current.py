@@ -8,7 +8,7 @@ from contextlib import suppress
 from ingest.insights.releases.current import CurrentRelease, current_in, current_releases
 from ingest.insights.service_stats.reader import ServiceReader, including
 from ingest.querier.types import QueryRejectedError, Selection
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 
 def read_current(

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.call_types import OUTGOING_CALLS, OUTGOING_DURATION, OUTGOING_ERRORS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.call_types import OUTGOING_CALLS, OUTGOING_DURATION, OUTGOING_ERRORS
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,10 +19,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.call_types import ADDRESSED_CALLS, OUTGOING_CALLS, OUTGOING_ERRORS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.call_types import ADDRESSED_CALLS, OUTGOING_CALLS, OUTGOING_ERRORS
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: Calls per minute.
 Counts = NDArray[np.float64]

@@ -7,11 +7,6 @@ from dataclasses import replace
 from typing import Any, Final
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
-from ingest.insights.calls.summary import CallSummary
-from ingest.insights.line_costs.costs import StackCost
-from ingest.insights.line_costs.row_documents import inclusive_document, share_document, time_document
-from ingest.insights.line_costs.rows import LineRow, has_own_code
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import previous_run, read_runs
 from ingest.insights.releases.analysis.upgrades import Upgrade
@@ -42,7 +37,12 @@ from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.labels.labels import label_value
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection
-from ingest.text.service_lines import OUTSIDE_CALLS
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.line_costs.costs import StackCost
+from phlareweb.common.line_costs.row_documents import inclusive_document, share_document, time_document
+from phlareweb.common.line_costs.rows import LineRow, has_own_code
+from phlareweb.common.text.service_lines import OUTSIDE_CALLS
 
 Document = dict[str, Any]
 

@@ -6,10 +6,6 @@ from dataclasses import replace
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import Measure, MeasureKind, measures_of
-from ingest.insights.calls.summary import CallSummary
-from ingest.insights.line_costs.call_costs import CallBreakdown
-from ingest.insights.line_costs.costs import StackCost
 from ingest.insights.process_state.runs import ScriptRun
 from ingest.insights.releases.packages import VersionChanges, read_version_changes
 from ingest.insights.service_stats.line_queries import read_breakdown
@@ -17,10 +13,14 @@ from ingest.insights.service_stats.outliers import Outlier, read_outlier
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.scope import ComparedService
 from ingest.insights.service_stats.services import ServiceSummary, with_calls
-from ingest.profiles.call_types import OUTGOING_CALLS
 from ingest.profiles.calls import LABEL_METHOD, Handler
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
+from phlareweb.common.calls.measures import Measure, MeasureKind, measures_of
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.line_costs.call_costs import CallBreakdown
+from phlareweb.common.line_costs.costs import StackCost
+from phlareweb.common.profiles.call_types import OUTGOING_CALLS
 
 #: An endpoint's other measures come from its stacks.
 ENDPOINT_MEASURES: Final = measures_of(MeasureKind.OUTCOME, MeasureKind.COUNT, MeasureKind.DURATION, MeasureKind.DELAY)

@@ -7,21 +7,27 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.sample_counts import SAMPLE_COUNTS
-from ingest.insights.calls.summary import CallSummary
-from ingest.insights.line_costs.breakdown import (
+from ingest.insights.service_stats.reader import PageReader
+from ingest.insights.service_stats.stack_costs import bucket_bounds, stack_costs
+from ingest.profiles.calls import LABEL_ROUTE
+from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
+from ingest.profiles.stacks.columns import StackProfile
+from ingest.profiles.stacks.thread_states import state_times
+from ingest.querier.observations import PROCESS_LABELS
+from ingest.querier.types import Selection
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.line_costs.breakdown import (
     extrapolated,
     sampled_sql,
     split_duration,
     weighted_wall,
 )
-from ingest.insights.line_costs.call_costs import CallBreakdown, CallCosts
-from ingest.insights.line_costs.costs import MAX_SAMPLE_NS, CostKind, StackCost, with_sample_counts
-from ingest.insights.line_costs.wait_reasons import state_fractions
-from ingest.insights.service_stats.reader import PageReader
-from ingest.insights.service_stats.stack_costs import bucket_bounds, stack_costs
-from ingest.profiles.call_types import (
+from phlareweb.common.line_costs.call_costs import CallBreakdown, CallCosts
+from phlareweb.common.line_costs.costs import MAX_SAMPLE_NS, CostKind, StackCost, with_sample_counts
+from phlareweb.common.line_costs.wait_reasons import state_fractions
+from phlareweb.common.profiles.call_types import (
     CALL_DURATION,
     CALLS,
     CPU_TIME,
@@ -37,13 +43,7 @@ from ingest.profiles.call_types import (
     THREAD_STATES,
     WALL_TIME,
 )
-from ingest.profiles.calls import LABEL_ROUTE
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
-from ingest.profiles.stacks.columns import StackProfile
-from ingest.profiles.stacks.thread_states import state_times
-from ingest.querier.observations import PROCESS_LABELS
-from ingest.querier.types import Selection
+from phlareweb.common.profiles.profile_type import ProfileType
 
 _EXEMPLAR_STEPS: Final = 1000
 _COST_KINDS: Final = {CPU_TIME: CostKind.CPU, WALL_TIME: CostKind.WAIT}

@@ -6,15 +6,15 @@ from collections.abc import Iterable, Sequence
 from itertools import groupby
 from typing import Final
 
-from ingest.insights.line_costs.costs import CostKind, StackCost, WaitReason
-from ingest.insights.line_costs.rows import OTHER_LINES, PROFILER, LineCosts, LineRow, has_own_code, paired_rows
 from ingest.insights.releases.analysis.growth import Growth, GrowthPath, SiteGrowth, library_name, split_by_caller
 from ingest.insights.releases.analysis.thresholds import MIN_WORK_FRACTION
 from ingest.insights.releases.analysis.upgrades import Upgrade
 from ingest.insights.service_stats.stack_costs import ProfileStacks, weighted_stacks
-from ingest.profiles.stacks.call_sites import CallSite, is_own_file
 from ingest.profiles.stacks.site_nodes import own_packages
 from ingest.profiles.stacks.source_listings import listings_of_function
+from phlareweb.common.line_costs.costs import CostKind, StackCost, WaitReason
+from phlareweb.common.line_costs.rows import OTHER_LINES, PROFILER, LineCosts, LineRow, has_own_code, paired_rows
+from phlareweb.common.profiles.call_sites import CallSite, is_own_file
 
 #: A row's change is notable if it is this fraction of the table's larger column.
 NOTABLE_SHARE: Final = 0.1

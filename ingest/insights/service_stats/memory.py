@@ -19,7 +19,7 @@ from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, LABEL_SERVICE_NAM
 from ingest.profiles.processes import process_label_names
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_MINUTE, MS_PER_SECOND
 
 #: Longer than it takes a process that uploads every minute to become overdue.
 _WINDOW_MS: Final = 4 * MS_PER_MINUTE

@@ -12,7 +12,6 @@ import numpy as np
 from ingest.insights.calls.arrays import F64
 from ingest.insights.process_state.reader import ProcessStateReader, TotalRow
 from ingest.insights.service_stats.timelines import TimeGrid
-from ingest.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT
 from ingest.profiles.calls import HANDLER_LABELS, LABEL_QUEUE, Handler, handler_of
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.outcomes import (
@@ -25,6 +24,7 @@ from ingest.profiles.outcomes import (
     parse_sent_task,
 )
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT
 
 Document = dict[str, Any]
 

@@ -20,13 +20,13 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_OUTLIER_EFFECT,
     MIN_STEPS,
 )
-from ingest.profiles.call_types import CALL_DURATION, CALLS
 from ingest.profiles.labels.labels import label_value
 from ingest.querier.observations import INSTANCE_LABELS
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.totals import Totals
 from ingest.querier.types import QueryResult, Selection
+from phlareweb.common.profiles.call_types import CALL_DURATION, CALLS
 
 #: Of labels that divide the calls in the same way, the first is named.
 _LABELS: Final = tuple(dict.fromkeys(("host", "pod", *INSTANCE_LABELS, "node", "zone", "region", "cluster")))

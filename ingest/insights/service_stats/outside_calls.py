@@ -7,13 +7,13 @@ from typing import Final, NamedTuple
 
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.outside import outside_calls
-from ingest.insights.line_costs.costs import StackCost
 from ingest.insights.service_stats.endpoints import baseline_handlers
 from ingest.insights.service_stats.line_queries import read_shares
 from ingest.insights.service_stats.reader import PageReader
 from ingest.insights.service_stats.scope import ComparedService
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.querier.types import Selection
+from phlareweb.common.line_costs.costs import StackCost
 
 #: From this share of the CPU time on, the work outside calls is a service's main work.
 _MAIN_WORK_SHARE: Final = 0.5

@@ -9,14 +9,14 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.line_costs.costs import CostKind, StackCost, mean_sample_value
-from ingest.insights.line_costs.handlers import handler_shares
-from ingest.insights.line_costs.rows import LineRow, paired_rows
 from ingest.insights.service_stats.line_table import SourceIndex, line_rows
 from ingest.insights.service_stats.stack_costs import ProfileStacks, weighted_stacks
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.site_nodes import node_sites
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks
+from phlareweb.common.line_costs.costs import CostKind, StackCost, mean_sample_value
+from phlareweb.common.line_costs.handlers import handler_shares
+from phlareweb.common.line_costs.rows import LineRow, paired_rows
+from phlareweb.common.profiles.call_sites import CallSite
 
 _Path = tuple[CallSite, ...]
 

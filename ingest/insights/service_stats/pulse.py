@@ -11,16 +11,16 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.insights.calls.steps import totals_by_type
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.service_stats.activity import ServiceActivity, chart_unit_ms, read_fine_activities, step_of
 from ingest.insights.service_stats.reader import PageReader, any_of, including, narrowed
 from ingest.insights.service_stats.services import MIN_PERIOD_MS, ServiceSummary, read_service_memory, with_calls
-from ingest.profiles.call_types import BUCKET_CALLS, CALL_DURATION, CALLS, FAILURES
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.process_state import RUNS
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.call_types import BUCKET_CALLS, CALL_DURATION, CALLS, FAILURES
+from phlareweb.common.profiles.process_state import RUNS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 #: A multiple of the usual upload intervals, so that every process has equally many uploads in it.
 RECENT_MINUTES: Final = 3

@@ -10,13 +10,13 @@ from typing import Final
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.calls.summaries import CallGroup
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: With more services than this, selecting all is cheaper than listing them in a regular expression.
 _MAX_LISTED: Final = 20

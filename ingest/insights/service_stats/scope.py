@@ -9,11 +9,11 @@ from ingest.insights.service_stats.activity import aligned, earlier_releases
 from ingest.insights.service_stats.baselines import BEFORE, OTHERS, YESTERDAY, baselines_of, period_baseline
 from ingest.insights.service_stats.reader import PageReader, any_of, narrowed
 from ingest.insights.service_stats.services import ServiceSummary, read_services, with_calls
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, none_of
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.profiles.call_types import CALLS
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: Calls are read by handler for this many releases. A year of deploys times the routes exceeds ``max_query_series``.
 _DETAILED_RELEASES: Final = 20

@@ -12,20 +12,21 @@ from functools import cache, cached_property
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.calls.summaries import CallGroup
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.current import CurrentRelease
 from ingest.insights.service_stats.activity import ServiceActivity, read_activity, step_of, with_exact_periods
 from ingest.insights.service_stats.current import read_current
 from ingest.insights.service_stats.memory import read_memory
 from ingest.insights.service_stats.reader import PageReader, ServiceReader, including, release_of
-from ingest.profiles.call_types import CALLS, COUNT_NAMES
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.querier.types import GaugeAverage, Selection
-from ingest.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.call_types import CALLS, COUNT_NAMES
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
 _RESIDENT, _PEAK = "inuse_resident_space", "inuse_peak_space"
 #: A service has stopped if it has sent no profile for this long, and for twice its usual interval.

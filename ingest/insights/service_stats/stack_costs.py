@@ -10,9 +10,6 @@ from itertools import pairwise
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.insights.line_costs.costs import CostKind, StackCost, runs_query
-from ingest.profiles.durations import bucket_bound_ns
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below
@@ -20,6 +17,9 @@ from ingest.profiles.stacks.site_nodes import node_sites
 from ingest.profiles.stacks.symbols import writable
 from ingest.profiles.stacks.weighted_stacks import StackIndex, WeightedStacks
 from ingest.storage.parts.grouping import group_rows
+from phlareweb.common.line_costs.costs import CostKind, StackCost, runs_query
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.durations import bucket_bound_ns
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -12,16 +12,16 @@ import numpy as np
 from ingest.insights.calls.steps import LONG_RANGE_MS, totals_by_type
 from ingest.insights.service_stats.reader import narrowed
 from ingest.insights.service_stats.scope import ComparedService
-from ingest.profiles.call_types import STALL_TIME, STALLS
 from ingest.profiles.calls import CALL_LABELS, Handler, handler_of
 from ingest.profiles.flamegraph.flamegraph import top_functions
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.function_lines import nodes_with_function
 from ingest.profiles.stacks.site_nodes import call_sites
 from ingest.querier.observations import PROCESS_LABELS
 from ingest.querier.types import Selection
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.profiles.call_types import STALL_TIME, STALLS
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Stalls are notable if there are this many, and if they blocked one process for this fraction of the time.
 _MIN_STALLS, _MIN_FRACTION = 5, 0.01

@@ -10,16 +10,16 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.summaries import Summaries
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.service_stats.activity import chart_unit_ms
 from ingest.insights.service_stats.reader import PageReader, release_of
 from ingest.insights.service_stats.services import ServiceSummary
-from ingest.profiles.call_types import CALLS
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_HOUR, MS_PER_SECOND
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.call_types import CALLS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_SECOND
 
 _MAX_STEPS: Final = 64
 #: The steps below a minute. A step spans at least two upload intervals, so that a late upload leaves no gap.

@@ -16,9 +16,9 @@ from ingest.insights.releases.detection import Release, releases_in
 from ingest.insights.service_stats.activity import read_steps
 from ingest.insights.service_stats.reader import ServiceReader
 from ingest.insights.service_stats.services import ServiceSummary, read_services
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import QueryRejectedError, Selection
-from ingest.time_units import MS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE, NS_PER_MS
 
 #: Maximum number of steps in a period: the hours of a week.
 _STEPS: Final = 168

@@ -43,7 +43,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 #: The levels of a block that an ingester has written, and of the compacted blocks of an hour and of a day.
 _UPLOADED, _HOURLY, _DAILY = 1, 2, 3

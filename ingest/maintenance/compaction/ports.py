@@ -12,7 +12,7 @@ from ingest.maintenance.compaction.rebuild import RolledUpBlock
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
-from ingest.text.units import counted, quantity, shown_ns
+from phlareweb.common.text.units import counted, quantity, shown_ns
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from ingest.profiles.stacks.columns import I64
 from ingest.promql.series import Labels, Series
 from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, left_of
 from ingest.storage.parts.deletions import Deletion, deleted_series
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 TOO_OLD: Final = "older than the tenant's retention period"
 DELETED: Final = "an earlier deletion covers them; import them with another label, or into another tenant"

@@ -18,7 +18,7 @@ from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.block import write_samples
 from ingest.storage.metrics.samples import Samples, merged_by_kind
-from ingest.time_units import MS_PER_DAY, NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_DAY, NS_PER_DAY, NS_PER_HOUR
 
 #: Maximum size of a daily block, as in compaction. The size is limited because a query for a single hour reads the
 #: whole block.

@@ -8,7 +8,7 @@ from datetime import UTC, tzinfo
 from functools import partial
 
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.text.units import counted, quantity, shown_ns
+from phlareweb.common.text.units import counted, quantity, shown_ns
 
 #: The limit that sets a tenant's retention period.
 PERIOD = BY_COLUMN["compactor_blocks_retention_period"]

@@ -36,7 +36,7 @@ from ingest.storage.sums.content import (
 )
 from ingest.storage.sums.manifest import BlockSpan, HourIndex, HourKey, Manifest, SummedHour, sums_folder
 from ingest.storage.sums.reader import LABEL_INTEGRAL, SumBlock
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 log = structlog.get_logger(__name__)
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ingest.storage.sums.manifest import HOURS_PER_DAY, HourIndex, HourKey, Manifest
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 #: A day with fewer rows is read quickly enough without sums. One Python worker sends as many in about three hours.
 MIN_ROWS: Final = 20_000

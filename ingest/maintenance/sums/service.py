@@ -22,7 +22,7 @@ from ingest.maintenance.sums.builder import DayBuilder
 from ingest.maintenance.sums.plan import DayUpdate, plan_update
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.sums.manifest import HOURS_PER_DAY, BlockSpan, HourIndex, Manifest, sums_folder
-from ingest.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_MS
 
 log = structlog.get_logger(__name__)
 

@@ -13,14 +13,14 @@ from django.db import DatabaseError
 
 from ingest.application.backup import backup_source, mark_copy_as_older
 from ingest.application.verification import report_damage
-from ingest.cli.output import printable
 from ingest.maintenance.backup.errors import BackupError
 from ingest.maintenance.backup.service import back_up
 from ingest.management.operator_name import operator_name
 from ingest.management.progress import show_progress
 from ingest.operations.types import Actor
 from ingest.storage.files.errors import StorageError
-from ingest.text.units import counted
+from phlareweb.cli.output import printable
+from phlareweb.common.text.units import counted
 
 
 class Command(BaseCommand):

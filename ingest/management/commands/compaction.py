@@ -15,7 +15,7 @@ from ingest.maintenance.compaction.ports import CompactionDatabaseError
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import MismatchError
 from ingest.storage.files.errors import StorageError
-from ingest.text.units import counted
+from phlareweb.common.text.units import counted
 
 
 class Command(BaseCommand):

@@ -17,7 +17,6 @@ from ingest.application.deletions import (
     new_deletion,
     save_deletion,
 )
-from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
 from ingest.management.tenant_prompt import confirm_loss, is_interactive
@@ -26,9 +25,10 @@ from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, included_range
-from ingest.text.units import no_time, parse_time_ns, shown_ns
-from ingest.time_units import NS_PER_MS
 from ingest.wiring.processes import get_ring
+from phlareweb.cli.output import json_text
+from phlareweb.common.text.units import no_time, parse_time_ns, shown_ns
+from phlareweb.common.time_units import NS_PER_MS
 from ring.errors import NotReadyError
 
 _EXAMPLES = """

@@ -16,18 +16,18 @@ import click
 from django.core.management.base import BaseCommand, CommandError
 from tqdm import tqdm
 
-from ingest.cli.context import WHICH_SERVER, found_url
-from ingest.cli.interrupts import stopped_by_ctrl_c
-from ingest.cli.server import Server
-from ingest.cli.startup_wait import wait_while_it_starts
 from ingest.demo.client import DemoPushResult, PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.rules import GROUP, NAMESPACE
 from ingest.demo.schedule import INCIDENT_DELAY_SECONDS, STREAMS, Push, release_time, schedule
 from ingest.demo.sender import PushTally, send_all
 from ingest.management.typed_options import hours, whole_number
-from ingest.text.token_text import clean_token, header_problem
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.cli.context import WHICH_SERVER, found_url
+from phlareweb.cli.interrupts import stopped_by_ctrl_c
+from phlareweb.cli.server import Server
+from phlareweb.cli.startup_wait import wait_while_it_starts
+from phlareweb.common.text.token_text import clean_token, header_problem
+from phlareweb.common.time_units import NS_PER_SECOND
 
 #: Subtracted from the range, so that the oldest profiles do not exceed the server's maximum age during the run.
 MARGIN_SECONDS = 120

@@ -14,7 +14,6 @@ from django.db import DatabaseError
 from tqdm import tqdm
 
 from ingest.application.importing import importer
-from ingest.cli.output import printable
 from ingest.maintenance.importing.discovery import DiscoveredSources
 from ingest.maintenance.importing.service import Importer, Receipt
 from ingest.maintenance.importing.source import UnreadableSourceError
@@ -22,7 +21,8 @@ from ingest.management.examples import CommandWithExamples
 from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.storage.files.errors import StorageError
-from ingest.text.units import counted, format_duration, shown_ns
+from phlareweb.cli.output import printable
+from phlareweb.common.text.units import counted, format_duration, shown_ns
 
 _EXAMPLES = """
 The server can stay up during the import. If the command is interrupted, run it again: samples are deduplicated.

@@ -14,13 +14,13 @@ from ingest.adapters.catalogue.bucket_metadata import RetentionDifference, reten
 from ingest.adapters.catalogue.identity_records import read_pairing
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.application import installation
-from ingest.cli.output import printable
 from ingest.management.operator_name import operator_name
 from ingest.operations.identity import Mismatch, Pairing
 from ingest.operations.types import Actor
 from ingest.profiles.tenant_limits.limit_table import format_limit
 from ingest.storage.files.errors import StorageError
-from ingest.text.units import counted
+from phlareweb.cli.output import printable
+from phlareweb.common.text.units import counted
 
 
 class Command(BaseCommand):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.core.management.base import BaseCommand
 
-from ingest.cli.main import cli
+from phlareweb.cli.main import cli
 
 
 class Command(BaseCommand):

@@ -19,14 +19,14 @@ from ingest.adapters.catalogue.identity_records import bucket_identity
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.application.backup import is_running, keep_access_control
 from ingest.application.installation import finish_restore
-from ingest.cli.output import printable
 from ingest.maintenance.backup.errors import BackupError
 from ingest.maintenance.backup.folder import SETTINGS_FILE
 from ingest.maintenance.backup.restore import RestoreResult, RestoreTarget, restore, restore_database
 from ingest.management.progress import show_progress
 from ingest.management.typed_options import whole_number
 from ingest.storage.files.errors import StorageError
-from ingest.text.units import counted
+from phlareweb.cli.output import printable
+from phlareweb.common.text.units import counted
 
 
 class Command(BaseCommand):

@@ -25,7 +25,7 @@ from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import UnavailableError
-from ingest.text.units import counted
+from phlareweb.common.text.units import counted
 
 _EXAMPLES = """
 Loading a file replaces all groups in its namespace. The default namespace is the file name without its extension.

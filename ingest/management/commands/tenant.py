@@ -15,7 +15,6 @@ from django.db import DatabaseError, transaction
 from ingest.adapters.catalogue.retention_preview import previews
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.tenants.tenant_records import PROPAGATION, SHARD_SIZE, save_tenant
-from ingest.cli.output import printable
 from ingest.maintenance.retention.preview import RETENTION_LIMITS, sentences
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
@@ -31,6 +30,7 @@ from ingest.profiles.tenant_limits.limit_table import (
     format_limit,
     parse_limit,
 )
+from phlareweb.cli.output import printable
 from ring.config import RingConfig
 from ring.core.hashring import Snapshot
 from ring.core.shard_report import shard_report

@@ -23,14 +23,14 @@ from ingest.application.access import (
     tokens_created_by,
     unsaved_token,
 )
-from ingest.cli.output import json_text
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
 from ingest.management.tenant_prompt import add_yes, confirm_if_new
 from ingest.models import ApiToken
 from ingest.operations.types import Actor
-from ingest.text.token_text import token_name
-from ingest.text.units import no_duration, parse_period
+from phlareweb.cli.output import json_text
+from phlareweb.common.text.token_text import token_name
+from phlareweb.common.text.units import no_duration, parse_period
 
 _EXAMPLES = """
 A token is printed only once, when it is created. Changes take effect in all processes within seconds. Without access

@@ -10,12 +10,12 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import DatabaseError
 
 from ingest.application.verification import get_derived_verifier, get_verifier, report_damage
-from ingest.cli.output import json_text, printable
 from ingest.maintenance.retention.service import RetentionDatabaseError
 from ingest.maintenance.verification.findings import BlockProblem, BlockProblemKind
 from ingest.operations.identity import MismatchError
 from ingest.storage.files.errors import StorageError
-from ingest.text.units import counted, quantity
+from phlareweb.cli.output import json_text, printable
+from phlareweb.common.text.units import counted, quantity
 
 #: Exit codes: problems were found; verification could not be completed.
 _FOUND, _NOT_DONE = 1, 2

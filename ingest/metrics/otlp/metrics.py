@@ -35,7 +35,7 @@ from ingest.profiles.formats.message_fields import (
 from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 F64 = NDArray[np.float64]
 

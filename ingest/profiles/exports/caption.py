@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.profiles.profile_type import ProfileType
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from ingest.profiles.flamegraph.flamegraph_kernels import children_by_rank, name
 from ingest.profiles.stacks.columns import I64, StackProfile
 from ingest.profiles.stacks.projection import by_name, function_names
 from ingest.profiles.stacks.projection_kernels import node_totals
-from ingest.text.units import quantity, share
+from phlareweb.common.text.units import quantity, share
 
 #: The same default as Pyroscope's. Larger graphs are unreadable.
 DEFAULT_MAX_FUNCTIONS = 100

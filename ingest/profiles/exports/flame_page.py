@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from ingest.profiles.exports.caption import Caption
-from ingest.profiles.exports.colours import colour
-from ingest.profiles.exports.page_template import filled_page
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
+from phlareweb.common.flame_page.colours import colour
+from phlareweb.common.flame_page.page_template import filled_page
 
 
 def flame_page(graph: FlameGraph, caption: Caption) -> str:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import re
 
 from ingest.profiles.exports.caption import Caption
-from ingest.profiles.exports.colours import colour
 from ingest.profiles.exports.frames import FrameBox, frames
 from ingest.profiles.exports.stacks import reserve_export, too_large
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.reasons import Rejection
 from ingest.scheduling.cancellation import check_wanted
-from ingest.text.units import quantity, share
+from phlareweb.common.flame_page.colours import colour
+from phlareweb.common.text.units import quantity, share
 
 _WIDTH = 1200
 _MARGIN = 10

@@ -11,7 +11,7 @@ from typing import Any
 
 from ingest.profiles.flamegraph.diff import FlameGraphDiff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.profiles.profile_type import ProfileType
 
 VERSION = 1
 

@@ -21,7 +21,7 @@ from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.thread_stacks import ThreadStacks
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_US
+from phlareweb.common.time_units import NS_PER_US
 
 _MAX_DIGITS = 19
 _SHOWN_CHARS = 100

@@ -11,10 +11,10 @@ import numpy as np
 
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.named_tree import profile_of_names
+from phlareweb.common.profiles.profile_type import ProfileType
 
 _NUMBERS = 4
 _LARGEST = 2**63 - 1

@@ -34,7 +34,7 @@ from ingest.profiles.formats.tracks import Tracks
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 Item = TypeVar("Item")
 

@@ -14,12 +14,12 @@ from ingest.profiles.formats.flame_chart import may_have_times
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.labels.labels import LABEL_NAME, prepare_series_labels
-from ingest.profiles.labels.profile_type import profile_type_id
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.stacks.source_listings import Listing, listings_of_function
+from phlareweb.common.profiles.profile_type import profile_type_id
 
 #: Maximum number of flame graphs per file. Most files have one to four, and a JFR recording has about ten.
 MAX_GRAPHS = 32

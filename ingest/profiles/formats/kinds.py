@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 _NO_TYPE = SampleType("", "")
 _CPU_NS = SampleType("cpu", "nanoseconds")

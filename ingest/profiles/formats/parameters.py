@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from ingest.profiles.formats.app_name import AppName, parse_app_name
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.text.units import no_time, parse_time_ns
+from phlareweb.common.text.units import no_time, parse_time_ns
 
 DEFAULT_SAMPLE_RATE = 100
 #: A higher rate would give a period of 0 ns.

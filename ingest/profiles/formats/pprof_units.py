@@ -27,7 +27,7 @@ from ingest.profiles.pprof.message import (
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import I64, U32, SampleType
 from ingest.profiles.validate import check_profile
-from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE, NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_HOUR, NS_PER_MINUTE, NS_PER_SECOND
 
 _NANOSECONDS = "nanoseconds"
 #: pprof's spellings of time units, in lower case and singular.

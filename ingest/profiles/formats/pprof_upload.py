@@ -25,7 +25,7 @@ from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.rewrite import with_function_names, with_time
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 
 _SPIES_NAMED_BY_FILE = ("pyspy", "rbspy", "scripting")
 _PYSPY = "pyspy"

@@ -17,7 +17,7 @@ from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 _LINE = "l"
 _MAX_SECONDS = 9e9

@@ -26,7 +26,7 @@ from ingest.profiles.formats.text import name_of
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 #: The magic number of the binary format, and the byte order that it indicates.
 BYTE_ORDERS = {b"HCAT": "<", b"TACH": ">"}

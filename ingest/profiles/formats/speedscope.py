@@ -27,7 +27,7 @@ from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import SampleType
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 SCHEMA = "https://www.speedscope.app/file-format-schema.json"
 LABEL_PROFILE_NAME = "profile_name"

@@ -27,7 +27,7 @@ from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.frame_layouts import of_py_spy
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.tracks import Track
-from ingest.time_units import NS_PER_US
+from phlareweb.common.time_units import NS_PER_US
 
 #: Larger times in microseconds overflow int64 nanoseconds.
 _MAX_US = 9e15

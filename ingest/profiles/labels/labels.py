@@ -17,10 +17,10 @@ from dataclasses import replace
 
 import xxhash
 
-from ingest.profiles.labels.profile_type import SEPARATOR, profile_type_id
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels
+from phlareweb.common.profiles.profile_type import SEPARATOR, profile_type_id
 
 LABEL_NAME = "__name__"
 LABEL_SERVICE_NAME = "service_name"

@@ -14,7 +14,7 @@ from ingest.profiles.labels.relabel import DefaultRulesPosition, RelabelAction, 
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.text.plain_yaml import InvalidYamlError, load
-from ingest.text.units import no_count, parse_count
+from phlareweb.common.text.units import no_count, parse_count
 
 MAX_TEXT_CHARS = 1 << 16
 MAX_RULES = 100

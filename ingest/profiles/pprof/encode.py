@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import numpy as np
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.pprof import encode_kernels as kernels
 from ingest.profiles.stacks.columns import I64, U8, U32, U64, SampleType, StackProfile, Symbols
+from phlareweb.common.profiles.profile_type import ProfileType
 
 #: Protobuf tags of a profile's message fields and scalar fields.
 _SAMPLE_TYPE, _MAPPING, _FUNCTION, _SCALARS = 0x0A, 0x1A, 0x2A, (0x48, 0x50, 0x60)

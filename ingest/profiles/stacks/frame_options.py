@@ -15,13 +15,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.libraries import UNKNOWN_NAME, language_and_name, library_of
-from ingest.profiles.stacks.call_sites import is_own_file
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below
 from ingest.profiles.stacks.projection import below_call_site_nodes, project_by_name, prune, string_contents
 from ingest.profiles.stacks.site_nodes import nearest_own, own_packages
 from ingest.profiles.stacks.symbols import writable
+from phlareweb.common.profiles.call_sites import is_own_file
 
 #: The temporary name of hidden functions until they are removed. The name is invalid UTF-8, so it cannot clash with a
 #: real function.

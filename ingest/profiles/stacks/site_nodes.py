@@ -7,8 +7,8 @@ from typing import Final
 
 import numpy as np
 
-from ingest.profiles.stacks.call_sites import INSTALLED_PACKAGE, NO_SITE, CallSite, is_dispatcher, is_own_file
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
+from phlareweb.common.profiles.call_sites import INSTALLED_PACKAGE, NO_SITE, CallSite, is_dispatcher, is_own_file
 
 #: The mapping in which the Python profiler sends the locations of an application that is itself installed.
 _APPLICATION_MAPPING: Final = "[application]"

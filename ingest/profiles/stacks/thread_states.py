@@ -7,9 +7,9 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.site_nodes import node_sites
+from phlareweb.common.profiles.call_sites import CallSite
 
 #: Nanoseconds by innermost frame and by state.
 StateTimes = Mapping[CallSite, Mapping[str, float]]

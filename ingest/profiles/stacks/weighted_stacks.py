@@ -12,9 +12,9 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from ingest.profiles.stacks.call_sites import CallSite, FunctionKey, function_key
 from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from ingest.profiles.stacks.site_nodes import nearest_boundaries, node_sites
+from phlareweb.common.profiles.call_sites import CallSite, FunctionKey, function_key
 
 #: Markers, statements, generated code, the import machinery and the profiler explain nothing.
 _NO_FUNCTION_FILE: Final = re.compile(r"$|<(?!frozen (?!importlib))|.*/phlareweb/agent/")

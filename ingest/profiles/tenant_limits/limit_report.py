@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from ingest.profiles.limits import Limits
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, format_limit
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 _UNITS = {
     LimitKind.COUNT: "count",

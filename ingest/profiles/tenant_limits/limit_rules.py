@@ -8,8 +8,8 @@ from __future__ import annotations
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import parse_retention_rules
-from ingest.text.units import format_bytes, format_duration
-from ingest.time_units import NS_PER_MINUTE
+from phlareweb.common.text.units import format_bytes, format_duration
+from phlareweb.common.time_units import NS_PER_MINUTE
 
 
 def largest_profile_bytes(limits: Limits) -> int:

@@ -18,7 +18,7 @@ from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import parse_repositories
 from ingest.profiles.retention_rules import MAX_RETENTION_NS, missing_unit_error, parse_retention_rules
-from ingest.text.units import (
+from phlareweb.common.text.units import (
     format_bytes,
     format_duration,
     no_count,
@@ -28,7 +28,7 @@ from ingest.text.units import (
     parse_count,
     parse_duration,
 )
-from ingest.time_units import NS_PER_DAY, NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_SECOND
 
 #: Maximum value of each kind, chosen to fit the database columns and to avoid overflow in calculations.
 MAX_COUNT, MAX_BYTES, MAX_DURATION_NS = 2**31 - 1, 1 << 40, 366 * NS_PER_DAY

@@ -25,7 +25,7 @@ from ingest.storage.merge.rows import Piece, rows_of, windows_of
 from ingest.storage.merge.sources import AllSeries, Source, open_sources, positions
 from ingest.storage.merge.stacks import stacks_of
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 #: Compaction level for each window length.
 LEVELS: Final = {NS_PER_HOUR: 2, NS_PER_DAY: 3}

@@ -22,7 +22,7 @@ from ingest.storage.metrics.block import HISTOGRAMS, SAMPLES, SampleBlock, Sampl
 from ingest.storage.metrics.order import Place, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind, undeleted
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Number of float samples that are merged at a time across all sources, at about 80 bytes each. Histograms count by
 #: their weight. A single series may exceed this limit.

@@ -37,7 +37,7 @@ from ingest.storage.metrics.block_series import CachedBlockSeries, MetricBlockSe
 from ingest.storage.metrics.columns import FLOAT_COLUMNS, HISTOGRAM_COLUMNS, LABELS, Columns
 from ingest.storage.metrics.order import ALL_SERIES, JOB_LABEL, SeriesRange, metric_and_job, place_of
 from ingest.storage.metrics.samples import Samples, labels_of, merged_by_kind
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 SAMPLES: Final = "samples.parquet"
 HISTOGRAMS: Final = "histograms.parquet"

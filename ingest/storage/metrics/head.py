@@ -28,7 +28,7 @@ from ingest.storage.metrics.record import SampleRecord
 from ingest.storage.metrics.samples import Samples, histograms_in_order, identity_of, in_order, labels_of, together
 from ingest.storage.metrics.union import F64, Run
 from ingest.storage.parts.series_table import SeriesIndex, SeriesTable
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 #: Samples are buffered in arrival order until there are this many, and then sorted into a chunk.
 CHUNK_SAMPLES: Final = 1 << 17

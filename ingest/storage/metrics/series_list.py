@@ -14,7 +14,7 @@ from ingest.storage.block.shipper import block_key
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.metrics.block import SampleBlock
 from ingest.storage.metrics.samples import labels_of
-from ingest.time_units import NS_PER_MS
+from phlareweb.common.time_units import NS_PER_MS
 
 _EVER: Final = (-(2**62), 2**62)
 

@@ -17,7 +17,6 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
-from ingest.profiles.call_types import BUCKET_CALLS, FAILURES
 from ingest.profiles.calls import CALL_LABELS
 from ingest.profiles.coverage import ranges
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
@@ -35,7 +34,8 @@ from ingest.storage.parts.totals import Totals
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.groups import LabelCombinations, ProfileBatch
 from ingest.storage.rollups.write_options import rollup_file
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.profiles.call_types import BUCKET_CALLS, FAILURES
+from phlareweb.common.time_units import NS_PER_HOUR
 
 #: A row group ends with the first service that takes it past this many rows or totals.
 ROW_GROUP_ROWS: Final = 512

@@ -17,9 +17,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from ingest.profiles.call_types import CPU_SURPLUS
 from ingest.profiles.cost_filter import CostFilter, CostView
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.block.reader import Block
 from ingest.storage.parts import costs
@@ -27,6 +26,8 @@ from ingest.storage.parts.costs import Costs, GroupedSamples
 from ingest.storage.rollups.groups import GroupedProfiles
 from ingest.storage.rollups.reader import lies_in
 from ingest.storage.rollups.write_options import rollup_file
+from phlareweb.common.profiles.call_types import CPU_SURPLUS
+from phlareweb.common.profiles.profile_type import ProfileType
 
 SCHEMA: Final = pa.schema([("profile_type", pa.string()), ("view", pa.string()), *costs.SCHEMA])
 ROW_GROUP_ROWS: Final = 1 << 14

@@ -28,7 +28,7 @@ from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import ProfileBatch, RollupGroup, key_columns, sections_of
 from ingest.storage.rollups.write_options import rollup_file
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 #: Maximum nodes in the tree of a whole block, excluding ``other`` nodes. A flame graph shows no more than this.
 BLOCK_NODES: Final = 8192

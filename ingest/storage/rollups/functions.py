@@ -28,7 +28,7 @@ from ingest.storage.rollups import schema
 from ingest.storage.rollups.gauges import GaugeCells
 from ingest.storage.rollups.groups import ProfileBatch, RollupGroup, key_columns
 from ingest.storage.rollups.write_options import rollup_file
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 #: Number of sums to buffer before writing. Each sum takes 40 bytes, plus 40 bytes during sorting.
 MAX_ENTRIES: Final = 1 << 20

@@ -26,7 +26,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.parts.weighting import processes, scaled_values, unit_of
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.groups import ProfileBatch, RollupGroup, sections_of
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 
 class GaugeCells:

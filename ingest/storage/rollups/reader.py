@@ -13,7 +13,7 @@ import pyarrow.parquet as pq
 from ingest.profiles.coverage import Coverage
 from ingest.profiles.stacks.columns import Labels
 from ingest.storage.rollups import schema
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 _compute: Any = pc
 

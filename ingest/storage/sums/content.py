@@ -33,7 +33,7 @@ from ingest.storage.rollups.groups import LabelCombinations, read_batches
 from ingest.storage.sums.labels import retained_labels
 from ingest.storage.sums.manifest import STEP_NS
 from ingest.storage.sums.reader import LABEL_INTEGRAL
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 #: These two bound the memory to about 200 MB: the sums by stack of one block, and the gauge rows of a window.
 MAX_SAMPLES: Final = 2 << 20

@@ -7,9 +7,9 @@ from typing import Final
 
 from ingest.profiles.calls import CALL_LABELS
 from ingest.profiles.labels.labels import LABEL_PRIVATE_SERVICE_NAME, LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
-from ingest.profiles.process_state import LABEL_WORKER_POOL
 from ingest.profiles.stacks.columns import I64
 from ingest.storage.parts.grouping import distinct, group_rows
+from phlareweb.common.profiles.process_state import LABEL_WORKER_POOL
 
 #: Even a label that the pages need is dropped if it would give the sums of one block more series than this.
 MAX_SERIES: Final = 30_000

@@ -16,7 +16,7 @@ import xxhash
 
 from ingest.profiles.gauges import LOOK_AHEAD_NS, LOOK_BACK_NS
 from ingest.storage.files.fs import escape_component
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 
 HOURS_PER_DAY: Final = 24
 #: The resolution of step blocks.

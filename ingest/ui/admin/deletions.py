@@ -12,17 +12,17 @@ from django.utils.timezone import get_current_timezone
 from unfold.decorators import display
 from unfold.widgets import UnfoldAdminTextInputWidget
 
-from ingest.access.new_tenants import find_new
 from ingest.application.deletions import describe_matches, new_deletion, save_deletion
 from ingest.application.tenants import all_tenants
 from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, included_range
-from ingest.time_units import NS_PER_MS
 from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, is_confirmed
 from ingest.ui.admin.filters import TenantNameFilter
 from ingest.ui.admin.time_fields import TimestampField, local_time_ns
+from phlareweb.common.new_tenants import find_new
+from phlareweb.common.time_units import NS_PER_MS
 from ring.errors import NotReadyError
 
 

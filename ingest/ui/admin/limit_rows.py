@@ -11,8 +11,8 @@ from django.conf import settings
 from ingest.models import Tenant, TenantChange
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE, LimitInfo, LimitKind, format_limit
-from ingest.text.units import quantity
 from ingest.ui.admin.time_fields import local_time
+from phlareweb.common.text.units import quantity
 
 #: Maximum number of changes shown on a tenant's page. The settings history lists all of them.
 MAX_CHANGES = 20

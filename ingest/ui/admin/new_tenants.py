@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from django.conf import settings
 from django.http import HttpRequest
 
-from ingest.access.new_tenants import find_new
 from ingest.application.tenants import all_tenants
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.ui.admin.base import Confirmation, UnconfirmedError, is_confirmed
+from phlareweb.common.new_tenants import find_new
 
 
 def check_tenants(request: HttpRequest, names: Iterable[str]) -> None:

@@ -23,12 +23,12 @@ from ingest.maintenance.retention.plan import BlockState
 from ingest.models import ApiToken, AuditEntry, BlockRecord, MetricBlockRecord, Tenant
 from ingest.operations.disk_forecast import advice_for
 from ingest.querier.types import UnavailableError
-from ingest.text.units import format_duration, quantity
-from ingest.time_units import MS_PER_HOUR, NS_PER_MS
 from ingest.ui.admin.navigation import list_url
 from ingest.ui.admin.time_fields import local_time, local_time_ns
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.processes import get_ring_view
+from phlareweb.common.text.units import format_duration, quantity
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_MS
 from ring.status import ABSENT
 
 #: Maximum rows per table, except for ingesters. Each table links to the full list.

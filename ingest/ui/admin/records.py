@@ -13,7 +13,6 @@ from ingest.maintenance.retention.plan import BlockState
 from ingest.models import AuditEntry, BlockRecord, Tenant, TenantChange
 from ingest.operations.types import GOOD, ActionOutcome
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.text.units import quantity
 from ingest.ui.admin.base import ReadOnlyAdmin
 from ingest.ui.admin.filters import (
     ActorFilter,
@@ -26,6 +25,7 @@ from ingest.ui.admin.filters import (
 )
 from ingest.ui.admin.limit_rows import change_value
 from ingest.ui.admin.time_fields import local_time_ns
+from phlareweb.common.text.units import quantity
 
 #: Colour of each result.
 _OUTCOME_LABELS = {

@@ -25,7 +25,6 @@ from ingest.maintenance.retention.plan import BlockState
 from ingest.maintenance.retention.preview import RETENTION_LIMITS
 from ingest.models import ApiToken, BlockRecord, Tenant
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN, LIMIT_TABLE, LimitKind, format_limit
-from ingest.text.units import counted, quantity
 from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, confirmation, is_confirmed
 from ingest.ui.admin.filters import OverrideFilter
 from ingest.ui.admin.limit_fields import LimitField
@@ -36,6 +35,7 @@ from ingest.ui.admin.retention_preview import PREVIEWED, RetentionPreviewForm, l
 from ingest.ui.admin.rule_tester import RuleTestForm, run_rules
 from ingest.ui.admin.time_fields import local_time_ns
 from ingest.wiring.tenants import get_limits
+from phlareweb.common.text.units import counted, quantity
 
 SERIES = "max_global_series_per_tenant"
 

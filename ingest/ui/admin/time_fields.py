@@ -11,7 +11,7 @@ from django.core.exceptions import ValidationError
 from django.utils.timezone import get_current_timezone
 from unfold.widgets import UnfoldAdminTextInputWidget
 
-from ingest.text.units import format_timestamp, no_time, parse_time_ns, shown_ns
+from phlareweb.common.text.units import format_timestamp, no_time, parse_time_ns, shown_ns
 
 
 def local_time(timestamp: datetime) -> str:

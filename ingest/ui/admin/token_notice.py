@@ -16,8 +16,8 @@ from ingest.adapters.tenants.token_owners import lost_scopes
 from ingest.adapters.tenants.token_records import working_tokens
 from ingest.application.access import publish_revocations
 from ingest.models import ApiToken
-from ingest.text.units import counted
 from ingest.ui.admin.base import MAX_NAMED
+from phlareweb.common.text.units import counted
 
 
 class RightsAdmin(ModelAdmin):

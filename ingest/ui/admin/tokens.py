@@ -17,10 +17,10 @@ from ingest.adapters.tenants.token_owners import lost_scopes, owner_names, suspe
 from ingest.adapters.tenants.token_records import scopes_of
 from ingest.application.access import change_token, create_token_once, revoke_token, take_over_token
 from ingest.models import ApiToken
-from ingest.text.units import counted
 from ingest.ui.admin.base import EditableAdmin, actor_of, confirmation, is_confirmed
 from ingest.ui.admin.filters import TenantNameFilter, TokenScopeFilter, TokenStateFilter
 from ingest.ui.admin.new_tenants import check_tenants
+from phlareweb.common.text.units import counted
 
 
 class ApiTokenAdmin(EditableAdmin):

@@ -44,14 +44,14 @@ def _run_reporter() -> Reporter:
     from phlareweb.agent.delivery.reporter import RunOptions
 
     _add_server_path()
-    from ingest.cli.run_summary.reporter import RunReporter
+    from phlareweb.cli.run_summary.reporter import RunReporter
 
     return RunReporter(RunOptions(**json.loads(sys.argv[1])))
 
 
 def _cell_report(start_ns: int) -> Report:
     _add_server_path()
-    from ingest.cli.run_summary.cell_report import CellReport
+    from phlareweb.cli.run_summary.cell_report import CellReport
 
     return CellReport(start_ns)
 

@@ -1,4 +1,4 @@
-// Loads rarely used views on demand. Each is a separate script (phlareweb/web/static_files.py), listed in
+// Loads rarely used views on demand. Each is a separate script (phlareweb/server/web/static_files.py), listed in
 // templates/ingest/on_demand.html.
 // Each script is self-contained and has a size limit. This duplicates a few kB of helpers, but shared chunks would cost
 // every page more requests.

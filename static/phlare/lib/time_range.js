@@ -1,4 +1,4 @@
-// Parses and formats times. The grammar is the same as in ingest/text/units.py; tests/js/written_times.json checks
+// Parses and formats times. The grammar is the same as in phlareweb/common/text/units.py; tests/js/written_times.json checks
 // both.
 import { fromWallClock, offsetAt, timeZone, zonedFormat } from './time_zone.js';
 import { readings, trimInvisible } from './written_numbers.js';

@@ -1,5 +1,5 @@
 // Parses numbers in regional formats, and rejects ambiguous ones. The rules are the same as in
-// ingest/text/number_parser.py; tests/js/written_times.json checks both.
+// phlareweb/common/text/number_parser.py; tests/js/written_times.json checks both.
 
 const GROUP_MARKS = " _'’\u00a0\u2009\u202f"; // thousands separators that are never decimal marks
 const NUMBER = new RegExp(`\\d(?:[\\d.,${GROUP_MARKS}]*\\d)?`, 'g');

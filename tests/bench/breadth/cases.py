@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlencode
 
-from ingest.cli.main import cli
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.exports.formats import ExportFormat
 from ingest.profiles.formats.detect import FileFormat
-from phlareweb.launcher.command_list import COMMANDS
+from phlareweb.cli.main import cli
+from phlareweb.common.profiles.call_types import CPU_TIME
+from phlareweb.server.launcher.command_list import COMMANDS
 from tests.support.cluster.cluster import Cluster, clean_environment
 
 #: A service, endpoint and function of the demo.

@@ -14,10 +14,11 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec.json import encode
 
-from ingest.api.proto import otlp_pb2, profile_pb2
+from ingest.api.proto import otlp_pb2
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.memray import CSV_HEADER
 from ingest.profiles.formats.speedscope import SCHEMA
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.jfr.recording_writer import Event, run_of, write_chunk
 
 INTERVAL_MS = 10

@@ -15,7 +15,6 @@ from pathlib import Path
 import numpy as np
 from ulid import ULID
 
-from ingest.profiles.call_types import CPU_TIME, WALL_TIME
 from ingest.profiles.coverage import ranges
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, fingerprint, label_value
 from ingest.profiles.tenant import DEFAULT_TENANT
@@ -24,7 +23,8 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.parts.content import PartContent
 from ingest.storage.parts.sample_groups import offsets_of
-from ingest.time_units import ALL_DAYS
+from phlareweb.common.profiles.call_types import CPU_TIME, WALL_TIME
+from phlareweb.common.time_units import ALL_DAYS
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS
 

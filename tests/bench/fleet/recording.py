@@ -22,9 +22,9 @@ from pathlib import Path
 import numpy as np
 from isal import igzip
 
-from ingest.api.proto import profile_pb2, push_pb2
-from ingest.profiles.call_types import FAILURES
-from ingest.profiles.process_state import HEARTBEATS
+from phlareweb.common.profiles.call_types import FAILURES
+from phlareweb.common.profiles.process_state import HEARTBEATS
+from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.bench.load import with_head
 from tests.bench.size import sized
 from tests.support.cluster.cluster import free_port, wait_for

@@ -13,7 +13,7 @@ from django.test import override_settings
 from ingest.adapters.db.access_record import record_access, was_access_enabled
 from ingest.application.backup import keep_access_control
 from ingest.models import AccessRecord
-from phlareweb.web.access_start import settle_access
+from phlareweb.server.web.access_start import settle_access
 
 pytestmark = pytest.mark.django_db
 

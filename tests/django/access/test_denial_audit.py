@@ -26,7 +26,7 @@ from ingest.adapters.login_backend import AUDIT_LINES, LoginLimiter
 from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
 from ingest.models import AuditEntry, Tenant
 from ingest.operations.types import Actor, RingAction
-from phlareweb.config.logs import formatter
+from phlareweb.server.config.logs import formatter
 from tests.support.site.access_site import ADMIN_TOKEN, BY, Site, make_token
 from tests.support.site.counters import counted
 from tests.support.site.routes import Persona

@@ -11,7 +11,7 @@ from django.core.handlers.wsgi import WSGIHandler
 from django.db import connection
 from django.test import RequestFactory
 
-from phlareweb.web.query_application import CONNECT_PATHS, PROMQL_PATHS, QueryApplication
+from phlareweb.server.web.query_application import CONNECT_PATHS, PROMQL_PATHS, QueryApplication
 from tests.support.site.access_site import Site
 from tests.support.site.routes import Persona
 

@@ -9,8 +9,8 @@ from django.contrib.auth.models import User
 from django.test import Client
 
 from ingest.models import AuditEntry, Membership
-from phlareweb.config.env import Environment
-from phlareweb.config.sso_settings import sso_config
+from phlareweb.server.config.env import Environment
+from phlareweb.server.config.sso_settings import sso_config
 from tests.support.site.access_site import Site
 
 WHOAMI, TOKENS = "/api/v1/whoami", "/api/v1/tokens"

@@ -36,8 +36,8 @@ from ingest.api.services import RPCS
 from ingest.debuginfo.uploads import Offer
 from ingest.inbox.types import Cause
 from ingest.models import AlertmanagerRecord, Membership, TenantReceiver
-from ingest.profiles.elf import MAGIC
 from ingest.saved_items import Setting
+from phlareweb.common.profiles.elf import MAGIC
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override

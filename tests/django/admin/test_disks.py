@@ -5,7 +5,7 @@ from __future__ import annotations
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.cluster.disk_records import save_free_space
 from ingest.models import DiskRecord
-from ingest.time_units import MS_PER_HOUR, NS_PER_MS
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_MS
 from tests.support.site.admin_overview import words
 from tests.support.site.admin_site import Admin
 

@@ -10,7 +10,7 @@ from django.utils.html import strip_tags
 
 from ingest.adapters.tenants.tenant_records import save_tenant
 from ingest.models import Tenant
-from ingest.text.units import quantity
+from phlareweb.common.text.units import quantity
 from tests.support.site.admin_site import Admin
 
 

@@ -7,7 +7,7 @@ import yaml
 
 from ingest.api.access.middleware import Audience, audience_of
 from ingest.api.rest.configuration import ConfigurationDefaultView, ConfigurationDiffView, ConfigurationView
-from phlareweb.config.env import Environment
+from phlareweb.server.config.env import Environment
 from tests.support.site.api_site import Site
 
 SECRET = "correct-horse"

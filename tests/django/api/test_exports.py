@@ -13,8 +13,9 @@ import pyarrow.parquet as pq
 import pytest
 from django.http import HttpResponse
 
-from ingest.api.proto import otlp_pb2, profile_pb2
+from ingest.api.proto import otlp_pb2
 from ingest.profiles.exports.formats import EXPORTERS, ExportFormat
+from phlareweb.common.proto import profile_pb2
 from tests.support.profiles.listings import stacks_of_tree
 from tests.support.profiles.pprof import pprof
 from tests.support.site.api_site import Site

@@ -9,11 +9,11 @@ from dataclasses import replace
 import pytest
 
 from ingest.adapters.tenants.tenant_settings import TenantSettings
-from ingest.api.proto import profile_pb2
 from ingest.profiles.limits import DEFAULT_LIMITS
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
+from phlareweb.common.proto import profile_pb2
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override
 from tests.support.site.api_site import Site

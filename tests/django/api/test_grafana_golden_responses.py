@@ -21,7 +21,8 @@ from google.protobuf import json_format
 from google.protobuf.message import Message
 
 from ingest.api.connect.querier import RPCS, SERVICE
-from ingest.api.proto import querier_pb2, types_pb2
+from ingest.api.proto import querier_pb2
+from phlareweb.common.proto import types_pb2
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings

@@ -17,7 +17,7 @@ from django.test import override_settings
 from ingest.access.types import Scope
 from ingest.api.grpc import server as grpc_server
 from ingest.api.grpc.server import GrpcServer
-from ingest.api.proto import health_pb2, push_pb2, querier_pb2, rpc_status_pb2
+from ingest.api.proto import health_pb2, querier_pb2, rpc_status_pb2
 from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.api.services import RPCS
 from ingest.distributor.types import ItemResult, Outcome
@@ -26,6 +26,7 @@ from ingest.querier.admission import QueryAdmission
 from ingest.querier.types import MissingSource, SourceReport
 from ingest.scheduling.fair_scheduler import Capacity
 from ingest.scheduling.memory_pool import MemoryPool
+from phlareweb.common.proto import push_pb2
 from tests.support.cluster.cluster import free_port, wait_for
 from tests.support.profiles.pprof import pprof
 from tests.support.ring.rings import snapshot

@@ -13,10 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.api.grpc.framing import frame, only_message
-from ingest.api.proto import push_pb2, rpc_status_pb2
+from ingest.api.proto import rpc_status_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.proto import push_pb2
 from tests.support.profiles.pprof import pprof
 from tests.support.site.api_site import Site
 from tests.support.site.grpc_web import opened

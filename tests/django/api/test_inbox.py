@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from ingest.adapters.tenants.tenant_settings import TenantSettings
-from ingest.api.proto import push_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.inbox.types import Cause, PushStatus
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
 from ingest.profiles.suspects import Suspect
+from phlareweb.common.proto import push_pb2
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override
 from tests.support.site.api_site import Site

@@ -20,18 +20,18 @@ from django.http import HttpResponse
 from ingest.alerting.rules.groups import InvalidRulesError, parse_group
 from ingest.api.mcp.arguments import ToolArguments, ToolError, range_ms
 from ingest.api.mcp.toolbox import read_arguments
-from ingest.cli.query import earlier, query, top
-from ingest.cli.sql import sql
 from ingest.management.commands.ring import Command as Ring
 from ingest.models import ApiToken, ProfileDeletion, Tenant, limit_value
 from ingest.profiles.labels.relabel_text import parse_rules
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import parse_retention_rules
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
-from ingest.text.units import parse_period
 from ingest.ui.admin.limit_fields import LimitField
 from ingest.ui.admin.time_fields import SplitTimestampField, TimestampField
-from phlareweb.config.env import Environment
+from phlareweb.cli.query import earlier, query, top
+from phlareweb.cli.sql import sql
+from phlareweb.common.text.units import parse_period
+from phlareweb.server.config.env import Environment
 from tests.support.profiles.pprof import pprof
 from tests.support.site.api_site import Site
 from tests.support.site.ingest_requests import ingest

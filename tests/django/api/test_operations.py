@@ -10,9 +10,9 @@ from drf_spectacular.drainage import GENERATOR_STATS, reset_generator_stats
 from pytest_django import Settings
 
 from ingest.api.documentation import _document, document
-from ingest.api.proto import push_pb2
 from ingest.api.urls import urlpatterns
 from ingest.operations.facts import Service
+from phlareweb.common.proto import push_pb2
 from tests.support.singletons import override
 from tests.support.site.api_site import Site
 from tests.support.site.health import FixedHealth

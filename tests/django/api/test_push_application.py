@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ingest.api.proto import push_pb2
+from phlareweb.common.proto import push_pb2
 from tests.support.profiles.pprof import pprof
 from tests.support.site.api_site import Site
 from tests.support.site.push_application import seen, short_way

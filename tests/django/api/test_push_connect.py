@@ -8,9 +8,9 @@ import json
 
 import pytest
 
-from ingest.api.proto import push_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.reasons import Reason
+from phlareweb.common.proto import push_pb2
 from tests.support.profiles.pprof import pprof
 from tests.support.site.api_site import Site
 from tests.support.site.push_requests import (

@@ -8,13 +8,13 @@ import time
 from collections.abc import Mapping
 from io import BytesIO
 
-from ingest.api.proto import profile_pb2
 from ingest.api.push_application import PushApplication
 from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.distributor.rates import RateLimiter
 from ingest.distributor.series import SeriesLimiter
 from ingest.inbox.buffer import InboxBuffer
 from ingest.profiles.record.acks import AckCode
+from phlareweb.common.proto import profile_pb2
 from tests.bench import load
 from tests.support.profiles.pprof import pprof
 from tests.support.singletons import override

@@ -7,9 +7,10 @@ import base64
 import pytest
 from google.protobuf import json_format
 
-from ingest.api.proto import profile_pb2, querier_pb2, types_pb2
+from ingest.api.proto import querier_pb2
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.querier.types import MissingSource, Selection, SourceReport
+from phlareweb.common.proto import profile_pb2, types_pb2
 from tests.support.profiles.listings import stacks_of_tree
 from tests.support.profiles.pprof import pprof
 from tests.support.site.api_site import Site

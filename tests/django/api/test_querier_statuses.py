@@ -12,7 +12,7 @@ from django.test import Client
 
 from ingest.api.connect.querier import SERVICE
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings

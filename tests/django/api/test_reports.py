@@ -11,9 +11,9 @@ import pytest
 from click.testing import CliRunner
 from django.conf import settings as current
 
-from ingest.cli import server
-from ingest.cli.main import cli
 from ingest.querier.types import UnavailableError
+from phlareweb.cli import server
+from phlareweb.cli.main import cli
 from tests.support.comparing.fortnight import BOTH, END_MS, USUAL, Fortnight
 from tests.support.site.api_site import Site
 

@@ -19,8 +19,8 @@ from ingest.api.rpc.method import RpcResponse
 from ingest.api.services import RPCS
 from ingest.querier.admission import QueryAdmission, query_capacity
 from ingest.scheduling.memory_pool import MemoryPool
-from phlareweb.gateway.application import Gateway
-from phlareweb.gateway.event_loop import _InlineTask
+from phlareweb.server.gateway.application import Gateway
+from phlareweb.server.gateway.event_loop import _InlineTask
 from tests.support.cluster.cluster import free_port
 from tests.support.site.routes import ROWS, Kind, admin_paths, routes
 

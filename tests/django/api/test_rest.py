@@ -8,13 +8,13 @@ from urllib.parse import parse_qsl, urlencode
 import pytest
 from django.http import HttpResponse
 
-from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.formats.metric_name import metric_name
 from ingest.profiles.reasons import Reason
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind
 from ingest.querier.types import MissingSource, Selection, SourceReport, UnavailableError
+from phlareweb.common.proto import profile_pb2
 from tests.support.profiles.pprof import pprof
 from tests.support.site.api_site import Site
 from tests.support.site.push_requests import PUSH, push_request

@@ -10,14 +10,14 @@ from random import Random
 
 import pytest
 
-from ingest.cli.run_summary.program_costs import ProgramCosts
-from ingest.cli.run_summary.tables import SummarySize, summarize
-from ingest.profiles.stacks.call_sites import CallSite
-from ingest.text.service_lines import RowText, call_figures, time_row
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
+from phlareweb.cli.run_summary.program_costs import ProgramCosts
+from phlareweb.cli.run_summary.tables import SummarySize, summarize
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.text.service_lines import RowText, call_figures, time_row
 from tests.support.model.in_process import in_process
 from tests.support.site.call_requests import START_MS
 

@@ -15,11 +15,11 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from ingest.adapters.write_path.upload_times import RedisUploadTimes
-from ingest.api.proto import profile_pb2
 from ingest.distributor.types import ItemResult, Outcome
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.importing import recording
 from tests.support.formats.jfr.recording_writer import Event, write_chunk
 from tests.support.profiles.pprof import STACKS, pprof

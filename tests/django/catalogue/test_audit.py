@@ -22,7 +22,7 @@ from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
 from ingest.models import BlockRecord, ProfileDeletion
 from ingest.storage.block.meta import META_FILE, BlockMeta
 from ingest.storage.files.bucket import Bucket, LocalBucket
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.catalogue.block_metas import meta
 from tests.support.storage.memory_bucket import DepthFirstBucket, MemoryBucket
 from tests.support.storage.permissions import unreadable

@@ -15,10 +15,10 @@ from ingest.insights.findings.state import CheckKey, CheckRow
 from ingest.insights.incidents.tracking import track
 from ingest.models import CheckRecord, IncidentRecord
 from ingest.operations.types import Actor
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.retention_rules import Periods
-from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE, NS_PER_MS
+from phlareweb.common.profiles.call_types import CALLS
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_MINUTE, NS_PER_MS
 from tests.support.findings.troubles import linked, outage
 
 pytestmark = pytest.mark.django_db

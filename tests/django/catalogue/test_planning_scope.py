@@ -14,7 +14,7 @@ from ingest.adapters.catalogue.planning_scope import PlanningScope
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, SumRecord
-from ingest.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_MS
+from phlareweb.common.time_units import ALL_DAYS, NS_PER_DAY, NS_PER_MS
 from tests.support.catalogue.block_metas import meta
 
 pytestmark = pytest.mark.django_db

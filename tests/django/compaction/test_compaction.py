@@ -22,7 +22,7 @@ from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.merge.duplicates import RowKeys
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.catalogue.compaction import START_NS, Clocked, Scene, SetMerger
 from tests.support.storage.memory_bucket import MemoryBucket
 

@@ -19,7 +19,7 @@ from ingest.operations.types import Actor
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.storage.block.meta import FORMATS
 from ingest.storage.block.reader import Block
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.catalogue.compaction import DELAY_NS, MINUTE_NS, START_NS, Scene
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, samples

@@ -31,7 +31,7 @@ from ingest.storage.merge.samples import compact_metrics
 from ingest.storage.metrics.block import SampleBlock, write_samples
 from ingest.storage.metrics.samples import merged
 from ingest.storage.metrics.series_list import listed_metrics
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.catalogue.compaction import DELAY_NS, GRACE_NS, HELD_NS, START_NS, Clocked, Scene
 from tests.support.promql.histograms import Histogram
 from tests.support.storage.merging import ulids

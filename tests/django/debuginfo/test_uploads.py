@@ -14,8 +14,9 @@ from django.test import Client
 from ingest.adapters.files.orm_debuginfo import MAX_WANTED, OrmDebugFiles
 from ingest.api.connect import debuginfo
 from ingest.api.proto import debuginfo_pb2
-from ingest.debuginfo.types import MISSING_MS, RETRY_MS, DebugFile, DebugState
+from ingest.debuginfo.types import MISSING_MS, RETRY_MS, DebugFile
 from ingest.debuginfo.uploads import DebugUploads
+from phlareweb.common.profiles.debug_state import DebugState
 from tests.support.formats.native_programs import program
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings

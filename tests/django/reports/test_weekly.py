@@ -20,7 +20,7 @@ from ingest.jobs.reports import send_weekly
 from ingest.models import BlockRecord
 from ingest.operations.duties import Duty, enabled_duties
 from ingest.querier.types import UnavailableError
-from ingest.time_units import MS_PER_WEEK
+from phlareweb.common.time_units import MS_PER_WEEK
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.comparing.fortnight import BOTH, END_MS, Fortnight
 from tests.support.singletons import override

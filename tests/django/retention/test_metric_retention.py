@@ -17,7 +17,7 @@ from ingest.storage.block.meta import metrics_folder
 from ingest.storage.block.shipper import ship_block
 from ingest.storage.block.writer import BlockIdentity
 from ingest.storage.metrics.block import write_samples
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.remote_write import named
 

@@ -16,7 +16,7 @@ from ingest.maintenance.compaction.merger import BlockMerger
 from ingest.management.commands import retention as command
 from ingest.models import BlockRecord
 from ingest.storage.block.meta import FORMATS
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.catalogue.compaction import START_NS, Scene
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, samples

@@ -14,7 +14,7 @@ from django.test import Client
 from ingest.models import BlockRecord, RollupRecord
 from ingest.query_executor.messages import ReadOp
 from ingest.storage.rollups.schema import COSTS
-from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.support.catalogue.rollups import START_MS, START_NS, TENANT, TYPE, Scene
 from tests.support.profiles.python_stacks import python_stack
 from tests.support.singletons import override

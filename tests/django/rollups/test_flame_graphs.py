@@ -16,7 +16,7 @@ from ingest.models import BlockRecord, RollupRecord
 from ingest.profiles.labels.selector import parse_selector
 from ingest.query_executor.messages import ReadOp
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.catalogue.rollups import START_NS, TENANT, Scene, profile
 from tests.support.storage.pushes import read_names
 

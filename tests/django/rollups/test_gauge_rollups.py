@@ -15,7 +15,7 @@ from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.stacks.columns import SampleType
 from ingest.query_executor.messages import ReadOp
 from ingest.storage.rollups import schema
-from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_DAY
 from tests.support.catalogue.rollups import START_NS, TENANT, Scene
 from tests.support.storage.pushes import Group, samples
 

@@ -14,7 +14,7 @@ from ingest.scheduling.cancellation import reading_while
 from ingest.storage.files import object_file
 from ingest.storage.files.errors import BucketError
 from ingest.storage.rollups.schema import CALLS_1H, FUNCTIONS_1H
-from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.support.catalogue.rollups import START_MS, START_NS, TENANT, Scene, profile
 from tests.support.storage.memory_bucket import MemoryBucket
 

@@ -7,7 +7,7 @@ from django.test import Client
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
 from ingest.models import BlockRecord, RollupRecord
-from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_DAY
 from tests.support.catalogue.rollups import START_MS, TENANT, TYPE, Scene, profile
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override

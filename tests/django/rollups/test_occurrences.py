@@ -11,7 +11,7 @@ from django.test import Client
 
 from ingest.models import BlockRecord, ProfileDeletion, RollupRecord
 from ingest.querier import occurrences
-from ingest.time_units import MS_PER_HOUR, NS_PER_DAY
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_DAY
 from tests.support.catalogue.rollups import START_MS, START_NS, TYPE, Scene, profile
 from tests.support.singletons import override
 

@@ -16,7 +16,7 @@ from ingest.adapters.catalogue.bucket_metadata import retention_differences
 from ingest.maintenance.retention.plan import BlockState
 from ingest.models import BlockRecord, InstallationRecord, RollupRecord, Tenant, TenantChange
 from ingest.operations.identity import ROLLUP_PERIODS_KEY
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.catalogue.rollups import START_NS, TENANT, Scene, profile
 
 YEAR = timedelta(days=365)

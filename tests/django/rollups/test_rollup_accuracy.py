@@ -11,7 +11,7 @@ from ingest.models import BlockRecord, Tenant
 from ingest.operations.types import Actor
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.selector import parse_selector
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.catalogue.rollups import START_NS, TENANT, Scene, profile
 
 PROFILES = [profile(minute) for minute in (*range(30), 70)]

@@ -10,7 +10,7 @@ from django.db.migrations.graph import MigrationGraph
 from django.db.migrations.operations.base import Operation
 from django.db.migrations.state import ProjectState
 
-from phlareweb.management.schema_changes import SchemaChanges
+from phlareweb.server.management.schema_changes import SchemaChanges
 
 
 def operations(**fields: models.Field) -> list[Operation]:

@@ -13,8 +13,8 @@ import pytest
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.endpoints import EndpointLines, read_endpoint_lines
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.text.service_lines import endpoint_lines, line_table_lines
-from ingest.text.units import parse_stored_duration
+from phlareweb.common.text.service_lines import endpoint_lines, line_table_lines
+from phlareweb.common.text.units import parse_stored_duration
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.model.in_process import in_process

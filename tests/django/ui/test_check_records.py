@@ -17,7 +17,7 @@ from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
 from ingest.jobs import incidents
 from ingest.models import AttentionRecord, CheckRecord, IncidentDelivery, IncidentRecord
-from ingest.time_units import MS_PER_DAY
+from phlareweb.common.time_units import MS_PER_DAY
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override
 from tests.support.site.fakes import default_settings

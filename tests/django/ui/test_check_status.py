@@ -14,8 +14,8 @@ from ingest.adapters.insights.check_metrics import observe_check
 from ingest.insights.findings.scope import CheckResult, ServiceInventory
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
 from ingest.insights.findings.suppression import SuppressedChange, SuppressionRule
-from ingest.profiles.call_types import CALL_DURATION, CALLS
-from ingest.text.check_lines import check_lines
+from phlareweb.common.profiles.call_types import CALL_DURATION, CALLS
+from phlareweb.common.text.check_lines import check_lines
 from tests.support.findings.outage import TENANT, Outage
 from tests.support.findings.simulated_process import steady
 from tests.support.findings.troubles import cascade

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.config import admin_theme
+from phlareweb.server.config import admin_theme
 
 FOLDER = Path(__file__).resolve().parents[3] / "static" / "phlare"
 #: Minimum contrast of text, and of essential graphics: field borders, focus rings and charts.

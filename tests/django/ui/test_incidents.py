@@ -17,8 +17,8 @@ from ingest.insights.findings.kinds import FindingKind
 from ingest.jobs import incidents
 from ingest.models import IncidentDelivery, IncidentRecord, ProfileDeletion, SilenceRecord
 from ingest.profiles.retention_rules import Periods, parse_retention_rules
-from ingest.profiles.stacks.call_sites import CallSite
-from ingest.text.service_lines import finding_lines, history_lines
+from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.text.service_lines import finding_lines, history_lines
 from tests.support.findings.outage import TENANT, Outage, post
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.findings.troubles import LINKS, MINUTE_MS, cascade, rise

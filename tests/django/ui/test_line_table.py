@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from ingest.insights.line_costs.costs import CostKind, StackCost
-from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.ui.figures import shown_duration
 from ingest.ui.line_table import LineTable
+from phlareweb.common.line_costs.costs import CostKind, StackCost
+from phlareweb.common.profiles.call_sites import NO_SITE
 
 
 def test_a_remainder_of_nanoseconds_is_not_named_as_waiting() -> None:

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from ingest.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT
-from ingest.text.outcome_lines import outcome_lines
+from phlareweb.common.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES, TASKS_DELAYED, TASKS_SENT
+from phlareweb.common.text.outcome_lines import outcome_lines
 from tests.support.findings.simulated_process import PAY, added, steady
 from tests.support.site.process_state_site import END_MS, MARKUP, process, section, site_with
 

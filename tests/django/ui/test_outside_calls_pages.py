@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from ingest.insights.releases.analysis.profilers import MOVED_WAITS
-from ingest.text.service_lines import OUTSIDE_CALLS, endpoint_lines, line_table_lines
+from phlareweb.common.text.service_lines import OUTSIDE_CALLS, endpoint_lines, line_table_lines
 from tests.support.comparing.consumers import consume, generated_releases, probe
 from tests.support.comparing.requests import View, Work, report_packages, serve
 from tests.support.comparing.traffic import Traffic

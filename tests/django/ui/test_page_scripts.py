@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.web.bundling import bundled
+from phlareweb.server.web.bundling import bundled
 from tests.support.cluster.cluster import START_SECONDS
 from tests.support.site.page_modules import NODE, ROOT
 

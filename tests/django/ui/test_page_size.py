@@ -7,7 +7,7 @@ import re
 from functools import cache
 from pathlib import Path
 
-from phlareweb.web.bundling import BUNDLES, ON_DEMAND, Form, bundled
+from phlareweb.server.web.bundling import BUNDLES, ON_DEMAND, Form, bundled
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 #: The folders of scripts, from the top layer to the bottom; see static/README.md.

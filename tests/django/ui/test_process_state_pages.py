@@ -10,9 +10,16 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from ingest.profiles.call_types import PROFILER_COST
-from ingest.profiles.process_state import EARLIER_SAMPLE, HEAP_PEAK, LAST_STACKS, RESIDENT, WORKER_BUSY, WORKER_CAPACITY
-from ingest.text.process_state_lines import death_lines, run_lines, running_lines
+from phlareweb.common.profiles.call_types import PROFILER_COST
+from phlareweb.common.profiles.process_state import (
+    EARLIER_SAMPLE,
+    HEAP_PEAK,
+    LAST_STACKS,
+    RESIDENT,
+    WORKER_BUSY,
+    WORKER_CAPACITY,
+)
+from phlareweb.common.text.process_state_lines import death_lines, run_lines, running_lines
 from tests.support.findings.simulated_process import MIB, Call, SimulatedProcess, added, at_line, steady
 from tests.support.site.page_text import figures, line_rows, text_of
 from tests.support.site.process_state_site import END_MS, MARKUP, process, section, site_with

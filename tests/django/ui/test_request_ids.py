@@ -9,7 +9,7 @@ import structlog
 from django.http import HttpRequest, HttpResponse
 from django.test import Client, RequestFactory
 
-from phlareweb.web.request_ids import RequestIdMiddleware
+from phlareweb.server.web.request_ids import RequestIdMiddleware
 
 
 @pytest.mark.parametrize("path", ["/explore", "/api/v1/nothing", "/healthz"])

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.text.service_lines import endpoint_lines, line_table_lines
+from phlareweb.common.text.service_lines import endpoint_lines, line_table_lines
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import _LIMITS, in_process
 from tests.support.model.workload import DAY_MS

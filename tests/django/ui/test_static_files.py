@@ -11,8 +11,8 @@ import pytest
 from django.core.management import call_command
 from pytest_django import Settings
 
-from phlareweb.web import bundling, static_files
-from phlareweb.web.static_files import StaticFilesMiddleware, StaticFilesStorage
+from phlareweb.server.web import bundling, static_files
+from phlareweb.server.web.static_files import StaticFilesMiddleware, StaticFilesStorage
 
 NAME = "phlare/page.js"
 

@@ -14,11 +14,11 @@ from ingest.models import VerdictRecord
 from ingest.profiles.limits import Limits
 from ingest.profiles.retention_rules import periods_of
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.text.service_lines import OUTSIDE_CALLS
-from ingest.time_units import NS_PER_HOUR
 from ingest.wiring import processes
 from ingest.wiring.calls import get_verdicts
 from ingest.wiring.metrics import get_comparer
+from phlareweb.common.text.service_lines import OUTSIDE_CALLS
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.comparing.traffic import Route, Traffic
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.reference import Condition, Query

@@ -13,8 +13,8 @@ import grpc
 import pytest
 from click.testing import CliRunner
 
-from ingest.api.proto import push_pb2
-from ingest.cli.main import cli
+from phlareweb.cli.main import cli
+from phlareweb.common.proto import push_pb2
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
 from tests.support.formats.native_programs import program
 from tests.support.profiles.pprof import pprof

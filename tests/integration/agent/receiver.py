@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from ingest.api.proto import profile_pb2, push_pb2
+from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.support.cluster.cluster import ROOT, clean_environment, wait_for
 
 PROGRAMS = Path(__file__).parent / "programs"
@@ -45,7 +45,7 @@ class ProfileReceiver(ThreadingHTTPServer):
 
     def phlare_run(self, *options: str) -> list[str]:
         """Return the ``phlare run`` arguments to put before a command to profile it."""
-        return [sys.executable, "-m", "ingest.cli", "run", "--url", self.url, *options, "--"]
+        return [sys.executable, "-m", "phlareweb.cli", "run", "--url", self.url, *options, "--"]
 
     def profile(self, command: Sequence[str], *options: str, **variables: str) -> subprocess.CompletedProcess[str]:
         """Run a command under ``phlare run``, and wait until it has succeeded and a profile has arrived."""

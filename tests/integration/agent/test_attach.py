@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from ingest.attach.cpu_ledger import CpuLedger
-from ingest.attach.cpu_sampler import CpuSampler, can_sample
-from ingest.attach.process_sampler import ProcessSampler
-from ingest.attach.sampler import Sampler, find_program
-from ingest.attach.windows import Window, windows
+from phlareweb.attach.cpu_ledger import CpuLedger
+from phlareweb.attach.cpu_sampler import CpuSampler, can_sample
+from phlareweb.attach.process_sampler import ProcessSampler
+from phlareweb.attach.sampler import Sampler, find_program
+from phlareweb.attach.windows import Window, windows
 from tests.integration.agent.accuracy import score, true_costs
 from tests.integration.agent.receiver import PROGRAMS
 from tests.support.cluster.cluster import wait_for

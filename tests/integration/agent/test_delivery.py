@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from ingest.api.proto import push_pb2
 from phlareweb.agent.delivery.protocol import LOCAL_URL_VARIABLE
 from phlareweb.agent.delivery.spool import spool_folder
-from phlareweb.config.variables import REMOVED_SETTINGS
+from phlareweb.common.proto import push_pb2
+from phlareweb.common.variables import REMOVED_SETTINGS
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import wait_for
@@ -230,7 +230,7 @@ def test_without_a_configured_url_only_the_users_own_listener_gets_anything(rece
 
 def test_a_profile_arrives_after_exit_once_the_server_has_started(tmp_path: Path) -> None:
     with serving(ScriptedResponse(503, {"message": "The server is starting: 3 of 9 parts are compiled."})) as server:
-        phlare_run = [sys.executable, "-m", "ingest.cli", "run", "--url", server.url, "--"]
+        phlare_run = [sys.executable, "-m", "phlareweb.cli", "run", "--url", server.url, "--"]
         done = run([*phlare_run, *python("work('one')")], XDG_CACHE_HOME=str(tmp_path))
         [line], [spooled, *_] = done.stderr.splitlines(), sorted(spool_folder().iterdir())
         attempts, server.answers = len(server.requests), [ScriptedResponse(200)]

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from ingest.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
 from phlareweb.agent.integrations.graphql import MAX_OPERATIONS
 from phlareweb.agent.integrations.jobs import MAX_QUEUES
+from phlareweb.common.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
 from tests.integration.agent.programs.timed import MILLISECONDS, PAYMENTS, REPORTS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.support.cluster import postgresql

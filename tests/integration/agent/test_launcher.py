@@ -16,8 +16,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from ingest.api.proto import profile_pb2
 from phlareweb.agent.delivery.run_profile import MAX_CACHED_FILES
+from phlareweb.common.proto import profile_pb2
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.agent.terminal import run_in_terminal
 from tests.support.clients.scripted_server import ScriptedResponse, serving
@@ -45,7 +45,7 @@ def python(code: str) -> list[str]:
 
 
 def phlare_run(url: str, *options: str) -> list[str]:
-    """Return the installed command's entry point, as opposed to ``python -m ingest.cli``."""
+    """Return the installed command's entry point, as opposed to ``python -m phlareweb.cli``."""
     return [PYTHON, "-P", "-c", "from phlareweb.entry import phlare; phlare()", "run", "--url", url, *options, "--"]
 
 

@@ -31,7 +31,7 @@ def cluster(shared_cluster: Cluster) -> Cluster:
 
 def functions(cluster: Cluster, selector: str, profile_type: str) -> dict[str, int]:
     """Return each function's self value from `phlare top`, largest first."""
-    command = [PYTHON, "-m", "ingest.cli", "top", selector, "--type", profile_type, "--json"]
+    command = [PYTHON, "-m", "phlareweb.cli", "top", selector, "--type", profile_type, "--json"]
     url = f"http://127.0.0.1:{cluster.port}"
     output = subprocess.run([*command, "--url", url], cwd=ROOT, capture_output=True, text=True, timeout=60, check=True)
     return {one["name"]: one["self"] for one in json.loads(output.stdout)["functions"]}

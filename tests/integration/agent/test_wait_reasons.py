@@ -32,7 +32,7 @@ def test_each_kind_of_waiting_has_its_reason(shared_cluster: Cluster) -> None:
         return {name: float(value) * _SECONDS[unit] for name, value, unit in _PART.findall(html)}
 
     url = f"http://127.0.0.1:{shared_cluster.port}"
-    phlare_run = [sys.executable, "-m", "ingest.cli", "run", "--url", url, "--service", "wait-reasons"]
+    phlare_run = [sys.executable, "-m", "phlareweb.cli", "run", "--url", url, "--service", "wait-reasons"]
     done = run([*phlare_run, "--", sys.executable, "wait_reasons.py"])
     assert done.returncode == 0, done.stderr
     wait_for(lambda: bool(waits("core")), 60, "the last call arrives")

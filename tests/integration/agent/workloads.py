@@ -72,7 +72,7 @@ def below_phlare_run(cluster: Cluster, service: str, *options: str) -> Profiled:
     """Return a ``Profiled`` that starts commands under `phlare run`."""
     url = f"http://127.0.0.1:{cluster.port}"
     return Profiled(
-        cluster, service, (PYTHON, "-m", "ingest.cli", "run", "--url", url, "--service", service, *options, "--")
+        cluster, service, (PYTHON, "-m", "phlareweb.cli", "run", "--url", url, "--service", service, *options, "--")
     )
 
 

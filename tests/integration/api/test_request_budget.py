@@ -35,7 +35,7 @@ from ingest.api.services import RPCS
 from ingest.metrics.remote_write import unpack_snappy
 from ingest.profiles.budget import MAX_ITEMS, MAX_SERIES, MAX_VALUES
 from ingest.profiles.formats.message_fields import walk
-from phlareweb.gateway.request_body import SMALL_BODY_BYTES
+from phlareweb.server.gateway.request_body import SMALL_BODY_BYTES
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
 from tests.support.profiles.pprof import pprof
 from tests.support.site.ingest_requests import FORM, form

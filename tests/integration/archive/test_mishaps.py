@@ -24,7 +24,7 @@ import pytest
 
 from ingest.adapters.catalogue.s3_blocks import S3Blocks
 from ingest.storage.files.bucket import Bucket, LocalBucket
-from phlareweb.host import server_settings
+from phlareweb.server.host import server_settings
 from tests.support.archive.stored import MINUTE_NS, MORNING_NS, SERVICES, damage, merge, open_in_use, profile, upload
 from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import wait_for

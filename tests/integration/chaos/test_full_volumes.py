@@ -16,7 +16,7 @@ from prometheus_client.mmap_dict import MmapedDict
 from ingest.adapters.read_path.block_copies import BlockCopies
 from ingest.query_executor.messages import BlockRef
 from ingest.storage.files.bucket import LocalBucket
-from phlareweb.probes.metric_files import MetricFile
+from phlareweb.server.probes.metric_files import MetricFile
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.storage.small_disks import fill, small_disk

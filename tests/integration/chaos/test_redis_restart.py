@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from phlareweb.up.redis_server import find_server
+from phlareweb.server.up.redis_server import find_server
 from tests.support.cluster.cluster import Cluster, free_port, wait_for
 from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
 

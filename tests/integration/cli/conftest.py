@@ -50,7 +50,7 @@ def phlare(cluster: Cluster) -> Run:
     """Run the command against the cluster, or against the server that ``PHLARE_URL`` in ``environment`` names."""
 
     def run(*arguments: str, input_text: str | None = None, **environment: str) -> subprocess.CompletedProcess[str]:
-        command = ["-m", "ingest.cli", *arguments]
+        command = ["-m", "phlareweb.cli", *arguments]
         url = f"http://127.0.0.1:{cluster.port}"
         variables = {**clean_environment(), "PHLARE_URL": url, "NO_COLOR": "1", **environment}
         if input_text is None:

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof import pprof

@@ -18,7 +18,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.support.clients.command_line import Run
 from tests.support.clients.toolchains import java_classes, python_with, require
 from tests.support.cluster.cluster import Cluster

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from ingest.cli.run_summary.saved_run import encode_run
 from ingest.demo.library import load_recordings
+from phlareweb.cli.run_summary.saved_run import encode_run
 from tests.support.agent.run_reports import finished_run, saved_run_of
 from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import Cluster, wait_for

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.support.clients.command_line import Run
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.usefixtures("demo")]

@@ -21,7 +21,7 @@ def test_pushes_appear_while_tail_runs_and_ctrl_c_stops_it(cluster: Cluster, phl
     output = tmp_path / "tail.jsonl"
     with output.open("wb") as stream:
         process = subprocess.Popen(
-            [sys.executable, "-m", "ingest.cli", "tail", "--json"],
+            [sys.executable, "-m", "phlareweb.cli", "tail", "--json"],
             cwd=ROOT,
             env={
                 **clean_environment(),

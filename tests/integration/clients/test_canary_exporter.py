@@ -16,7 +16,8 @@ from urllib.parse import urlencode
 import pytest
 from google.protobuf import json_format
 
-from ingest.api.proto import otlp_pb2, profile_pb2
+from ingest.api.proto import otlp_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.profiles.pprof_model import Profile, Sample
 

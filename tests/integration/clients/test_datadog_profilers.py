@@ -15,10 +15,10 @@ from pathlib import Path
 import pytest
 
 from ingest.api.http.form import read_parts
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
+from phlareweb.common.profiles.call_types import CALLS
 from tests.support.clients.profiled_program import Program
 from tests.support.clients.relay import Relay, relaying
 from tests.support.clients.toolchains import go_program, java_classes, maven_jar, node_project, python_with, require

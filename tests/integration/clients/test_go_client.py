@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from google.protobuf import json_format
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.support.clients.toolchains import go_program
 from tests.support.cluster.cluster import Cluster
 

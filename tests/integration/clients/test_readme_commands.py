@@ -77,7 +77,7 @@ def folder(tmp_path: Path) -> Path:
 
 def run(command: str, cluster: Cluster, folder: Path, program: str) -> str:
     command = command.replace("127.0.0.1:4040", f"127.0.0.1:{cluster.port}").replace("127.0.0.1:6060", program)
-    command = re.sub(r"^(\.venv/bin/)?phlare ", f"{sys.executable} -m ingest.cli ", command)
+    command = re.sub(r"^(\.venv/bin/)?phlare ", f"{sys.executable} -m phlareweb.cli ", command)
     done = subprocess.run(
         ["bash", "-c", f"set -o pipefail; {command}"],
         cwd=folder,

@@ -18,8 +18,8 @@ from django.db.utils import ConnectionHandler
 
 from ingest.adapters.cluster import storage_checks
 from ingest.adapters.db import database as database_helpers
-from phlareweb.config import service_urls
-from phlareweb.postgresql import base, timeouts
+from phlareweb.server.config import service_urls
+from phlareweb.server.postgresql import base, timeouts
 from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
 from tests.support.cluster.postgresql import USER, Databases, ReplicatedDatabase, running, skip_reason
 

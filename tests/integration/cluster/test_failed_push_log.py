@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from ingest.api.proto import push_pb2
+from phlareweb.common.proto import push_pb2
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import marked_profile
 

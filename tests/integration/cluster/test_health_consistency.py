@@ -108,7 +108,7 @@ def is_known(found: dict[str, Any], words: str, whom: set[int]) -> bool:
 
 def by_the_doctor(cluster: Cluster) -> str:
     url = f"http://127.0.0.1:{cluster.port}"
-    done = launcher.run(["-m", "ingest.cli", "doctor", "--json"], {**clean_environment(), "PHLARE_URL": url})
+    done = launcher.run(["-m", "phlareweb.cli", "doctor", "--json"], {**clean_environment(), "PHLARE_URL": url})
     return " ".join(f"{one['message']} {one['advice']}" for one in json.loads(done.stdout)["findings"])
 
 

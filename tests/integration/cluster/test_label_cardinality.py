@@ -11,8 +11,8 @@ from urllib.parse import urlencode
 
 import pytest
 
-from ingest.cli.doctor import CheckStatus, judge_labels
-from ingest.profiles.call_types import CPU_TIME
+from phlareweb.cli.doctor import CheckStatus, judge_labels
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.profiles.unique_labels import ROUTES, SAMPLE_NS, unique_profile
 

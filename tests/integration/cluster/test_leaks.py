@@ -25,8 +25,8 @@ from django.conf import settings
 
 from ingest.adapters.redis.keys import GENERAL_QUEUE
 from ingest.adapters.redis.task_publisher import send_task
-from ingest.api.proto import profile_pb2
-from ingest.profiles.call_types import CPU_TIME
+from phlareweb.common.profiles.call_types import CPU_TIME
+from phlareweb.common.proto import profile_pb2
 from phlareweb.host.data_dir import redis_socket
 from tests.support.cluster import allocation_probe
 from tests.support.cluster.allocation_probe import DESCRIPTORS, THREADS, census, unfinished_tasks

@@ -14,8 +14,8 @@ import redis
 
 from ingest.adapters.redis.keys import payload_key, write_queue
 from ingest.adapters.write_path.redis_acks import WireAck
-from ingest.api.proto import push_pb2
 from ingest.profiles.record.acks import AckCode
+from phlareweb.common.proto import push_pb2
 from tests.support.cluster.cluster import Cluster, wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.tasks import task_message

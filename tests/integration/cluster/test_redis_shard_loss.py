@@ -82,7 +82,7 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
                 command(cluster, *one) for one in (["ring", "ready"], ["ring", "ready", "ingester-0"], ["queues"])
             ]
             url = {"PHLARE_URL": f"http://127.0.0.1:{cluster.port}"}
-            doctor = launcher.run(["-m", "ingest.cli", "doctor", "--json"], {**clean_environment(), **url}).stdout
+            doctor = launcher.run(["-m", "phlareweb.cli", "doctor", "--json"], {**clean_environment(), **url}).stdout
         wait_until_well(cluster)
         pushers.wait_for_more(20, PATIENCE_SECONDS)
     found = audit(cluster, book, started_ms)

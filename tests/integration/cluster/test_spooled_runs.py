@@ -43,7 +43,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 def run_job(cluster: Cluster, number: int, **variables: str) -> None:
     """The exit status identifies the run."""
-    launcher = [sys.executable, "-m", "ingest.cli", "run", "--url", f"http://127.0.0.1:{cluster.port}"]
+    launcher = [sys.executable, "-m", "phlareweb.cli", "run", "--url", f"http://127.0.0.1:{cluster.port}"]
     done = run([*launcher, "--service", "nightly", "--", sys.executable, "-c", f"exit({number})"], **variables)
     assert done.returncode == number, done.stderr
 

@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 from tests.integration.contracts.player import HERE
 from tests.integration.contracts.steps import CPU, command, querier, request, rpc
 from tests.integration.contracts.stored_data import HOUR, SPAN, Timetable

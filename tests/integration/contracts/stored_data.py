@@ -10,8 +10,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from msgspec.structs import replace
 
-from ingest.api.proto import profile_pb2, push_pb2
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.proto import profile_pb2, push_pb2
+from phlareweb.common.time_units import NS_PER_SECOND
 from tests.integration.contracts.player import Player
 from tests.integration.contracts.steps import command, request
 from tests.integration.contracts.transcript import Step

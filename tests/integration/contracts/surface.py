@@ -128,7 +128,7 @@ def _argparse_command(subject: str, parser: argparse.ArgumentParser) -> Subjects
 def _commands() -> Subjects:
     from django.core.management import get_commands, load_command_class
 
-    from ingest.cli.main import cli
+    from phlareweb.cli.main import cli
 
     yield from _click_command("phlare", cli)
     # This command has its own parser, so its options are taken from the help, which hides --json.

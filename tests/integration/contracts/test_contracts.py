@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.config.variables import REMOVED_SETTINGS, Variables
+from phlareweb.common.variables import REMOVED_SETTINGS, Variables
 from tests.integration.contracts import surface
 from tests.integration.contracts.deviations import unexplained
 from tests.integration.contracts.player import (

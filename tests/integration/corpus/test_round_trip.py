@@ -18,7 +18,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from ingest.api.proto import push_pb2
+from phlareweb.common.proto import push_pb2
 from tests.support.cluster.catalogue import levels
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
 from tests.support.formats.jfr_corpus import TICKS_PER_SECOND

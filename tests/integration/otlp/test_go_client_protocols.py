@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from ingest.api.proto import push_pb2, querier_pb2
+from ingest.api.proto import querier_pb2
+from phlareweb.common.proto import push_pb2
 from tests.support.clients.otlp_grpc import push_of
 from tests.support.clients.toolchains import go_program
 from tests.support.cluster.cluster import Cluster, wait_for

@@ -16,7 +16,8 @@ pytestmark = pytest.mark.integration
 #: Runs a command as if the folder in the first argument were /etc/phlareweb, on a host where `up` has never run.
 ON_SYSTEMD_HOST = """
 import pathlib, sys
-from phlareweb.host import data_dir, service_settings
+from phlareweb.host import data_dir
+from phlareweb.server.host import service_settings
 folder = service_settings.FOLDER = pathlib.Path(sys.argv.pop(1))
 data_dir.default_data_dir = lambda: folder / "default"
 from phlareweb.entry import phlareweb

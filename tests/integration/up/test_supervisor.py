@@ -22,13 +22,13 @@ WAIT_SECONDS = 20.0
 DRIVER = """
 import random, sys, time
 from pathlib import Path
-from phlareweb.up.backoff import Backoff
-from phlareweb.up.children import Children
-from phlareweb.up.console import Console
-from phlareweb.up.machine import Rules, Supervision
-from phlareweb.up.plan import Probe, Process
-from phlareweb.up.sources import SourceWatch
-from phlareweb.up.supervisor import Supervisor
+from phlareweb.server.up.backoff import Backoff
+from phlareweb.server.up.children import Children
+from phlareweb.server.up.console import Console
+from phlareweb.server.up.machine import Rules, Supervision
+from phlareweb.server.up.plan import Probe, Process
+from phlareweb.server.up.sources import SourceWatch
+from phlareweb.server.up.supervisor import Supervisor
 
 processes = []
 for argument in sys.argv[2:]:

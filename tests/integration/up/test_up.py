@@ -113,7 +113,7 @@ def test_up_becomes_ready_and_stops_web_then_ingesters_then_redis(start):
     token = Path(re.findall(r"The admin token is in (.+)", up.text())[0])
     assert len(token.read_text().strip()) >= 50
     assert up.get("/ready") == 200
-    assert "phlareweb.up.supervision" in psutil.Process(up.process.pid).cmdline(), "it has left Django behind"
+    assert "phlareweb.server.up.supervision" in psutil.Process(up.process.pid).cmdline(), "it has left Django behind"
     with (token.parent / "run/up.lock").open() as lock, pytest.raises(BlockingIOError):
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     children = up.processes()

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ingest.cli.run_summary.report import RunReport
-from ingest.cli.run_summary.saved_run import SavedRun
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.source_files import SourceRequest
+from phlareweb.cli.run_summary.report import RunReport
+from phlareweb.cli.run_summary.saved_run import SavedRun
 
 
 def finished_run(

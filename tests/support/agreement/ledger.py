@@ -13,9 +13,9 @@ from enum import StrEnum
 from itertools import pairwise
 from typing import NamedTuple
 
-from ingest.profiles import call_types, process_state
 from ingest.profiles.cpu_estimate import BETWEEN_SAMPLES, NOT_SAMPLED
 from ingest.profiles.stacks.columns import Labels
+from phlareweb.common.profiles import call_types, process_state
 from tests.support.findings.simulated_process import MIB, PAY, SERVER, Call, SimulatedProcess, Stack, added
 from tests.support.site.call_requests import START_MS
 

@@ -11,9 +11,9 @@ from click.testing import CliRunner
 
 from ingest.api.mcp.arguments import Caller
 from ingest.api.mcp.toolbox import Tools
-from ingest.cli.main import cli
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.tenant import DEFAULT_TENANT
+from phlareweb.cli.main import cli
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.support.agreement.ledger import Figure, Range
 from tests.support.model.in_process import InProcessDeployment
 from tests.support.site.page_text import html_of

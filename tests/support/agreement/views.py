@@ -12,8 +12,8 @@ from typing import Any
 import pyarrow.parquet as pq
 
 from ingest.api.proto import otlp_pb2
-from ingest.profiles.call_types import CALLS, CPU_TIME, QUERIES
-from ingest.profiles.process_state import RESIDENT
+from phlareweb.common.profiles.call_types import CALLS, CPU_TIME, QUERIES
+from phlareweb.common.profiles.process_state import RESIDENT
 from tests.support.agreement.ledger import ENCODE, LIBRARY, Figure, Range
 from tests.support.agreement.probe import NUMBER, Probe, Reading, Rounded, find, rounded
 from tests.support.findings.simulated_process import PAY

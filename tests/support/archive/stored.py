@@ -14,8 +14,8 @@ from ingest.operations.identity import DELETIONS_FOLDER
 from ingest.profiles.labels.selector import parse_selector, selector_text
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
-from ingest.time_units import NS_PER_HOUR
 from phlareweb.archive.reader import Archive
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, Sample

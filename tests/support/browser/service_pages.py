@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from playwright.sync_api import Locator, Page
 
-from ingest.text.units import parse_stored_duration
+from phlareweb.common.text.units import parse_stored_duration
 from tests.support.browser.axe import violations
 from tests.support.browser.screens import fits_its_width, picture, screens
 

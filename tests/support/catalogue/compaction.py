@@ -20,7 +20,7 @@ from ingest.storage.block.meta import COMPACTED, FORMATS, BlockFile, BlockMeta, 
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.merge.duplicates import NO_ROWS, RowKeys
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.storage.memory_bucket import MemoryBucket
 
 START_NS = 20_000 * 24 * NS_PER_HOUR

@@ -36,7 +36,7 @@ from ingest.query_executor.blocks import execute_on_blocks
 from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.files.fs import escape_component
-from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, samples

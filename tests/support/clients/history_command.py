@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from ingest.cli import context
-from ingest.cli.main import cli
+from phlareweb.cli import context
+from phlareweb.cli.main import cli
 
 DAY_MS = 86_400_000
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ingest.api.proto import push_pb2
+from phlareweb.common.proto import push_pb2
 from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.profiles.pprof_model import Profile, Sample
 

@@ -24,7 +24,7 @@ from tests.support.cluster.cluster import ROOT, Cluster
 RULES = ROOT / "deploy" / "prometheus" / "phlareweb.yaml"
 _QUERIED = frozenset(re.findall(r"\b(?:phlare|pyroscope)_\w+", RULES.read_text("utf-8")))
 _MINUTES = 330
-_PROGRAMS = {("phlareweb",): ["manage.py"], ("phlare",): ["-m", "ingest.cli"]}
+_PROGRAMS = {("phlareweb",): ["manage.py"], ("phlare",): ["-m", "phlareweb.cli"]}
 
 
 def reading(cluster: Cluster) -> dict[str, float]:

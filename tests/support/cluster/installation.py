@@ -20,7 +20,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from ingest.jit import kernel_cache
-from phlareweb.launcher.dependencies import read_pins
+from phlareweb.server.launcher.dependencies import read_pins
 from tests.support.clients.toolchains import cached_build
 from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
 

@@ -21,7 +21,7 @@ from functools import cache
 from pathlib import Path
 from typing import IO
 
-from phlareweb.up.forks import WHILE_LOADING
+from phlareweb.server.up.forks import WHILE_LOADING
 
 ROOT = Path(__file__).resolve().parents[3]
 #: The first launch waits for the imports, possibly on a busy machine.

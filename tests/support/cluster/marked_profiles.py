@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Protocol
 from urllib.parse import urlencode
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 
 PROFILE_TYPE = "process_cpu:samples:count:cpu:nanoseconds"
 

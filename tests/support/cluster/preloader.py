@@ -26,11 +26,11 @@ from setproctitle import setproctitle
 
 from ingest.jit import kernel_cache
 from ingest.jit.warm_up import warm_up_core_once
-from phlareweb.up import fork_server, preload
-from phlareweb.up.fork_exit import run_and_end
-from phlareweb.up.forks import FORK_SERVER, ForkedProcess, Forks, bury_strangers
-from phlareweb.up.launch import die_with_parent
-from phlareweb.up.supervision import supervise
+from phlareweb.server.up import fork_server, preload
+from phlareweb.server.up.fork_exit import run_and_end
+from phlareweb.server.up.forks import FORK_SERVER, ForkedProcess, Forks, bury_strangers
+from phlareweb.server.up.launch import die_with_parent
+from phlareweb.server.up.supervision import supervise
 
 #: Maximum size of a request, which is mostly the environment.
 _MAX_BYTES = 128 * 1024
@@ -143,7 +143,7 @@ def _become_up(arguments: Sequence[str], environment: Mapping[str, str]) -> None
     preload.prepare(sys.argv[1:])
     django.setup()
 
-    from phlareweb.management.commands.up import Command  # it reads the settings
+    from phlareweb.server.management.commands.up import Command  # it reads the settings
 
     command = Command()
     # Replacing the process would lose the preloaded fork server.

@@ -9,7 +9,7 @@ from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.insights.reports.report import Report, Reporter
 from ingest.insights.service_stats.usage import Period
 from ingest.profiles.labels.labels import row_labels
-from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.profiles.pprof_model import Profile, Sample
 from tests.support.site.fakes import MemoryQuerier, Row
 

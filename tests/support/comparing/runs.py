@@ -8,10 +8,10 @@ from typing import Any
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.support.findings.simulated_process import SimulatedProcess, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 

@@ -12,7 +12,6 @@ from functools import lru_cache, partial
 from random import Random
 from typing import Any, NamedTuple
 
-from ingest.cli.comparison_formats import Limit, why_inconclusive
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
@@ -20,6 +19,7 @@ from ingest.insights.service_stats.outliers import read_outlier
 from ingest.profiles.limits import Limits
 from ingest.querier.service import Querier
 from ingest.storage.head.head import Head
+from phlareweb.cli.comparison_formats import Limit, why_inconclusive
 from tests.support.comparing.requests import FULL_RATE_MS, View, Work, serve
 from tests.support.comparing.traffic import CPU, Traffic
 from tests.support.comparing.upgrades import JINJA, REQUESTS, RecordedScript

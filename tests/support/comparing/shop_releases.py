@@ -7,9 +7,9 @@ from dataclasses import replace
 from random import Random
 from typing import Any
 
-from ingest.cli.comparison_formats import Limit
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
+from phlareweb.cli.comparison_formats import Limit
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import CPU, Traffic
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from random import Random
 
 from ingest.insights.calls.reader import CallReader
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher, parse_selector, select_labels
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
@@ -18,6 +17,7 @@ from ingest.profiles.stacks.columns import Labels
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.storage.head.head import Head
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
 from tests.support.promql.scripts import LoadedSeries
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources

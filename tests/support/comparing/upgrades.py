@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.integration.agent.receiver import environment, receiving
 from tests.support.comparing.traffic import Traffic
 from tests.support.drill.recording import RecordedProfile, profiles_of

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from ingest.api.proto import profile_pb2, push_pb2
+from phlareweb.common.proto import profile_pb2, push_pb2
 
 RECORDINGS = Path(__file__).parents[2] / "recordings" / "drill"
 #: Large profiles that no check for incidents reads.

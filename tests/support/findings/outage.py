@@ -15,9 +15,9 @@ from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.notifier import AlertOrigin, Receiver
 from ingest.alerting.rules.payloads import for_webhook
 from ingest.application import silences
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.findings import Finding
 from ingest.jobs import incidents
+from phlareweb.common.calls.measures import Measure
 from tests.support.findings.simulated_process import Call, SimulatedProcess, tenant_of
 from tests.support.findings.stored_incidents import store_findings
 from tests.support.findings.troubles import LINKS, MINUTE_MS, cascade, rise

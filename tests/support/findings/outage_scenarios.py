@@ -12,7 +12,7 @@ from ingest.insights.findings.down import check_down
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.saturation import check_saturation
 from ingest.insights.findings.scope import CheckResult, CheckScope
-from ingest.profiles import call_types, process_state
+from phlareweb.common.profiles import call_types, process_state
 from tests.support.findings.checks import sources_of
 from tests.support.findings.simulated_process import MIB, SimulatedProcess, added, at_line, tenant_of
 from tests.support.querying.memory_sources import NOW_MS

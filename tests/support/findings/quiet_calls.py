@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.rise_findings import rise_findings
 from ingest.insights.findings.series import independent_calls
+from phlareweb.common.calls.measures import Measure
 from tests.support.findings.simulated_calls import (
     DAY,
     HOUR,

@@ -18,7 +18,7 @@ from ingest.insights.findings.load import HOURS_OF_WEEK, unusual
 from ingest.insights.findings.thresholds import GROWTH_HOURS, WEEKS
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 
 #: The number of hours that the load detector receives.
 LOAD_HOURS = (WEEKS + 1) * HOURS_OF_WEEK

@@ -10,8 +10,8 @@ from pathlib import Path
 import numpy as np
 
 from ingest import demo
-from ingest.api.proto import profile_pb2
-from ingest.insights.calls.measures import Measure
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.proto import profile_pb2
 from tests.support.findings.scoreboard import Scenario, Trial, minutes_until
 from tests.support.findings.simulated_calls import HOUR, MINUTE, ROUTE, SimulatedSeries
 

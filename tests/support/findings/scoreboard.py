@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.hosts import grown_host
+from phlareweb.common.calls.measures import Measure
 from tests.support.findings.simulated_calls import (
     DAY,
     DELIVERY_MS,

@@ -8,14 +8,14 @@ from functools import partial
 
 import numpy as np
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.call_series import CACHED_HOURS
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.rises import recent_start_ms
 from ingest.insights.findings.series import Period, StepTotals
 from ingest.insights.findings.thresholds import RELAPSE_MS
 from ingest.profiles.calls import Handler
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 
 #: Times are numbers of uploads, of which a profiler sends one per ten seconds.
 UPLOAD_MS, MINUTE, HOUR, DAY = 10_000, 6, 360, 8640

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ingest.profiles import call_types, process_state
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import Labels
+from phlareweb.common.profiles import call_types, process_state
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.findings.tenant import Tenant
 from tests.support.profiles.pprof_model import Frame, Profile, Sample
 from tests.support.profiles.stack_model import Location

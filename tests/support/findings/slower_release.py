@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from ingest.insights.releases.analysis.comparison import ChangeKind, Comparison, ComparisonVerdict, FunctionChange
 from ingest.profiles.comparison_side import SideSize
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.profiles.profile_type import ProfileType
 
 CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")
 TAX = FunctionChange("tax", ChangeKind.NEW, 0.0, 0.44, ("price",), True, True)

@@ -8,12 +8,12 @@ from itertools import count
 
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.state import FindingsState
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import SampleType
 from ingest.querier.history import FunctionHistory, HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.storage.head.head import Head
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.findings.checks import analyse, sources_of
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources

@@ -7,7 +7,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Evidence, Finding
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
@@ -15,7 +14,8 @@ from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom, symptoms_of
 from ingest.insights.incidents.tracking import track
 from ingest.profiles.calls import Handler
-from ingest.profiles.stacks.call_sites import CallSite
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_sites import CallSite
 
 MINUTE_MS = 60_000
 START_MS = 1_700_054_220_000  #: 13:17 UTC

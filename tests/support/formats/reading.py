@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.converted import ConvertedProfile
+from phlareweb.common.proto import profile_pb2
 
 
 def profile_of(converted: ConvertedProfile) -> profile_pb2.Profile:

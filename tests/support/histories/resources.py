@@ -11,7 +11,7 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-from ingest.profiles import call_types, process_state
+from phlareweb.common.profiles import call_types, process_state
 from tests.support.findings.simulated_process import added
 from tests.support.histories.player import ChatMessage
 from tests.support.histories.recorded_failures import LOCAL_FAILURES, SERVER_FAILURES, SYSTEMS

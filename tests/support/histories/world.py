@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ingest.profiles import call_types, process_state
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.stacks.columns import Labels
+from phlareweb.common.profiles import call_types, process_state
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.findings.simulated_process import MIB, SERVER, Stack, added
 
 #: The interval of uploads.

@@ -32,8 +32,8 @@ import redis
 from ingest.adapters.cluster.ingester_process import STATUS_SECONDS
 from ingest.adapters.cluster.ingester_status import STATUS_TTL_SECONDS
 from ingest.adapters.redis.keys import ingester_status_key, read_queue, write_queue
-from ingest.text.units import parse_duration
-from phlareweb.up.redis_server import find_server
+from phlareweb.common.text.units import parse_duration
+from phlareweb.server.up.redis_server import find_server
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
 from tests.support.cluster.cluster import ROOT, clean_environment, wait_for

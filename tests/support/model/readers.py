@@ -10,7 +10,7 @@ from collections.abc import Hashable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.support.archive.stored import open_in_use
 from tests.support.model.deployment import Deployment
 from tests.support.model.reference import Condition, Model, Query, Row, Selection, Stacks, self_and_total

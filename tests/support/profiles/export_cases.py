@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ingest.profiles.exports.caption import Caption
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.profiles.stack_model import plain
 
 CAPTION = Caption(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 
 #: The example of the flame graph encoding: stacks root first.
 STACKS = {("a", "b", "e"): 1, ("a", "c"): 2, ("a", "c", "d"): 1}

@@ -12,7 +12,7 @@ from ingest.promql.evaluate import Evaluator, Range
 from ingest.promql.parser import parse
 from ingest.querier.history import FunctionHistory, HistoryLine, HistoryPoint, HistoryQuery, Span
 from ingest.querier.profile_metrics import ProfileMetrics
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 
 MINUTE_MS = 60_000

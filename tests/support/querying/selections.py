@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.querying.memory_sources import TENANT
 from tests.support.storage.pushes import CPU, CPU_PERIOD
 

@@ -16,7 +16,7 @@ from ingest.insights.findings.shortfalls.thresholds import WINDOW_MINUTES
 from ingest.insights.findings.shortfalls.tracking import ShortfallState, track_shortfalls
 from ingest.insights.findings.suppression import SuppressionRule
 from ingest.insights.process_state.schedules import JobRun
-from ingest.profiles.call_types import (
+from phlareweb.common.profiles.call_types import (
     CALL_OUTCOMES,
     CALLS,
     DESTINATION_OUTCOMES,
@@ -24,9 +24,9 @@ from ingest.profiles.call_types import (
     TASKS_DELAYED,
     TASKS_SENT,
 )
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.process_state import HEARTBEATS, WORKER_BUSY, WORKER_CAPACITY
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.process_state import HEARTBEATS, WORKER_BUSY, WORKER_CAPACITY
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 HOUR, DAY, WEEK = 60, 1440, 7 * 1440
 MONDAY_MS = 1_767_571_200_000

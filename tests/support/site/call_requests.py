@@ -6,8 +6,8 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from ingest.api.proto import push_pb2
 from ingest.profiles.stacks.columns import Labels
+from phlareweb.common.proto import push_pb2
 from tests.support.model.in_process import InProcessDeployment
 from tests.support.model.workload import DAY_MS, HOUR_MS
 

@@ -14,7 +14,6 @@ from ingest.adapters.alerting.receiver_records import NotificationSubject, Recei
 from ingest.adapters.alerting.webhook import DeliveryResult
 from ingest.adapters.tenants.tenant_records import SettingsRevision, TenantRecords
 from ingest.adapters.tenants.tenant_settings import TenantSettings
-from ingest.api.proto import profile_pb2
 from ingest.distributor.series import ServiceUsage
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.inbox.documents import decode_document, encode_document
@@ -26,7 +25,7 @@ from ingest.profiles.flamegraph.diff import FlameGraphDiff, build_diff
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
 from ingest.profiles.labels.labels import prepare_series_labels, row_labels
-from ingest.profiles.labels.profile_type import ProfileType, parse_profile_type
+from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import ExemplarKind
@@ -50,6 +49,8 @@ from ingest.querier.types import (
     UnavailableError,
 )
 from ingest.query_executor.progress import Progress
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.proto import profile_pb2
 from tests.support.comparing.sides import side
 from tests.support.profiles.stack_model import Location, Stack, build_profile, plain
 

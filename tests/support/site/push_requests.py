@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ingest.api.proto import push_pb2
+from phlareweb.common.proto import push_pb2
 
 PUSH = "push.v1.PusherService/Push"
 LABELS = {"__name__": "process_cpu", "service_name": "web"}

@@ -19,7 +19,7 @@ from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.operations.types import ActionOutcome, ActionResult
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.profiles.pprof_model import Profile, Sample
 from tests.support.singletons import override

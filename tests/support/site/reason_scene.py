@@ -12,7 +12,6 @@ from django.http import HttpResponse
 from django.test import Client
 
 from ingest.api.grpc.framing import frame
-from ingest.api.proto import push_pb2
 from ingest.distributor.push import Distributor
 from ingest.distributor.rates import RateLimiter
 from ingest.distributor.series import SeriesLimiter
@@ -20,6 +19,7 @@ from ingest.inbox.buffer import InboxBuffer
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.record.acks import AckCode
+from phlareweb.common.proto import push_pb2
 from tests.support.site.counters import counted
 from tests.support.site.ring_admin import ALIVE, UNRESPONSIVE, RingAdminSetup, office
 from tests.support.writing.buckets import Clock, MemoryRegistry, MemoryTokenBucketStore

@@ -8,7 +8,7 @@ from pathlib import Path
 from ingest.profiles.stacks.columns import Labels
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, Sample

@@ -39,7 +39,7 @@ from ingest.query_executor.messages import ReadReply, ReadRequest
 from ingest.query_executor.slices import join_replies, split_request
 from ingest.storage.files.bucket import LocalBucket
 from ingest.storage.files.fs import DISK, Files, escape_component
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.pushes import Group, push
 
 OWNERS = ("a", "b", "c")

@@ -25,7 +25,7 @@ from ingest.models import BlockRecord, CompactionJob, Tenant, column_value
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN
 from ingest.querier.types import Selection
 from ingest.storage.files.fs import DISK
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.installation import DELAY_NS, OWNERS, START_NS, CallSpy, Installation
 from tests.support.storage.pushes import Group, read_names, samples
 

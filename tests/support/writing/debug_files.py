@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from ingest.debuginfo.types import DebugFile, DebugState
+from ingest.debuginfo.types import DebugFile
+from phlareweb.common.profiles.debug_state import DebugState
 
 
 @dataclass

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ingest.debuginfo.symbol_cache import SymbolCache
-from ingest.debuginfo.types import DebugFile, DebugState, object_key
+from ingest.debuginfo.types import DebugFile, object_key
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.addresses import CodeAddress, NativeFrame
+from phlareweb.common.profiles.debug_state import DebugState
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.debug_files import MemoryDebugFiles
 

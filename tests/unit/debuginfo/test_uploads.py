@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from ingest.debuginfo.types import STALE_MS, DebugFile, DebugState
+from ingest.debuginfo.types import STALE_MS, DebugFile
 from ingest.debuginfo.uploads import UNUSABLE_MS, DebugUploads, Offer
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.profiles.debug_state import DebugState
 from tests.support.formats.native_programs import program
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.writing.debug_files import MemoryDebugFiles

@@ -12,11 +12,11 @@ import click
 import pytest
 import urllib3
 
-from ingest.api.proto import profile_pb2, push_pb2
-from ingest.cli.server import MAX_PAUSE_SECONDS, Server
 from ingest.demo.client import MAX_ATTEMPTS, DemoPushResult, PushClient
 from ingest.demo.library import load_recordings
 from ingest.demo.schedule import Push
+from phlareweb.cli.server import MAX_PAUSE_SECONDS, Server
+from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.support.clients.scripted_server import STORED, ScriptedResponse, serving
 
 TIME_NS = 1_795_215_000_000_000_000

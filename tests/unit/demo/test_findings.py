@@ -21,8 +21,8 @@ from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
 from ingest.insights.service_stats.destinations import match_destinations, read_traffic
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.limits import Limits
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.support.findings.checks import sources_of
 from tests.support.promql.scripts import LoadedSeries
 from tests.support.querying.demo_sources import demo_hour

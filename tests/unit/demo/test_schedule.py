@@ -12,7 +12,7 @@ from ingest.demo.programs.collect import OPTIONAL_NAMES
 from ingest.demo.schedule import DAY_SECONDS, STREAMS, Push, release_time, schedule
 from ingest.profiles.labels.labels import prepare_series_labels
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 RECORDINGS = load_recordings()
 END_NS = 1_795_215_000_123_456_789

@@ -8,13 +8,13 @@ from itertools import permutations
 
 import pytest
 
-from ingest.api.proto import profile_pb2
 from ingest.distributor.ports import Batch, NoReplicaSet, ReplicaSet
 from ingest.distributor.push import REASON_OF_CODE, RETRY_AFTER_SECONDS, Distributor
 from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection, http_status
 from ingest.profiles.record.acks import AckCode
+from phlareweb.common.proto import profile_pb2
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.writing.scripted_ingesters import NOW_NS, ScriptedIngesters, always, one_series
 

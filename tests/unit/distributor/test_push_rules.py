@@ -10,7 +10,7 @@ from ingest.distributor.types import Outcome, RawSeries
 from ingest.profiles.reasons import Reason, http_status
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import decode_record, iter_records
-from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE
+from phlareweb.common.time_units import NS_PER_HOUR, NS_PER_MINUTE
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.writing.scripted_ingesters import NOW_NS, ScriptedIngesters, always
 

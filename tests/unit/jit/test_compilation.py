@@ -9,8 +9,8 @@ import pytest
 
 from ingest.jit import compilation, kernel_cache
 from ingest.jit.compilation import DIRECT_KERNELS, CompilationProgress, OptionalKernels, first_kernel_modules
-from phlareweb.launcher.manage import share_kernels
-from phlareweb.management.commands.compile_kernels import urgencies
+from phlareweb.server.launcher.manage import share_kernels
+from phlareweb.server.management.commands.compile_kernels import urgencies
 
 
 @pytest.fixture

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 import yaml
 
-from phlareweb.config.credentials import PLACEHOLDERS
+from phlareweb.server.config.credentials import PLACEHOLDERS
+from phlareweb.server.up import plan
+from phlareweb.server.up.plan import Options
 from phlareweb.settings import INGEST, PHLARE_ENVIRONMENT
-from phlareweb.up import plan
-from phlareweb.up.plan import Options
 from tests.support.hosts.units import environment_file, read_unit, settings_of
 
 ROOT = Path(__file__).resolve().parents[3]

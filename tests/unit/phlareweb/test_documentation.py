@@ -7,7 +7,7 @@ from pathlib import Path
 
 from ingest.config import IngestConfig
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
-from phlareweb.config.tenant_limits import variable_name
+from phlareweb.server.config.tenant_limits import variable_name
 from phlareweb.settings import PHLARE_ENVIRONMENT
 
 ROOT = Path(__file__).resolve().parents[3]

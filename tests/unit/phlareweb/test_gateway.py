@@ -13,9 +13,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from phlareweb.gateway.environ import build_environ
-from phlareweb.gateway.request_body import MIN_BYTES_PER_SECOND, BodyBuffer, BodyError, BodyReceiver, RequestBody
-from phlareweb.gateway.thread_pool import ThreadPool
+from phlareweb.server.gateway.environ import build_environ
+from phlareweb.server.gateway.request_body import MIN_BYTES_PER_SECOND, BodyBuffer, BodyError, BodyReceiver, RequestBody
+from phlareweb.server.gateway.thread_pool import ThreadPool
 
 MIB = 1 << 20
 TIMEOUT_SECONDS = 30

@@ -30,7 +30,7 @@ def loaded_by(code: str, modules: tuple[str, ...], **variables: str) -> str:
             "phlareweb.celery_main.app.loader.init_worker()",
             id="beat",
         ),
-        pytest.param(SETUP + "; import phlareweb.management.commands.up", id="the checks of up"),
+        pytest.param(SETUP + "; import phlareweb.server.management.commands.up", id="the checks of up"),
     ],
 )
 def test_lightweight_processes_import_no_heavy_modules(code, tmp_path):
@@ -38,7 +38,7 @@ def test_lightweight_processes_import_no_heavy_modules(code, tmp_path):
 
 
 def test_the_supervisor_loads_no_framework():
-    assert loaded_by("import phlareweb.up.supervision", (*HEAVY, "django", "structlog", "redis")) == "[]"
+    assert loaded_by("import phlareweb.server.up.supervision", (*HEAVY, "django", "structlog", "redis")) == "[]"
 
 
 def test_a_command_checks_health_without_the_storage_engine_or_the_profiler(tmp_path):

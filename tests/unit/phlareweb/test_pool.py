@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from phlareweb.postgresql.pool import TTL_SECONDS, ConnectionPool, PoolTimeoutError
+from phlareweb.server.postgresql.pool import TTL_SECONDS, ConnectionPool, PoolTimeoutError
 
 
 class Connection:

@@ -10,7 +10,7 @@ from ingest.ingester.admission import Admission, TenantTimes, admit
 from ingest.profiles.backlog import MAX_BACKLOG_AGE_NS, backlog_margin_ns, limits_after_wait
 from ingest.profiles.limits import Limits
 from ingest.profiles.validate import check_window
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MINUTE
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MINUTE
 
 NOW_NS = 20_000 * NS_PER_DAY
 

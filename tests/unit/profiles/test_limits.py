@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ingest.profiles.limits import DEFAULT_LIMITS, MIB, Limits, strictest
-from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE
+from phlareweb.common.time_units import NS_PER_HOUR, NS_PER_MINUTE
 
 
 @pytest.mark.parametrize(

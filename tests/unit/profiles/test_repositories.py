@@ -6,7 +6,7 @@ import pytest
 
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import parse_repositories, repository_of
-from ingest.profiles.source_links import Repository
+from phlareweb.common.profiles.source_links import Repository
 
 PATTERN = "https://git.acme.org/all/{revision}/{path}#{line}"
 RULES = f'{{service_name="shop"}} https://github.com/acme/shop  /srv/my shop\r\n\n {{}} {PATTERN}'

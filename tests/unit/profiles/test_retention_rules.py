@@ -8,7 +8,7 @@ from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import Periods, parse_retention_rules, periods_of
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 
 HEAP = '{__type__="inuse_space"}'
 RULES = f'{{env="staging"}} 3d\r\n\n  {HEAP}  2w \n{{team="audit"}} 0'

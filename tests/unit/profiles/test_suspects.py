@@ -8,7 +8,7 @@ import pytest
 
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.suspects import Suspect, suspect_time
-from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE, NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_HOUR, NS_PER_MINUTE, NS_PER_SECOND
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, Sample, message, number, packed
 
 GOOD = Profile([Sample((("main", "a.py", 1),), (1,))])

@@ -10,7 +10,7 @@ import pytest
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import PreparedProfile, prepare_profile
 from ingest.profiles.reasons import Reason, Rejection
-from ingest.time_units import NS_PER_HOUR, NS_PER_MINUTE
+from phlareweb.common.time_units import NS_PER_HOUR, NS_PER_MINUTE
 from tests.support.profiles.pprof_model import ANY_TIME, NOW_NS, SERIES, Profile, Sample, message, number, packed
 
 MAIN = ("main", "a.go", 1)

@@ -10,7 +10,7 @@ from ingest.querier.ports import BUCKET
 from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import MissingSource
 from ingest.query_executor.messages import ReadReply, ReadRequest
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.querying.compacting_cluster import OWNERS, CompactingCluster, profile
 
 END_NS = 100

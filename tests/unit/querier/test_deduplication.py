@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.ports import BUCKET, CanDoWithout
 from ingest.querier.types import Selection
 from ingest.query_executor.executor import execute_read
@@ -15,6 +14,7 @@ from ingest.query_executor.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, push, samples
 

@@ -8,10 +8,10 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from ingest.profiles.durations import DurationBucket, DurationHistogram
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.duration_histograms import histograms_of
 from ingest.querier.totals import Totals
+from phlareweb.common.profiles.durations import DurationBucket, DurationHistogram
 
 GROUPS = [(("pod", pod), ("route", route)) for pod in "ab" for route in ("/cart", "/pay", "/")]
 BOUNDS_NS = {"<= 0 ns": 0, "<= 9 ns": 9, "<= 10 ns": 10, "<= 010 ns": 10, f"<= {10**17} ns": 10**17, "main": None}

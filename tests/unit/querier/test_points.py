@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind, SampleFilter
 from ingest.profiles.stacks.columns import Labels
 from ingest.querier.points import heatmap_floors
 from ingest.querier.types import ProfileExemplar, Selection, TimeSeries
 from ingest.query_executor.messages import HEATMAP_BUCKETS
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain
 

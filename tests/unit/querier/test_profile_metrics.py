@@ -12,7 +12,7 @@ from ingest.promql.evaluate import Range
 from ingest.promql.series import QueryError
 from ingest.querier.history import Span
 from ingest.querier.profile_metrics import ProfileMetrics
-from ingest.time_units import MS_PER_HOUR
+from phlareweb.common.time_units import MS_PER_HOUR
 from tests.support.querying.memory_sources import TENANT, MemorySources
 from tests.support.querying.profile_metrics import END_MS, MINUTE_MS, Hours, evaluate_query
 from tests.support.storage.pushes import CPU, Group, samples

@@ -9,7 +9,6 @@ import pytest
 
 import phlareweb
 from ingest.maintenance.verification.check_block import check_block
-from ingest.profiles.call_types import BUCKET_CALLS, CPU_TIME
 from ingest.profiles.fast_path import FastPathDecoder
 from ingest.profiles.labels.selector import matchers_to_json, parse_selector
 from ingest.profiles.limits import Limits
@@ -36,7 +35,8 @@ from ingest.storage.parts import split_rows
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H
 from ingest.storage.rollups.writer import write_rollup
-from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.profiles.call_types import BUCKET_CALLS, CPU_TIME
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.support.archive.stored import record_deletion
 from tests.support.profiles.pprof_model import ANY_TIME, Profile, Sample
 from tests.support.profiles.stack_model import read_profile

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from ingest.alerting.rules.shared_reads import SharedReads
-from ingest.profiles.call_types import CPU_TIME
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits
 from ingest.profiles.prepare import prepare_message
@@ -43,7 +42,8 @@ from ingest.storage.head.head import Head
 from ingest.storage.merge.bounds import BOUNDS
 from ingest.storage.merge.compact import compact
 from ingest.storage.parts.labelled_series import LabelledSeries
-from ingest.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.profiles.call_types import CPU_TIME
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_DAY, NS_PER_HOUR
 from tests.support.profiles.pprof_model import ANY_TIME
 from tests.support.profiles.unique_labels import ROUTES, SAMPLE_NS, unique_profile
 from tests.support.storage.merging import ulids

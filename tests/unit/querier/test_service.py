@@ -10,13 +10,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.profiles.sample_filter import ExemplarKind
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, TimeSeries
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.querying.selections import TYPE, selection
 from tests.support.storage.pushes import Group, Sample, plain, samples

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import QueryRejectedError, Selection
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 

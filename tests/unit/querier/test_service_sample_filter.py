@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.sample_filter import ExemplarKind, SampleFilter
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.proto import profile_pb2
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, plain, read_names
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from ingest.querier.types import QueryRejectedError, Selection
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.profiles.stack_model import read_profile
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples

@@ -6,10 +6,10 @@ from itertools import count
 
 import pytest
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.processes import process_name
 from ingest.profiles.stacks.columns import SampleType
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, samples
 

@@ -9,7 +9,7 @@ import pytest
 
 from ingest.querier.sum_view import BlockColumns, SumView
 from ingest.storage.sums.manifest import HOURS_PER_DAY, BlockSpan, HourIndex, HourKey, Manifest, SummedHour
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 DAYS = range(-2, 3)
 DROPPED = (None, frozenset[str](), frozenset({"pod"}), frozenset({"pod", "route"}))

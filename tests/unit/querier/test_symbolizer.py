@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.frame_filter import FrameFilter
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.profiles.sample_filter import SampleFilter
 from ingest.profiles.stacks.addresses import CodeAddress, NativeFrame
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, UnavailableError
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.proto import profile_pb2
 from tests.support.profiles.stack_model import Location, plain, read_profile, with_build_id
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, Sample, push

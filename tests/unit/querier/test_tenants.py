@@ -6,10 +6,10 @@ from collections.abc import Collection
 
 import pytest
 
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.querier.types import QueryRejectedError, Selection
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, MemorySources
 from tests.support.querying.tenant_sources import TenantSources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples

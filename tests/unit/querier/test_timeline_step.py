@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from ingest.profiles.call_types import CPU_TIME
 from ingest.querier.timeline_step import fitted_step_ms
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, Group, samples
 

@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
-from ingest.profiles.call_types import CPU_TIME
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import Group, samples
 

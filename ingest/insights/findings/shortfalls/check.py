@@ -21,12 +21,12 @@ from ingest.insights.process_state.availability import OUTAGE_MS
 from ingest.insights.process_state.reader import of_service
 from ingest.insights.process_state.schedules import JobRun, read_job_runs, read_weeks
 from ingest.insights.process_state.uploads import UPLOAD_INTERVAL_MS, read_uploaders
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import LABEL_TASK
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import HEARTBEATS, RESIDENT
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
-from ingest.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
+from phlareweb.common.profiles.call_types import CALLS
+from phlareweb.common.profiles.process_state import HEARTBEATS, RESIDENT
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND
 
 #: A profile has the timestamp of its start, and arrives after its end.
 _UPLOAD_MS: Final = 12_000

@@ -23,7 +23,7 @@ from ingest.insights.findings.shortfalls.thresholds import (
     STOPPED_SHARE,
 )
 from ingest.insights.findings.thresholds import MIN_BAD_CALLS
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: A shortfall is ending if the missing share of its last minutes is this much below that of the whole time.
 _RECOVERED_SHARE: Final = 0.45

@@ -17,17 +17,8 @@ from ingest.insights.calls.steps import of_types
 from ingest.insights.findings.minute_cache import MinuteQuery, MinuteReader
 from ingest.insights.findings.shortfalls.thresholds import NEAR_MINUTES
 from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.call_types import (
-    CALL_OUTCOMES,
-    CALLS,
-    DESTINATION_OUTCOMES,
-    TASK_EVENTS,
-    TASKS_DELAYED,
-    TASKS_SENT,
-)
 from ingest.profiles.calls import HANDLER_LABELS, LABEL_QUEUE, LABEL_TASK, Handler, handler_of
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.outcomes import (
     TASK_REVOKED,
     TASK_UNKNOWN,
@@ -41,7 +32,16 @@ from ingest.profiles.outcomes import (
     parse_sent_task,
     parse_task_event,
 )
-from ingest.profiles.process_state import (
+from ingest.querier.types import Selection
+from phlareweb.common.profiles.call_types import (
+    CALL_OUTCOMES,
+    CALLS,
+    DESTINATION_OUTCOMES,
+    TASK_EVENTS,
+    TASKS_DELAYED,
+    TASKS_SENT,
+)
+from phlareweb.common.profiles.process_state import (
     HEARTBEATS,
     LABEL_WORKER_POOL,
     STOPPED,
@@ -49,8 +49,8 @@ from ingest.profiles.process_state import (
     WORKER_BUSY,
     WORKER_CAPACITY,
 )
-from ingest.querier.types import Selection
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 K = TypeVar("K")
 

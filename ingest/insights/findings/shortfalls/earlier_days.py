@@ -24,7 +24,7 @@ from ingest.insights.findings.shortfalls.thresholds import (
     WINDOW_MINUTES,
 )
 from ingest.insights.findings.suppression import SuppressionRule, first_rule
-from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_MINUTE
 
 #: Takes a service, a start and an exclusive end. Returns its minutes, or None if the tenant's limits exclude them.
 HistoryReader = Callable[[str, int, int], WorkCounts | None]

@@ -15,7 +15,7 @@ from ingest.insights.findings.shortfalls.counts import WorkCounts
 from ingest.insights.findings.shortfalls.thresholds import MAX_SHORTFALL_MS
 from ingest.insights.process_state.schedules import HISTORY_MS, JobRun, learn_schedule
 from ingest.profiles.calls import LABEL_TASK
-from ingest.time_units import MS_PER_DAY, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_MINUTE
 
 #: More frequent tasks are judged by their rate.
 _MAX_RUNS_PER_MINUTE: Final = 3

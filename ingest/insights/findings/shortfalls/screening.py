@@ -36,7 +36,7 @@ from ingest.insights.findings.shortfalls.thresholds import (
 )
 from ingest.insights.findings.suppression import SuppressionRule
 from ingest.querier.types import QueryRejectedError, UnavailableError
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: Yields the reasons why the uploads of a shortfall may be incomplete.
 UploadRules = Callable[[Shortfall], Iterable[SuppressionRule]]

@@ -30,7 +30,7 @@ from ingest.insights.findings.shortfalls.thresholds import (
 )
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.outcomes import is_ambiguous, serves_other_callers
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 _MAX_NAMED_CALLERS: Final = 3
 #: A route that was retired or moved responds with others, such as 404, 405 or 301.

@@ -6,7 +6,7 @@ import math
 from typing import Final
 
 from ingest.insights.findings.thresholds import SUDDEN, RiseSize
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 #: The period that each check reads, and the part before a shortfall that gives the usual rate.
 WINDOW_MINUTES: Final = 120

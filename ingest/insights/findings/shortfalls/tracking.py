@@ -34,7 +34,7 @@ from ingest.insights.findings.shortfalls.thresholds import (
 )
 from ingest.insights.findings.suppression import SuppressionRule, first_rule
 from ingest.insights.findings.thresholds import MIN_BAD_CALLS
-from ingest.time_units import MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_MINUTE
 
 #: With more handlers in one shortfall, that of the whole service stands for them.
 _MAX_HANDLERS: Final = 3

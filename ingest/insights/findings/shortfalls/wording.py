@@ -13,9 +13,9 @@ from ingest.insights.findings.shortfalls.thresholds import STOPPED_SHARE
 from ingest.insights.findings.suppression import SuppressedChange, SuppressionRule
 from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.profiles.outcomes import StatusClass, blames_server, class_of
-from ingest.text.process_state_lines import every
-from ingest.text.units import counted, elapsed, shown_ns
-from ingest.time_units import MS_PER_HOUR, MS_PER_SECOND, NS_PER_MS
+from phlareweb.common.text.process_state_lines import every
+from phlareweb.common.text.units import counted, elapsed, shown_ns
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_SECOND, NS_PER_MS
 
 Note = tuple[Piece, ...]
 

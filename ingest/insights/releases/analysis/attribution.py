@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.code_lines import earlier_line, path_values
 from ingest.insights.releases.analysis.growth import GrowthPath, split_by_caller
 from ingest.insights.releases.analysis.thresholds import MIN_CAUSE_FRACTION, MIN_UNEVEN_GROWTH_FACTOR
 from ingest.insights.releases.analysis.upgrades import Upgrade
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.profiles.call_sites import NO_SITE, CallSite
 
 #: Returns a handler's stacks for a measure, per call, on the left and on the right side.
 StackSource = Callable[[Handler, Measure], Sequence[WeightedStacks]]

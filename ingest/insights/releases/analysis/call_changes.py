@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ingest.insights.calls.measures import Measure, MeasureKind, measures_of
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.growth import Growth
 from ingest.profiles.calls import Handler
-from ingest.profiles.stacks.call_sites import CallSite
+from phlareweb.common.calls.measures import Measure, MeasureKind, measures_of
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.call_sites import CallSite
 
 
 class Cause(NamedTuple):

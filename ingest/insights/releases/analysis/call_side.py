@@ -10,13 +10,13 @@ from typing import NamedTuple
 import numpy as np
 
 from ingest.insights.calls.arrays import F64, Mask
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.releases.analysis.permutation_test import Ratios, merged_rows
 from ingest.insights.releases.analysis.significance import Observed
 from ingest.insights.releases.analysis.thresholds import CLEAR_FACTOR, MIN_STEPS, WARM_UP_NS
-from ingest.profiles.durations import DurationHistogram
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.durations import DurationHistogram
 
 
 def merged(totals: CallTotals, max_groups: int) -> CallTotals:

@@ -6,17 +6,17 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.releases.analysis.call_changes import Cause, DiscountedChange, HandlerChange, UncomparedHandler
 from ingest.insights.releases.analysis.code_lines import IMPORT
 from ingest.insights.releases.analysis.comparison import FunctionCost
 from ingest.insights.releases.analysis.growth import Growth, library_name
 from ingest.insights.releases.analysis.upgrades import upgrade_lead
 from ingest.profiles.calls import LABEL_TASK, Handler
-from ingest.profiles.stacks.call_sites import MODULE, NO_SITE, CallSite
 from ingest.text.chat_text import Escape
-from ingest.text.units import quantity
-from ingest.time_units import NS_PER_MS, NS_PER_SECOND
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from phlareweb.common.profiles.call_sites import MODULE, NO_SITE, CallSite
+from phlareweb.common.text.units import quantity
+from phlareweb.common.time_units import NS_PER_MS, NS_PER_SECOND
 
 #: Maximum number of handlers that one sentence names.
 _MAX_NAMED: Final = 5

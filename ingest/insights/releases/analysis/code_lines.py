@@ -13,10 +13,10 @@ import numpy as np
 from ingest.insights.releases.analysis.call_changes import Cause
 from ingest.insights.releases.analysis.growth import paired_lines
 from ingest.insights.releases.analysis.thresholds import MIN_LINE_FRACTION
-from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS, MODULE, NO_SITE, CallSite
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.site_nodes import node_sites, own_packages
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks
+from phlareweb.common.profiles.call_sites import IMPORT_FUNCTIONS, MODULE, NO_SITE, CallSite
 
 #: The files of leaves that are an SQL statement or the destination of an outgoing call.
 _OPERATION_FILES: Final = ("<sql>", "<outgoing>")

@@ -34,7 +34,7 @@ from ingest.insights.releases.analysis.upgrades import Upgrade
 from ingest.profiles.calls import Handler
 from ingest.profiles.comparison_side import Side, SideSize
 from ingest.profiles.function_sums import by_instance, by_step
-from ingest.profiles.stacks.call_sites import CallSite
+from phlareweb.common.profiles.call_sites import CallSite
 
 MAX_FINDINGS: Final = 50
 _MAX_CALLERS: Final = 3

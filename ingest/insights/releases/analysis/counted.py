@@ -14,7 +14,6 @@ from typing import Final, NamedTuple, Protocol
 import numpy as np
 
 from ingest.insights.calls.arrays import F64
-from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_changes import CallComparison
 from ingest.insights.releases.analysis.code_lines import IMPORT, PathValues, cause_at, grown_line
 from ingest.insights.releases.analysis.comparison import (
@@ -41,8 +40,9 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_REMAINING_IN_HANDLERS,
 )
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
-from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS, CallSite
 from ingest.profiles.stacks.columns import StackProfile
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_sites import IMPORT_FUNCTIONS, CallSite
 
 #: Maximum number of functions that are checked by handler. Each takes up to four queries.
 _MAX_CHECKED: Final = 3

@@ -14,8 +14,6 @@ from collections.abc import Sequence
 import numpy as np
 
 from ingest.insights.calls.arrays import F64, Mask
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.rows import ROUGH_NS
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.releases.analysis.call_side import CallSide, merged
 from ingest.insights.releases.analysis.measure_signs import quantile_signs
@@ -39,6 +37,8 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_SINGLE_DECREASE,
 )
 from ingest.profiles.stacks.columns import I64
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.rows import ROUGH_NS
 
 
 def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, I64]:

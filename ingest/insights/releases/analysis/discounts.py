@@ -9,11 +9,11 @@ from typing import Final
 import numpy as np
 
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_changes import CallComparison, DiscountedChange
 from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.thresholds import CLEAR_FACTOR, MIN_CALLS, MIN_DELAY_NS, MIN_DURATION_NS
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
+from phlareweb.common.calls.measures import Measure
 
 #: The times that are judged, and the least increase that is large. A handler is mentioned with the first that has one.
 _OF_CALLS: Final = {Measure.DURATION: MIN_DURATION_NS, Measure.CPU: MIN_DURATION_NS, Measure.QUEUE_TIME: MIN_DELAY_NS}

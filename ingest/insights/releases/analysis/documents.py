@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any, Final
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.comparison import MAX_FINDINGS, ChangeKind, Comparison, FunctionChange
 from ingest.insights.releases.analysis.growth import SiteGrowth
 from ingest.insights.releases.analysis.memory import MemoryChange
 from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, functions_named, sentence, summary_lines
 from ingest.insights.releases.analysis.upgrades import Upgrade, describe_upgrades
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.profile_type import ProfileType
 
 _CHANGES: Final = {1: ChangeKind.GREW, 0: None, -1: ChangeKind.SHRANK}
 

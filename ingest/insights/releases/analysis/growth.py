@@ -24,8 +24,8 @@ from ingest.insights.releases.analysis.thresholds import (
 )
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_of
 from ingest.profiles.libraries import language_and_name, library_of
-from ingest.profiles.stacks.call_sites import MODULE, NO_SITE, CallSite, function_key
 from ingest.profiles.stacks.weighted_stacks import WeightedStacks, caller_totals, function_totals
+from phlareweb.common.profiles.call_sites import MODULE, NO_SITE, CallSite, function_key
 
 #: Only the largest lines of a function are paired, because the effort is quadratic.
 _MAX_PAIRED: Final = 40

@@ -9,10 +9,10 @@ from __future__ import annotations
 import numpy as np
 
 from ingest.insights.calls.arrays import F64
-from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.thresholds import CONTROL_ERRORS, CONTROL_SPREAD, MAX_HOST_FACTOR, MIN_CALLS
-from ingest.profiles.durations import DurationHistogram
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.durations import DurationHistogram
 
 #: The mean of these quantiles is a weighted median without a jump at one half. Two controls that disagree give their
 #: mean, unless one has over 60 % of the weight. At 0.5, the slightest difference in weight would decide for one.

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.insights.releases.analysis.per_call import Proposal
 from ingest.insights.releases.analysis.thresholds import MIN_FAILURE_RATE
 from ingest.profiles.calls import Handler
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
 
 
 def with_killed_calls(

@@ -10,7 +10,6 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
 from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.thresholds import (
@@ -22,6 +21,7 @@ from ingest.insights.releases.analysis.thresholds import (
 )
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.columns import Labels
+from phlareweb.common.calls.measures import Measure
 
 HOST_LABELS: Final = ("host", "host_name", "hostname")
 OTHER_MACHINES: Final = (

@@ -11,7 +11,6 @@ from typing import Final
 import numpy as np
 
 from ingest.insights.calls.arrays import F64, Mask
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
 from ingest.insights.releases.analysis.thresholds import (
@@ -27,8 +26,9 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_QUERIES,
     MIN_UNTESTED_DELAY_NS,
 )
-from ingest.profiles.durations import DurationHistogram
 from ingest.profiles.stacks.columns import I64
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind
+from phlareweb.common.profiles.durations import DurationHistogram
 
 #: The smallest change, as a difference and as a fraction of the smaller value.
 _SMALLEST: Final = {

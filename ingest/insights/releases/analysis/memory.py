@@ -24,7 +24,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.processes import host_of, process_name
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.step_series import StepSeries
-from ingest.text.units import quantity
+from phlareweb.common.text.units import quantity
 
 #: A process's points are averaged into at most this many intervals.
 _INTERVALS: Final = 12

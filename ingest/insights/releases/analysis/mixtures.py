@@ -10,13 +10,13 @@ from collections.abc import Container
 from dataclasses import replace
 from typing import Final
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 from ingest.insights.releases.analysis.attribution import StackSource
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
 from ingest.insights.releases.analysis.code_lines import grown_line, path_values, without_imports
 from ingest.insights.releases.analysis.growth import GrowthPath
 from ingest.insights.releases.analysis.thresholds import MAX_TRAFFIC_SHIFT
 from ingest.profiles.calls import Handler
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind
 
 _REASON: Final = "the cost changed, but without routes another mix of requests looks the same"
 _PROBLEM: Final = "The requests have no routes."

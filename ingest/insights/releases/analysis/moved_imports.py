@@ -10,9 +10,9 @@ from collections import defaultdict
 
 import numpy as np
 
-from ingest.profiles.stacks.call_sites import MODULE, FunctionKey, function_key
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.site_nodes import node_sites
+from phlareweb.common.profiles.call_sites import MODULE, FunctionKey, function_key
 
 
 def moved_import_share(function: str, smaller: StackProfile, larger: StackProfile) -> float:

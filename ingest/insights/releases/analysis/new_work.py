@@ -12,7 +12,6 @@ from typing import NamedTuple
 import numpy as np
 
 from ingest.insights.calls.arrays import F64
-from ingest.insights.calls.measures import Measure
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.code_lines import PathValues, cause_at, grown_line
 from ingest.insights.releases.analysis.permutation_test import Ratios
@@ -25,7 +24,8 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_STEPS,
 )
 from ingest.profiles.calls import Handler
-from ingest.profiles.stacks.call_sites import MODULE, NO_SITE
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_sites import MODULE, NO_SITE
 
 #: Returns the CPU time that one stack of a handler stands for, on both sides. The first call costs several queries.
 WeightReader = Callable[[Handler], Sequence[float]]

@@ -11,8 +11,6 @@ import numpy as np
 
 from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.kinds import CallKind
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
 from ingest.insights.releases.analysis.call_side import CallSide
 from ingest.insights.releases.analysis.cpu_time import cpu_signs, shared_change
@@ -34,6 +32,8 @@ from ingest.insights.releases.analysis.thresholds import (
 )
 from ingest.profiles.calls import LABEL_ROUTE, WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.columns import I64
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
+from phlareweb.common.calls.summary import CallSummary
 
 _MIN_NEW_COST: Final = {Measure.CPU: MIN_NEW_CPU_NS, Measure.QUERIES: MIN_NEW_QUERIES}
 #: Maximum number of handlers whose stacks are searched for new work.

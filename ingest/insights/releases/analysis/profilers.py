@@ -9,11 +9,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
 from ingest.insights.releases.analysis.upgrades import PROFILER, frames_by_package
 from ingest.profiles.calls import Handler
 from ingest.profiles.stacks.columns import StackProfile
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
 
 #: Stands for the profiler if a list of packages lacks it. Profiles without a list have no description.
 _UNLISTED: Final = frozenset({"0.10"})

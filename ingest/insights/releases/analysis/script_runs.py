@@ -8,8 +8,6 @@ from typing import Final
 
 import numpy as np
 
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.call_changes import HandlerChange, ScriptCosts, UncomparedHandler
 from ingest.insights.releases.analysis.measure_signs import smallest_change
 from ingest.insights.releases.analysis.per_call import Proposal
@@ -29,6 +27,8 @@ from ingest.insights.releases.analysis.thresholds import (
     UNTESTED_FACTOR,
 )
 from ingest.profiles.calls import Handler
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
 
 #: One summary per run, newest first, by script.
 Runs = Mapping[Handler, Sequence[CallSummary]]

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from ingest.insights.calls.measures import MeasureKind, measures_of
 from ingest.insights.releases.analysis.call_summary import (
     describe_cost,
     describe_discounted,
@@ -26,10 +25,11 @@ from ingest.insights.releases.analysis.memory import memory_sentence
 from ingest.insights.releases.analysis.thresholds import MOSTLY_NEW_FRACTION
 from ingest.insights.releases.analysis.upgrades import Upgrade, upgrade_lead
 from ingest.profiles.calls import WHOLE_SERVICE
-from ingest.profiles.labels.profile_type import ProfileType
-from ingest.profiles.stacks.call_sites import IMPORT_FUNCTIONS, MODULE
 from ingest.text.chat_text import Escape
-from ingest.text.units import counted
+from phlareweb.common.calls.measures import MeasureKind, measures_of
+from phlareweb.common.profiles.call_sites import IMPORT_FUNCTIONS, MODULE
+from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.units import counted
 
 #: Maximum number of routes and tasks that a paragraph describes.
 MAX_DESCRIBED: Final = 5

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from ingest.insights.releases.analysis.call_changes import (
     CallComparison,
     Cause,
@@ -35,6 +34,7 @@ from ingest.insights.releases.analysis.thresholds import (
 from ingest.insights.releases.analysis.waiting import TimedCall, has_longer_tail, longer_waits
 from ingest.profiles.calls import WHOLE_SERVICE, Handler
 from ingest.profiles.stacks.thread_states import StateTimes
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 
 #: Returns a handler's stacks for a measure, on the left and on the right side. Each call costs two queries.
 StackReader = Callable[[Handler, Measure], Sequence[PathValues]]

@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from ingest.profiles.stacks.call_sites import CallSite
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.site_nodes import node_sites
 from ingest.text.chat_text import Escape
+from phlareweb.common.profiles.call_sites import CallSite
 
 #: The name under which the profiler lists itself, see :mod:`.profilers`.
 PROFILER: Final = "[profiler]"

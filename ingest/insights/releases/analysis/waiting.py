@@ -13,9 +13,6 @@ from collections import defaultdict
 from collections.abc import Container
 from typing import NamedTuple
 
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
-from ingest.insights.line_costs.wait_reasons import GIL, RUNNABLE
 from ingest.insights.releases.analysis.code_lines import CodePath, PathValues
 from ingest.insights.releases.analysis.thresholds import (
     BLOCKING_FACTOR,
@@ -32,8 +29,11 @@ from ingest.insights.releases.analysis.thresholds import (
     MIN_WAIT_TO_CPU_FACTOR,
     UNSAMPLED_STACKS,
 )
-from ingest.profiles.stacks.call_sites import NO_SITE
 from ingest.profiles.stacks.thread_states import StateTimes
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.line_costs.wait_reasons import GIL, RUNNABLE
+from phlareweb.common.profiles.call_sites import NO_SITE
 
 
 class TimedCall(NamedTuple):

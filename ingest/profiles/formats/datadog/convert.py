@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ingest.profiles.budget import check_json_values
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.datadog.endpoint_counts import calls_profile
@@ -21,6 +20,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.decode import decode_pprof
 from ingest.profiles.pprof.wire_kernels import DURATION_NANOS, TIME_NANOS
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.profiles.call_types import CALLS
 
 _RECORDING = b"FLR\0"
 

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from ingest.profiles.call_types import CALLS
 from ingest.profiles.calls import LABEL_ENDPOINT
 from ingest.profiles.pprof.message import (
     FunctionColumns,
@@ -17,6 +16,7 @@ from ingest.profiles.pprof.message import (
     encode_message,
 )
 from ingest.profiles.stacks.columns import SampleType
+from phlareweb.common.profiles.call_types import CALLS
 
 
 def calls_profile(counts: Mapping[str, int], time_ns: int, duration_ns: int) -> bytes:

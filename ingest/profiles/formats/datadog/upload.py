@@ -24,7 +24,7 @@ from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, LABEL_SESSION_ID
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.repositories import LABEL_REPOSITORY, LABEL_REVISION
-from ingest.text.units import no_time, parse_time_ns
+from phlareweb.common.text.units import no_time, parse_time_ns
 
 _EVENT: Final = "event"
 _START, _END = ("start", "recording-start"), ("end", "recording-end")

@@ -26,7 +26,7 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.pprof.message import encode_message
 from ingest.profiles.reasons import Rejection
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 #: The profiler's sampling event, if the recording states it.
 _LABEL_EVENT = "jfr_event"

@@ -33,7 +33,7 @@ from ingest.profiles.formats.jfr.number_kernels import INT, LATIN1, REFERENCE, U
 from ingest.profiles.formats.jfr.rows import Mask, distinct, offsets_of, rows_of
 from ingest.profiles.formats.jfr.sampling import EVENT_SETTING, INTERVAL, SAMPLE_SETTINGS, WALL_INTERVAL, ProfilerRun
 from ingest.profiles.stacks.columns import I64
-from ingest.time_units import NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_SECOND
 
 #: A location is encoded as one integer: the function index, then this many bits for the line.
 _LINE_BITS = 32

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ingest.profiles.labels.profile_type import SEPARATOR
 from ingest.profiles.stacks.columns import SampleType
+from phlareweb.common.profiles.profile_type import SEPARATOR
 
 #: Maps sample types to the profile names that other clients use, so that existing dashboards find them.
 _KNOWN = {

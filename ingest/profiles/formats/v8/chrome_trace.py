@@ -34,7 +34,7 @@ from ingest.profiles.formats.tracks import Track, Tracks
 from ingest.profiles.formats.v8.tree import CallFrame, Node, add_samples
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_US
+from phlareweb.common.time_units import NS_PER_US
 
 _PROFILE_EVENTS = ("Profile", "ProfileChunk", "CpuProfile")
 _THREAD_NAME = "thread_name"

@@ -20,7 +20,7 @@ from ingest.profiles.formats.v8.tree import CallFrame, Node, add_samples, tree_n
 from ingest.profiles.formats.v8.wrapped import unwrapped
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_US
+from phlareweb.common.time_units import NS_PER_US
 
 _SECOND_US = 1_000_000
 _MAX_DURATION_US = 9e15

@@ -15,7 +15,7 @@ import msgspec
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.formats.tracks import Track
-from ingest.time_units import NS_PER_US
+from phlareweb.common.time_units import NS_PER_US
 
 _ROOT_NAME = "(root)"
 _ANONYMOUS = "(anonymous)"

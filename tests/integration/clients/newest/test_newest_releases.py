@@ -35,7 +35,7 @@ TOLERANCE = 0.2
 
 def phlare_run(desk: Desk) -> None:
     desk.pip("ddtrace")  # installed beside the program, and unused by the profiler
-    run = (sys.executable, "-m", "ingest.cli", "run", "--url", desk.url, "--service", desk.service)
+    run = (sys.executable, "-m", "phlareweb.cli", "run", "--url", desk.url, "--service", desk.service)
     desk.run(*run, "--", "bin/python", "burn.py", PYTHONPATH=str(ROOT))
 
 

@@ -22,7 +22,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.integration.clients.newest.desk import HERE, Desk
 from tests.support.clients.toolchains import require
 from tests.support.cluster.cluster import Cluster

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import ConversionError
 from ingest.profiles.formats.jfr.convert import convert_jfr
 from ingest.profiles.formats.parameters import IngestParameters, parse_parameters
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
+from phlareweb.common.proto import profile_pb2
 
 ConversionResult = list[ConvertedProfile] | Rejection
 #: (function, line), from the leaf to the root.

@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.converted import ConvertedProfile
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.otlp.revisions import messages
 
 Folded = Counter[tuple[str, ...]]

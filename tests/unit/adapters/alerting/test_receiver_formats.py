@@ -19,7 +19,7 @@ from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.wording import as_alert
 from ingest.text.networks import parse_blocklist
 from ingest.text.receiver_urls import MessageFormat, parse_receiver_url
-from ingest.text.urls import InvalidUrlError
+from phlareweb.common.text.urls import InvalidUrlError
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.findings.troubles import MINUTE_MS, START_MS, notifications, outage, rise
 

@@ -14,7 +14,7 @@ import pytest
 from ingest.adapters.alerting import webhook
 from ingest.adapters.alerting.webhook import DeliveryResult, post
 from ingest.text.networks import parse_blocklist
-from ingest.text.urls import parse_address
+from phlareweb.common.text.urls import parse_address
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import free_port
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import psutil
 from django.db.utils import ConnectionHandler
 
-from phlareweb.config import service_urls
+from phlareweb.server.config import service_urls
 
 
 def test_short_lived_threads_leave_no_open_files(tmp_path: Path, django_db_blocker) -> None:

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from ingest.adapters.files.symbol_reader import demangled, find_frames, make_symbols, whole_function
-from ingest.profiles.elf import read_elf_head
 from ingest.profiles.reasons import Rejection
+from phlareweb.common.profiles.elf import read_elf_head
 from tests.support.clients.toolchains import require, run
 from tests.support.formats.native_programs import Program, program
 

@@ -11,12 +11,12 @@ from ingest.alerting.rules.groups import Group, Rule
 from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.metrics import ProcessStateMetrics
 from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.call_types import WALL_TIME
-from ingest.profiles.process_state import RUNNING_CALLS
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.parser import parse
 from ingest.querier.profile_metrics import ProfileMetrics
 from ingest.querier.service import Querier
+from phlareweb.common.profiles.call_types import WALL_TIME
+from phlareweb.common.profiles.process_state import RUNNING_CALLS
 from tests.support.findings.simulated_process import PAY, Call, SimulatedProcess, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 from tests.support.querying.profile_metrics import Hours

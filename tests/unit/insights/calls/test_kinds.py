@@ -6,12 +6,12 @@ import numpy as np
 import pytest
 
 from ingest.insights.calls.kinds import CallKind, CallKinds
-from ingest.insights.calls.measures import Measure
 from ingest.insights.service_stats.reader import PageReader
 from ingest.insights.service_stats.services import read_services, with_calls
 from ingest.profiles.calls import health_check_matcher
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Rejection
+from phlareweb.common.calls.measures import Measure
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.shop_releases import FAILING, LIMIT, SITE, plus, released, verdict
 from tests.support.comparing.traffic import Traffic

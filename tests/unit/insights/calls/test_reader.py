@@ -6,13 +6,13 @@ from statistics import fmean
 import pytest
 
 from ingest.insights.calls.cost_table import by_handler, summary_of
-from ingest.insights.calls.measures import MEASURE_TABLE, Measure
-from ingest.insights.calls.rows import HandlerCost
 from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.detection import Releases
-from ingest.profiles.call_types import BACKLOG_CPU, CALLS, CPU_TIME, QUERIES
 from ingest.profiles.calls import Handler
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
+from phlareweb.common.calls.rows import HandlerCost
+from phlareweb.common.profiles.call_types import BACKLOG_CPU, CALLS, CPU_TIME, QUERIES
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.comparing.requests import serve
 from tests.support.comparing.shop_releases import CART, FAILING, ORDER, STOCK, plus, released
 from tests.support.comparing.traffic import Traffic

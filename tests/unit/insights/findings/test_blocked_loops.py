@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ingest.insights.incidents.symptoms import symptoms_of
-from ingest.profiles.call_types import CALLS, STALL_TIME, STALLS
+from phlareweb.common.profiles.call_types import CALLS, STALL_TIME, STALLS
 from tests.support.findings.tenant import CPU, Tenant
 from tests.support.querying.memory_sources import NOW_MS
 

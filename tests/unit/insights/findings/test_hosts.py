@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.hosts import grown_host
+from phlareweb.common.calls.measures import Measure
 from tests.support.findings.scoreboard import names_right_host
 
 

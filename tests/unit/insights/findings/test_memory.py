@@ -12,10 +12,10 @@ from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.memory import MemoryCheck, check_memory
 from ingest.insights.findings.scope import CheckResult, CheckScope, ServiceInventory
-from ingest.profiles.call_types import PACKAGES
 from ingest.profiles.limits import Limits
-from ingest.time_units import NS_PER_HOUR
 from phlareweb.agent.config import AgentConfig
+from phlareweb.common.profiles.call_types import PACKAGES
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.findings.checks import sources_of
 from tests.support.findings.memory_scenarios import HEALTHY, LEAKING, MIB, simulate
 from tests.support.findings.tenant import CPU, HEAP, Tenant

@@ -11,11 +11,11 @@ import pytest
 
 from ingest.insights.calls.step_table import StepTable
 from ingest.insights.findings.minute_cache import CACHE_BYTES, MinuteCache, MinuteQuery
-from ingest.profiles.call_types import CALL_OUTCOMES, CALLS
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection, UnavailableError
+from phlareweb.common.profiles.call_types import CALL_OUTCOMES, CALLS
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.findings.tenant import MINUTE_MS, Tenant
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 

@@ -15,11 +15,11 @@ from ingest.insights.findings.stuck_calls import check_stuck_calls
 from ingest.insights.process_state.documents import deaths_document
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.limits import Limits
-from ingest.profiles.process_state import DEATHS, HEAP_PEAK, RESIDENT
 from ingest.querier.fanout import QueryFanout
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from phlareweb.agent.schemas import EARLIER_SAMPLE
+from phlareweb.common.profiles.process_state import DEATHS, HEAP_PEAK, RESIDENT
 from tests.support.findings.checks import sources_of
 from tests.support.findings.simulated_process import MIB, PAY, Call, SimulatedProcess, added, at_line, steady, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT

@@ -4,10 +4,10 @@ import msgspec
 import numpy as np
 import pytest
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.rise_findings import rise_findings
 from ingest.insights.findings.rise_tracking import Rise, RiseTracker
 from ingest.insights.findings.series import NO_STEPS, StepTotals
+from phlareweb.common.calls.measures import Measure
 from tests.support.findings.simulated_calls import HOUR, MINUTE, ROUTE, TASK, SimulatedRoute, SimulatedSeries
 
 

@@ -11,9 +11,9 @@ from ingest.insights.findings.call_series import HourlySeriesCache
 from ingest.insights.findings.checks import RELEASES, RISES, SERVICES
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.findings.state import FindingsState
-from ingest.insights.line_costs.wait_reasons import RUNNABLE
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.querier.types import Selection
+from phlareweb.common.line_costs.wait_reasons import RUNNABLE
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.shop_releases import FAILING, plus
 from tests.support.comparing.traffic import Traffic

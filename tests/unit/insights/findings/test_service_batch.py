@@ -16,11 +16,11 @@ from ingest.insights.findings.scope import CheckResult, CheckScope
 from ingest.insights.findings.service_batch import BATCH_SERVICES, ServiceBatch
 from ingest.insights.findings.state import FindingsState
 from ingest.insights.findings.watch import CheckRun
-from ingest.profiles.call_types import CALL_DURATION, CALLS, FAILURES, STALL_TIME, STALLS
 from ingest.profiles.labels.selector import Matcher
-from ingest.profiles.process_state import CGROUP_LIMIT, CGROUP_USAGE, RESIDENT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import QueryRejectedError, Selection
+from phlareweb.common.profiles.call_types import CALL_DURATION, CALLS, FAILURES, STALL_TIME, STALLS
+from phlareweb.common.profiles.process_state import CGROUP_LIMIT, CGROUP_USAGE, RESIDENT
 from tests.support.findings.checks import analyse, sources_of
 from tests.support.findings.tenant import CPU, MINUTE_MS, Tenant
 from tests.support.querying.memory_sources import NOW_MS, TENANT

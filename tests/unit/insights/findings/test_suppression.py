@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ingest.insights.findings.suppression import SuppressedChange, merge_suppressed
-from ingest.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 
 
 def change(rule: str, subject: str = "cart", service: str = "shop") -> SuppressedChange:

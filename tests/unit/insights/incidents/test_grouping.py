@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.diagnosis import with_diagnosis
 from ingest.insights.incidents.grouping import group_symptoms
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
-from ingest.profiles.stacks.call_sites import NO_SITE, CallSite
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_sites import NO_SITE, CallSite
 from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, linked, outage, rise
 
 INVENTORY, ORDERS = LINKS

@@ -8,8 +8,8 @@ from ingest.insights.findings.kinds import SymptomKind
 from ingest.insights.incidents.diagnosis import diagnose
 from ingest.insights.incidents.symptoms import Symptom
 from ingest.insights.process_state.reader import ProcessStateReader
-from ingest.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES, FAILURES, WALL_TIME
 from ingest.profiles.calls import handler_of
+from phlareweb.common.profiles.call_types import CALL_OUTCOMES, DESTINATION_OUTCOMES, FAILURES, WALL_TIME
 from tests.support.findings.simulated_process import PAY, SimulatedProcess, added, at_line, tenant_of
 from tests.support.querying.memory_sources import NOW_MS, TENANT
 

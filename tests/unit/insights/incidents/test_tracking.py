@@ -12,14 +12,14 @@ from msgspec.structs import replace
 
 from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.alerting.rules.payloads import for_webhook
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.causes import Wait
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
 from ingest.insights.incidents.incident import Incident
 from ingest.insights.incidents.tracking import track
 from ingest.insights.incidents.wording import as_alert, headline, plain, symptom_path
-from ingest.profiles.stacks.call_sites import CallSite
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.call_sites import CallSite
 from tests.support.findings.troubles import LINKS, MINUTE_MS, START_MS, cascade, linked, notifications, outage, rise
 
 

@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.releases import judge_releases
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
 from ingest.insights.releases.analysis.documents import handler_document
 from ingest.insights.releases.analysis.summary import caveat, sentence
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
+from phlareweb.common.calls.measures import Measure
 from tests.support.comparing.traffic import CPU, Route, Traffic
 from tests.support.querying.memory_sources import TENANT
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from ingest.insights.releases.detection import Release, Releases, releases_in
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.history import FunctionHistory, HistoryQuery, Span
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 

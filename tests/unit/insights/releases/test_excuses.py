@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from ingest.cli.comparison_formats import as_markdown, as_text
+from phlareweb.cli.comparison_formats import as_markdown, as_text
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.shop_releases import LIMIT, ORDER, WIDE, plus, released, verdict
 from tests.support.comparing.traffic import Traffic

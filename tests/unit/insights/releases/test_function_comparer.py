@@ -6,9 +6,9 @@ import pytest
 
 from ingest.insights.releases.analysis.comparison import ComparisonVerdict
 from ingest.insights.releases.function_comparer import FunctionComparer
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT, MemorySources
 from tests.support.storage.pushes import CPU, CPU_PERIOD, Group, samples
 

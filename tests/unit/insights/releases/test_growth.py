@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from ingest.cli.comparison_formats import Limit, as_markdown, as_text
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
-from ingest.profiles.call_types import BACKLOG_CPU
+from phlareweb.cli.comparison_formats import Limit, as_markdown, as_text
+from phlareweb.common.profiles.call_types import BACKLOG_CPU
 from tests.support.comparing.requests import Frame, View, Work, report_packages, serve
 from tests.support.comparing.runs import compared, runs
 from tests.support.comparing.traffic import CPU, Traffic

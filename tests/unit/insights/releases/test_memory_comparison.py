@@ -7,7 +7,6 @@ from collections.abc import Callable
 
 import pytest
 
-from ingest.cli.comparison_formats import Limit
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.analysis.summary import functions_named, sentence
@@ -16,6 +15,7 @@ from ingest.insights.releases.function_comparer import FunctionComparer
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.querier.types import Selection
+from phlareweb.cli.comparison_formats import Limit
 from tests.support.findings.tenant import HEAP, MINUTE_MS, Tenant
 from tests.support.promql.scripts import LoadedSeries
 from tests.support.querying.memory_sources import NOW_MS, TENANT

@@ -11,9 +11,9 @@ from ingest.insights.releases.detection import Release
 from ingest.insights.releases.notification import LOOK_BACK_MS, WARM_UP_MS, Message, ReleaseWatch
 from ingest.insights.releases.verdicts import ReleaseVerdict, ReleaseVerdicts
 from ingest.profiles.comparison_side import SideSize
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.querier.types import QueryResult, Selection, SourceReport, TimeSeries
 from ingest.text.chat_text import escape_for
+from phlareweb.common.profiles.profile_type import ProfileType
 
 NOW_MS = 1_800_000_000_000
 CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from ingest.cli.comparison_formats import Limit, as_text
 from ingest.insights.releases.analysis.documents import comparison_document
 from ingest.insights.releases.comparer import PerCallComparer
+from phlareweb.cli.comparison_formats import Limit, as_text
 from tests.support.comparing.consumers import consume, generated_releases, probe
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import CPU, Traffic

@@ -10,7 +10,7 @@ import pytest
 
 from ingest.insights.releases.analysis.profilers import MOVED_WAITS
 from ingest.insights.releases.comparer import PerCallComparer
-from ingest.profiles.call_types import WALL_TIME
+from phlareweb.common.profiles.call_types import WALL_TIME
 from tests.support.comparing.requests import View, Work, report_packages, serve
 from tests.support.comparing.shop_releases import LIMIT, verdict
 from tests.support.comparing.traffic import Traffic

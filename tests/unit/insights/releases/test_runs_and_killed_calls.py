@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from ingest.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
-from ingest.profiles.call_types import CPU_TIME
-from ingest.profiles.process_state import DEATHS
+from phlareweb.cli.comparison_formats import Limit, as_junit, as_markdown, as_text
+from phlareweb.common.profiles.call_types import CPU_TIME
+from phlareweb.common.profiles.process_state import DEATHS
 from tests.support.comparing.runs import compared, release, runs
 from tests.support.findings.simulated_process import SERVER, Call, SimulatedProcess, at_line, steady
 

@@ -11,11 +11,11 @@ import msgspec
 import numpy as np
 import pytest
 
-from ingest.cli.comparison_formats import as_junit, as_markdown, as_text
-from ingest.insights.calls.measures import Measure
 from ingest.insights.findings.releases import judge_releases, waiting_releases
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.releases.detection import Releases
+from phlareweb.cli.comparison_formats import as_junit, as_markdown, as_text
+from phlareweb.common.calls.measures import Measure
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.shop_releases import (
     CART,

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from ingest.insights.calls.measures import Measure
-from ingest.insights.calls.summary import CallSummary
 from ingest.insights.releases.analysis.code_lines import CodePath
 from ingest.insights.releases.analysis.waiting import TimedCall, longer_waits
-from ingest.profiles.stacks.call_sites import CallSite
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.profiles.call_sites import CallSite
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.shop_releases import LIMIT, verdict
 from tests.support.comparing.traffic import Traffic

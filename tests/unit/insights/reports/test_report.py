@@ -17,7 +17,7 @@ from ingest.insights.reports.wording import Style, visible
 from ingest.insights.service_stats.usage import Period
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import MissingSource, QueryRejectedError, Selection, SourceReport, UnavailableError
-from ingest.time_units import MS_PER_HOUR, MS_PER_WEEK
+from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_WEEK
 from tests.support.comparing.fortnight import BOTH, END_MS, LAST, USUAL, WEEK, Fortnight
 from tests.support.querying.memory_sources import NOW_MS, TENANT, MemorySources
 from tests.support.querying.service_fleet import rolled_back

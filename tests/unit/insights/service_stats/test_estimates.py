@@ -8,14 +8,14 @@ from random import Random
 
 import pytest
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.sample_counts import has_few_samples
-from ingest.insights.line_costs.rows import LineCosts
 from ingest.insights.releases.comparer import PerCallComparer
 from ingest.insights.service_stats.line_queries import read_breakdown
 from ingest.insights.service_stats.line_table import line_rows
 from ingest.insights.service_stats.reader import PageReader
-from ingest.profiles.call_types import QUERY_DURATION, WALL_TIME
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.line_costs.rows import LineCosts
+from phlareweb.common.profiles.call_types import QUERY_DURATION, WALL_TIME
 from tests.support.comparing.traffic import Traffic
 from tests.support.profiles.ideal_sampler import SampledService, Step
 

@@ -10,9 +10,9 @@ from ingest.insights.calls.reader import CallReader
 from ingest.insights.service_stats.pulse import read_recent, read_trends
 from ingest.insights.service_stats.reader import PageReader
 from ingest.insights.service_stats.services import read_services
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import Limits
 from ingest.querier.types import Selection
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.comparing.traffic import Traffic
 from tests.support.findings.tenant import CPU, HEAP, MINUTE_MS, Tenant
 from tests.support.querying.memory_sources import HOUR_MS, NOW_MS, TENANT

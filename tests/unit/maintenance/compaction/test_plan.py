@@ -22,7 +22,7 @@ from ingest.maintenance.compaction.plan import (
     turn_ns,
 )
 from ingest.maintenance.compaction.rebuild import RolledUpBlock, plan_rebuilds
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 SETTLE_NS = NS_PER_HOUR
 DAY = 20_000 * NS_PER_DAY  #: a midnight

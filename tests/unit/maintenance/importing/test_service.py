@@ -18,7 +18,7 @@ from ingest.maintenance.importing.staging import MemoryLimits
 from ingest.profiles.limits import Limits
 from ingest.promql.series import Labels
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.promql.tsdb import PROMTOOL, blocks_of
 from tests.support.storage.import_target import MIDNIGHT, NOW, Target, found
 

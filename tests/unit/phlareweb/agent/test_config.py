@@ -6,7 +6,7 @@ import pytest
 from django.conf import settings
 
 from phlareweb.agent.config import AgentConfig, Clock, Start, agent_config, doubtful_labels
-from phlareweb.config.env import Environment
+from phlareweb.server.config.env import Environment
 
 URL = "http://127.0.0.1:4040"
 

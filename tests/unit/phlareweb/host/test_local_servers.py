@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from ingest.cli.context import found_url
-from ingest.cli.server import ServerUnreachableError
+from phlareweb.cli.context import found_url
+from phlareweb.cli.server import ServerUnreachableError
 from phlareweb.host import local_servers
 from phlareweb.host.local_servers import AmbiguousServerError, LocalServer, meant, recorded, running
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from ingest.profiles.exports.dot import call_graph, dot_graph
 from ingest.profiles.stacks.columns import empty_stack_profile
-from ingest.text.units import quantity, share
+from phlareweb.common.text.units import quantity, share
 from tests.support.profiles.stack_model import build_profile, named_sums, plain, plain_stacks
 
 GOLDEN = Path(__file__).parent / "golden" / "small.dot"

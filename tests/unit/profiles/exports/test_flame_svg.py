@@ -11,12 +11,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.profiles.exports.colours import colour, package_of
 from ingest.profiles.exports.flame_page import flame_page
 from ingest.profiles.exports.flame_svg import flame_svg
 from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph, build_flamegraph
 from ingest.profiles.stacks.columns import empty_stack_profile
+from phlareweb.common.flame_page.colours import colour, package_of
 from tests.support.profiles.export_cases import CAPTION, HOSTILE, STACKS
 from tests.support.profiles.stack_model import build_profile, plain, plain_stacks
 

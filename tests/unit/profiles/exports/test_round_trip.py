@@ -22,12 +22,12 @@ from ingest.profiles.exports.speedscope import speedscope_json
 from ingest.profiles.exports.stacks import ExpandedStacks, spell
 from ingest.profiles.flamegraph.flamegraph import build_flamegraph
 from ingest.profiles.flamegraph.tree_encoding import encode_tree
-from ingest.profiles.labels.profile_type import ProfileType
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.pprof.encode import encode_pprof
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.uploads import read_upload
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.profiles.listings import stacks_of_tree
 
 RECORDINGS = Path(__file__).resolve().parents[4] / "ingest" / "demo" / "recordings"

@@ -8,7 +8,6 @@ from collections import Counter
 import pytest
 
 from ingest.api.http.form import read_parts
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.flame_chart import MAX_BARS, MAX_THREADS, FlameChart, flame_chart_of_file
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.inspection import InspectedFile, inspect_file
@@ -16,6 +15,7 @@ from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Rejection
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.datadog import recorded
 from tests.support.formats.importing import recording
 from tests.support.formats.jfr.recording_writer import Event, write_chunk

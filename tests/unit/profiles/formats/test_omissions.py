@@ -7,12 +7,12 @@ import re
 
 import pytest
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Rejection
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.importing import HINTS, imported
 
 

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from ingest.api.proto import profile_pb2
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.importing import HINTS, only, rejection_of
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 from tests.support.profiles.pprof_model import Profile, Sample

@@ -11,7 +11,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.convert import convert_body
 from ingest.profiles.formats.converted import ConvertedProfile
@@ -22,6 +21,7 @@ from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.rewrite import with_function_names
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.reading import folded, profile_of
 from tests.support.profiles.pprof_model import NOW_NS, Profile, Sample
 

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.convert import convert_body
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.hints import ImportHints
@@ -17,6 +16,7 @@ from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, par
 from ingest.profiles.formats.speedscope import SCHEMA, convert_speedscope_file
 from ingest.profiles.limits import DEFAULT_LIMITS, Limits
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.importing import imported
 from tests.support.formats.reading import folded, frames_of, profile_of, types_of
 

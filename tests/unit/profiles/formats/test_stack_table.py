@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.stack_table import MAX_VALUE, StackTable
 from ingest.profiles.pprof.message import encode_message
 from ingest.profiles.stacks.columns import SampleType
+from phlareweb.common.proto import profile_pb2
 
 TYPES = (SampleType("cpu", "nanoseconds"), SampleType("samples", "count"))
 

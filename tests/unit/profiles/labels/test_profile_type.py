@@ -6,13 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingest.profiles.labels.profile_type import (
-    MAX_ID_BYTES,
-    ProfileType,
-    parse_profile_type,
-    profile_type_id,
-)
+from ingest.profiles.labels.profile_type import MAX_ID_BYTES, parse_profile_type
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.profiles.profile_type import ProfileType, profile_type_id
 
 
 @pytest.mark.parametrize(

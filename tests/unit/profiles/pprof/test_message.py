@@ -10,7 +10,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.strategies import DrawFn
 
-from ingest.api.proto import profile_pb2
 from ingest.profiles.pprof.decode import DecodedProfile, decode_pprof
 from ingest.profiles.pprof.message import (
     FunctionColumns,
@@ -22,6 +21,7 @@ from ingest.profiles.pprof.message import (
     encode_message,
 )
 from ingest.profiles.stacks.columns import SampleType
+from phlareweb.common.proto import profile_pb2
 
 texts = st.one_of(st.sampled_from(["main", "søk", "x" * 300]), st.text(max_size=5))
 i64 = st.integers(-(1 << 63), (1 << 63) - 1)

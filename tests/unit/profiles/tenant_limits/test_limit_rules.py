@@ -9,7 +9,7 @@ import pytest
 
 from ingest.profiles.limits import DEFAULT_LIMITS, MIB, Limits
 from ingest.profiles.tenant_limits.limit_rules import contradictions, retention_contradiction
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
 
 def test_the_defaults_break_no_rule() -> None:

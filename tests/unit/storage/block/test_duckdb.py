@@ -16,7 +16,7 @@ from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
 from ingest.storage.merge.compact import compact
-from ingest.time_units import NS_PER_DAY
+from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.archive.stored import queries
 from tests.support.profiles.stack_model import Location, plain
 from tests.support.storage.merging import ulids

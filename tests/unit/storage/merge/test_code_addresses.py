@@ -12,7 +12,7 @@ from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.head.head import Head
 from ingest.storage.merge.compact import compact
 from ingest.storage.parts.part import Part
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import Location, plain, with_build_id
 from tests.support.storage.merging import ulids
 from tests.support.storage.pushes import ALWAYS, Group, Sample, push

@@ -15,7 +15,7 @@ from ingest.storage.block.meta import COMPACTED, FORMATS
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.bounds import BOUNDS, Bounds
 from ingest.storage.merge.compact import compact
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.merging import all_rows, block_of, ulids
 from tests.support.storage.pushes import Group, Sample, by_names, read_stacks

@@ -10,7 +10,7 @@ from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.merging import all_rows, block_of, ulids
 from tests.support.storage.pushes import Group, samples
 

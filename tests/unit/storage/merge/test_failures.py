@@ -16,7 +16,7 @@ from ingest.storage.merge.bounds import BOUNDS
 from ingest.storage.merge.compact import compact
 from ingest.storage.merge.errors import CompactionMismatchError, CompactionTooLargeError
 from ingest.storage.merge.merged import MergedContent
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.faulty_files import FaultyFiles
 from tests.support.storage.merging import all_rows, block_of, ulids

@@ -13,7 +13,7 @@ from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import BlockMeta
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.merging import all_rows, block_of, ulids
 from tests.support.storage.pushes import Group, samples
 

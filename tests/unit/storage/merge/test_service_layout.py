@@ -12,7 +12,7 @@ from ingest.profiles.stacks.columns import SampleType
 from ingest.storage.block import writer
 from ingest.storage.block.reader import Block
 from ingest.storage.merge.compact import compact
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.profiles.stack_model import plain
 from tests.support.storage.merging import block_of, ulids
 from tests.support.storage.pushes import Group, Sample

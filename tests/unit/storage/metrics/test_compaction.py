@@ -17,7 +17,7 @@ from ingest.storage.metrics import block as blocks
 from ingest.storage.metrics.block import SampleBlock, write_samples
 from ingest.storage.metrics.samples import merged
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.storage.merging import ulids
 from tests.support.writing.remote_write import Spelled, decoded_samples, named
 

@@ -27,7 +27,7 @@ from ingest.storage.metrics.order import place_of
 from ingest.storage.metrics.record import decode_samples, encode_samples
 from ingest.storage.metrics.samples import Samples
 from ingest.storage.parts.deletions import Deletion
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.promql.histograms import Histogram
 from tests.support.storage.merging import ulids
 from tests.support.writing.native_histograms import SpelledHistograms, decoded_samples_by_kind, named_histograms

@@ -18,7 +18,7 @@ from ingest.storage.rollups import flamegraphs
 from ingest.storage.rollups.flamegraph_reader import FlameGraphFile, RollupCell
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H
 from ingest.storage.rollups.writer import write_rollup
-from ingest.time_units import NS_PER_DAY, NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 from tests.support.storage.day_blocks import CPU_TYPE, RETAINED, day_block
 from tests.support.storage.pushes import read_names
 

@@ -23,7 +23,7 @@ from ingest.storage.rollups.occurrences import FunctionSearch, read_occurrences
 from ingest.storage.rollups.reader import RollupQuery, read_function
 from ingest.storage.rollups.schema import FUNCTIONS_1H, GAUGES, SCHEMA
 from ingest.storage.rollups.writer import write_rollup
-from ingest.time_units import NS_PER_HOUR
+from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.storage.day_blocks import CPU_TYPE, RETAINED, day_block, group
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.pushes import CPU, Group

@@ -3,11 +3,11 @@
 import numpy as np
 import pytest
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.releases.analysis.call_side import CallSide, merged
 from ingest.insights.releases.analysis.cpu_time import cpu_signs
-from ingest.profiles.durations import DurationHistogram
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.durations import DurationHistogram
 
 STEPS = 12
 

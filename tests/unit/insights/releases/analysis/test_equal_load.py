@@ -9,7 +9,7 @@ import pytest
 
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict, compare
 from ingest.insights.releases.analysis.summary import caveat, functions_named, sentence
-from ingest.profiles.labels.profile_type import ProfileType
+from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.comparing.sides import Stacks, side, steady
 
 CPU = ProfileType("process_cpu", "cpu", "nanoseconds", "cpu", "nanoseconds")

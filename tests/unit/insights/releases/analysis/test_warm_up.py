@@ -3,13 +3,13 @@
 import numpy as np
 import pytest
 
-from ingest.insights.calls.measures import Measure
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.releases.analysis.call_side import CallSide, merged
 from ingest.insights.releases.analysis.call_summary import describe_handler
 from ingest.insights.releases.analysis.per_call import propose_changes
 from ingest.profiles.calls import Handler
-from ingest.profiles.durations import DurationHistogram
+from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.durations import DurationHistogram
 
 
 def side(queries: list[int]) -> CallSide:

@@ -8,7 +8,7 @@ from phlareweb.agent.config import agent_config
 from phlareweb.agent.decoding.budget import MIN_STACKS_PER_UPLOAD, STACKS_PER_CPU_SECOND, StackBudget
 from phlareweb.agent.delivery.program_name import is_test_run
 from phlareweb.agent.schemas import NO_ROUTE
-from phlareweb.config.variables import Variables
+from phlareweb.common.variables import Variables
 
 MS, GET = 10**6, ("method", "GET")
 CART, PAGE = (("route", "/cart"), GET), (("route", "/<page>"), GET)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import gzip
 
-from ingest.api.proto import profile_pb2, push_pb2
 from phlareweb.agent.delivery.packages import APPLICATION_MAPPING
 from phlareweb.agent.delivery.pprof import encode_pprof, encode_push_request
 from phlareweb.agent.delivery.profiles import ProcessProfile, ProfileSchema
 from phlareweb.agent.redaction import verbatim
+from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.integration.agent.programs import encoders
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from phlareweb.agent.config import agent_config
 from phlareweb.agent.delivery.validation import format_labels, is_server_url, parse_labels
-from phlareweb.config.variables import Variables
+from phlareweb.common.variables import Variables
 
 
 def test_label_values_round_trip_through_format_and_parse() -> None:

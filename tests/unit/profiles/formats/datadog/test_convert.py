@@ -10,12 +10,12 @@ import pyarrow as pa
 import pytest
 
 from ingest.api.http.form import read_parts
-from ingest.api.proto import profile_pb2
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.datadog.convert import convert_upload
 from ingest.profiles.formats.unpack import unpack
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.proto import profile_pb2
 from tests.support.formats.datadog import RECORDED, TYPES, Part, event, recorded
 from tests.support.formats.reading import folded, profile_of, types_of
 from tests.support.profiles.pprof_model import NOW_NS, Profile, Sample

@@ -1,0 +1,116 @@
+"""Collects a program's profiles, and makes a saved run of them."""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from phlareweb.agent.delivery.cell_texts import CellTexts
+from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.delivery.source_files import SourceRequest
+from phlareweb.cli.run_summary.call_tree import is_spread_out, main_callers
+from phlareweb.cli.run_summary.layout import caller_detail
+from phlareweb.cli.run_summary.line_paths import LinePaths, PathTimes, line_paths
+from phlareweb.cli.run_summary.program_costs import ProgramCosts
+from phlareweb.cli.run_summary.saved_run import SavedRun, SavedSource
+from phlareweb.cli.run_summary.slow_tests import SlowTests
+from phlareweb.cli.run_summary.tables import Summary, SummarySize, Table, program_times, summarize
+from phlareweb.common.line_costs.costs import FULL_RATE_SAMPLE_NS, CostKind
+from phlareweb.common.profiles.call_sites import CallSite
+
+_TERMINAL_SIZE: Final = SummarySize(handlers=5, rows=8, rows_of_several=3)
+_BELOW_TREE_SIZE: Final = _TERMINAL_SIZE._replace(rows=5)
+_PAGE_SIZE: Final = SummarySize(handlers=20, rows=20, rows_of_several=10)
+#: A row names its callers if two of them have this share of the run each.
+_MIN_CALLER_SHARE: Final = 0.05
+_MAX_CALLERS: Final = 3
+
+
+class RunReport:
+    """The profiles of all processes of a program, with the source text on this machine."""
+
+    def __init__(self, start_ns: int, command_package: str = "") -> None:
+        """``start_ns`` is the Unix time at which the program started. A file that has changed since has no text."""
+        self._start_ns, self._program = start_ns, ProgramCosts(command_package)
+        self._source = SourceRequest(start_ns, 0, 0)
+        self._tests = SlowTests()
+        self.cells = CellTexts()
+
+    def add(self, profiles: Sequence[ProcessProfile], source: SourceRequest) -> None:
+        """Add the profiles of a process."""
+        self._program.add(profiles, source.packages)
+        self._tests.add(profiles, self._program.own_code)
+        self._source = source._replace(loaded_after_ns=self._start_ns)
+
+    def function_at(self, site: CallSite) -> dict[int, str]:
+        """Return the text of a line by its number, or nothing if it is not known."""
+        file = self.cells.read_source(self._source, site.file)
+        return {} if file is None else {site.line: file.line(site.line)}
+
+    def saved_run(self, service: str, history_key: str, now_ns: int) -> SavedRun:
+        """Return all that has been collected until the Unix time ``now_ns``."""
+        program = self._program
+        handlers, stacks = program_times(program)
+        calls = [program.calls[handler] for handler in handlers]
+        paths = line_paths(stacks, program.own_code)
+
+        def is_whole(table: Table) -> bool:
+            """A table of the only route has the mean of its calls, and the stacks have their sum."""
+            return [table.handler] == handlers and calls[0].durations.calls == 1
+
+        def summary(size: SummarySize) -> Summary:
+            tables, notes = summarize(program, self, size)
+            tables += self._tests.tables(self, size.handlers)
+            return Summary([_with_callers(one, paths.duration) if is_whole(one) else one for one in tables], notes)
+
+        long_summary = summary(_PAGE_SIZE)
+        has_tree = any(map(is_whole, long_summary.tables[:1])) and is_spread_out(paths.duration)
+        is_run = program.has_run
+        return SavedRun(
+            service=service,
+            title=handlers[0].title if is_run and len(handlers) == 1 else service,
+            history_key=history_key,
+            start_ns=self._start_ns,
+            duration_ns=sum(one.duration_ns for one in calls) if is_run else now_ns - self._start_ns,
+            has_failed=is_run and any(one.failures for one in calls),
+            cpu_sample_ns=program.cpu_sample_ns or round(FULL_RATE_SAMPLE_NS[CostKind.CPU]),
+            wait_sample_ns=round(FULL_RATE_SAMPLE_NS[CostKind.WAIT]),
+            own_code=program.own_code,
+            stacks=stacks,
+            peak_memory=[(stack, size) for (stack, _), (size,) in program.peak.samples.items()],
+            sources=self._sources(paths),
+            has_tree=has_tree,
+            summary=summary(_BELOW_TREE_SIZE if has_tree else _TERMINAL_SIZE),
+            long_summary=long_summary,
+        )
+
+    def _sources(self, paths: LinePaths) -> dict[str, SavedSource]:
+        numbers: defaultdict[str, list[int]] = defaultdict(list)
+        for line in sorted({line for column in paths for path in column for line in path}):
+            numbers[line.file].append(line.line)
+        files = {path: self.cells.read_source(self._source, path) for path in numbers}
+        return {
+            path: SavedSource({line: file.line(line) for line in numbers[path]}, file.checksums(), _modified_ns(path))
+            for path, file in files.items()
+            if file is not None
+        }
+
+
+def _with_callers(table: Table, paths: PathTimes) -> Table:
+    """Add the main callers to the row of each shared helper. ``paths`` must have the same time as the table."""
+    min_ns = _MIN_CALLER_SHARE * sum(paths.values())
+
+    def details(line: CallSite) -> Sequence[str]:
+        return [caller_detail(*caller) for caller in main_callers(paths, line, min_ns)[:_MAX_CALLERS]]
+
+    rows = zip(table.rows, table.sites, strict=True)
+    return table._replace(rows=[row._replace(details=[*row.details, *details(site)]) for row, site in rows])
+
+
+def _modified_ns(path: str) -> int:
+    with suppress(OSError, ValueError):  # a notebook's cell is in no file
+        return os.stat(path).st_mtime_ns
+    return 0

@@ -1,0 +1,1 @@
+"""The measures of requests and tasks, and their rows in tables."""

@@ -1,0 +1,1 @@
+"""What profiles contain: their types, their frames and the binaries behind them."""

@@ -1,0 +1,199 @@
+"""Serves the WSGI application over RSGI, Granian's asynchronous interface, with time and size limits on each request.
+
+Under Granian's WSGI interface, a thread blocks in ``wsgi.input.read`` without a timeout, so stalled clients can occupy
+every thread of a process. With this gateway, the application only reads bodies that have arrived in full.
+
+A large body is not received until the application needs it, as with ``Expect: 100-continue``. The application is first
+called without the body. It may respond at once, for example to reject wrong credentials or an oversized request. If it
+tries to read the body instead, the read aborts the call. The gateway then receives the body, up to the size that the
+endpoint allows, and calls the application again. A view must therefore have no side effects before it reads the body.
+
+This way the gateway needs no table of routes and their limits.
+
+Pushes, probes and reads each have their own threads, and reads have their own buffers for bodies. During an overload,
+a push that has waited too long for a thread is rejected unread, so the threads store only pushes whose clients are
+still waiting. A read waits for its turn in :mod:`ingest.querier.admission`, and is stopped if its client leaves.
+
+This module can be imported only after Django is set up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Generator
+from functools import partial
+from http import HTTPStatus
+from typing import Any, Final
+
+from granian.rsgi import HTTPProtocol, Scope  # type: ignore[attr-defined]
+
+from ingest.api.access.queues import origin_of
+from ingest.api.metrics import observe_unread_request
+from ingest.api.request_classes import RequestClass, Route, route_of
+from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
+from ingest.querier.admission import CANCELLED_MESSAGE, Query, QueryAdmission, QueryOutcome
+from phlareweb.server.config.web_server import WebServer
+from phlareweb.server.gateway.disconnects import DisconnectWatch, OpenRequest
+from phlareweb.server.gateway.environ import build_environ
+from phlareweb.server.gateway.event_loop import InlineEventLoop
+from phlareweb.server.gateway.request_body import BodyError, BodyReceiver, RequestBody
+from phlareweb.server.gateway.responses import (
+    BodyRequest,
+    WholeResponse,
+    WsgiApplication,
+    call_with_body,
+    call_without_body,
+    error_response,
+)
+from phlareweb.server.gateway.thread_pool import ThreadPool
+
+#: One call of the application.
+Call = Callable[[], WholeResponse | BodyRequest]
+#: Makes a call on a suitable thread, on which the request's coroutine then continues.
+CallRunner = Callable[[Call], Awaitable[WholeResponse | BodyRequest]]
+
+#: The route under which the gateway's own rejections are counted.
+ROUTE: Final = "(gateway)"
+#: The longest wait of a push for a thread. Together with the push's deadline, it is below an agent's timeout of 10 s.
+MAX_QUEUE_SECONDS: Final = 4.0
+_PROBE_THREADS: Final = 4
+#: Interval of the checks for stalled bodies and closed connections.
+_CHECK_SECONDS: Final = 0.5
+_BODY_ERRORS: Final = {
+    HTTPStatus.BAD_REQUEST: (ConnectCode.INVALID_ARGUMENT, Reason.BAD_REQUEST),
+    HTTPStatus.REQUEST_TIMEOUT: (ConnectCode.DEADLINE_EXCEEDED, Reason.DEADLINE),
+    HTTPStatus.REQUEST_ENTITY_TOO_LARGE: (ConnectCode.RESOURCE_EXHAUSTED, Reason.BODY_TOO_LARGE),
+    HTTPStatus.SERVICE_UNAVAILABLE: (ConnectCode.UNAVAILABLE, Reason.DEADLINE),
+}
+
+
+class _AdmissionWait:
+    """``await`` submits a query, and continues once the query may run or never will. It is a minimal future."""
+
+    def __init__(self, admission: QueryAdmission, query: Query) -> None:
+        self._admission = admission
+        self._query = query
+
+    def __await__(self) -> Generator[_AdmissionWait, None, None]:
+        yield self
+
+    def add_done_callback(self, resume: Callable[[], None], context: object = None) -> None:
+        self._admission.submit(self._query, resume)
+
+
+class Gateway:
+    """The RSGI application of a web process."""
+
+    def __init__(self, application: WsgiApplication, settings: WebServer, admission: QueryAdmission) -> None:
+        self._application = application
+        self._admission = admission
+        self._push_threads = ThreadPool(settings.threads, "push")
+        self._probe_threads = ThreadPool(_PROBE_THREADS, "probe")
+        self._read_threads = ThreadPool(admission.capacity.max_running, "query")
+        self._push_bodies = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
+        self._read_bodies = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
+        self._disconnects = DisconnectWatch()
+
+    def __rsgi_init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        if not isinstance(loop, InlineEventLoop):
+            raise TypeError("The gateway needs its own event loop: start it with python -m phlareweb.web_main.")
+        self._check_requests(loop)
+
+    async def __call__(self, scope: Scope, protocol: HTTPProtocol) -> None:
+        environ, route = build_environ(scope), route_of(scope.path)
+        match route.request_class:
+            case RequestClass.PUSH:
+                await self._serve(environ, protocol, self._push_bodies, self._run_push)
+            case RequestClass.UPLOAD:
+                await self._serve(environ, protocol, self._push_bodies, partial(_run_on, self._push_threads))
+            case RequestClass.PROBE:
+                await self._serve(environ, protocol, self._read_bodies, partial(_run_on, self._probe_threads))
+            case RequestClass.READ:
+                await self._serve_read(environ, protocol, route)
+
+    async def _serve_read(self, environ: dict[str, Any], protocol: HTTPProtocol, route: Route) -> None:
+        query = self._admission.open(origin_of(environ, route.pattern, route.is_of_tenant))
+        request = OpenRequest(protocol, partial(self._admission.stop, query, QueryOutcome.ABANDONED))
+        self._disconnects.add(request)
+        try:
+            await self._serve(environ, protocol, self._read_bodies, partial(self._run_read, query))
+        finally:
+            self._disconnects.remove(request)
+            self._admission.close(query)
+
+    async def _serve(
+        self, environ: dict[str, Any], protocol: HTTPProtocol, receiver: BodyReceiver, run: CallRunner
+    ) -> None:
+        started = time.perf_counter()
+        # With HTTP/2 or trailers, an empty chunk can also occur in a complete body.
+        empty_chunk_is_error = environ["SERVER_PROTOCOL"] == "HTTP/1.1" and "HTTP_TRAILER" not in environ
+        length = _announced_length(environ)
+        body = RequestBody(receiver, protocol, length, empty_chunk_is_error)
+        try:
+            await body.receive_if_small()
+            while isinstance(result := await run(partial(self._call, environ, body, length)), BodyRequest):
+                if (length or body.size_bytes) > result.max_bytes:
+                    message = f"The body is larger than {result.max_bytes} bytes."
+                    raise BodyError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, message)
+                await body.receive(result.max_bytes)
+            protocol.response_bytes(*result)
+        except BodyError as error:
+            protocol.response_bytes(*error_response(*_BODY_ERRORS[error.status], str(error), error.status.value))
+            observe_unread_request(environ["REQUEST_METHOD"], ROUTE, error.status.value, time.perf_counter() - started)
+        finally:
+            body.close()
+
+    def _call(self, environ: dict[str, Any], body: RequestBody, length: int | None) -> WholeResponse | BodyRequest:
+        if not body.is_complete:
+            return call_without_body(self._application, environ, length or body.size_bytes)
+        body.release()
+        return call_with_body(self._application, environ, body.file, body.size_bytes)
+
+    async def _run_push(self, call: Call) -> WholeResponse | BodyRequest:
+        """Raises BodyError if the push had to wait too long."""
+        queued_seconds = time.monotonic()
+        await self._push_threads
+        if time.monotonic() - queued_seconds > MAX_QUEUE_SECONDS:
+            raise BodyError(HTTPStatus.SERVICE_UNAVAILABLE, "The server is overloaded; nothing was stored. Try again.")
+        return call()
+
+    async def _run_read(self, query: Query, call: Call) -> WholeResponse | BodyRequest:
+        await _AdmissionWait(self._admission, query)
+        if query.may_run:
+            await self._read_threads
+            result = self._admission.run(query, call)
+            # A cancelled read fails as unavailable, which clients would retry.
+            has_failed = isinstance(result, WholeResponse) and result.status == HTTPStatus.SERVICE_UNAVAILABLE
+            if query.is_wanted() or not has_failed:
+                return result
+        if query.outcome is QueryOutcome.REJECTED:
+            rejection = self._admission.rejection()
+            code, reason, message = CONNECT_CODE[rejection.reason], rejection.reason, rejection.message
+        else:  # a client that has left never reads this
+            code, reason, message = ConnectCode.CANCELED, Reason.QUERY_LIMIT, CANCELLED_MESSAGE
+        return error_response(code, reason, message, path=query.origin.route)
+
+    def _check_requests(self, loop: asyncio.AbstractEventLoop) -> None:
+        loop.call_later(_CHECK_SECONDS, self._check_requests, loop)
+        self._push_bodies.abort_overdue()
+        self._read_bodies.abort_overdue()
+        self._disconnects.watch_open_requests()
+
+
+async def _run_on(threads: ThreadPool, call: Call) -> WholeResponse | BodyRequest:
+    await threads
+    return call()
+
+
+def _announced_length(environ: dict[str, Any]) -> int | None:
+    """Return the length of the body, or None if the length is unknown.
+
+    The web server has already validated the headers.
+    """
+    if "HTTP_TRANSFER_ENCODING" in environ:
+        environ.pop("CONTENT_LENGTH", None)
+        return None
+    if "CONTENT_LENGTH" in environ:
+        return int(environ["CONTENT_LENGTH"])
+    return None if environ["SERVER_PROTOCOL"] == "HTTP/2" else 0

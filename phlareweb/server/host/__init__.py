@@ -1,0 +1,1 @@
+"""What the server's processes need from their machine before Django starts."""

@@ -1,0 +1,103 @@
+"""``phlare attach`` on a real process: the pushed profile has the time that the process spent, by function."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import threading
+from collections import Counter
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from click.testing import CliRunner
+
+from phlareweb.attach.permission import may_inspect
+from phlareweb.attach.sampler import find_program
+from phlareweb.cli.main import cli
+from phlareweb.common.proto import profile_pb2
+
+PROGRAM = """
+import os, signal, sys
+def burn():
+    while True: pass
+child = os.fork()
+if child == 0:
+    burn()
+sys.stdin.readline()
+os.kill(child, signal.SIGKILL)
+os.wait()
+"""
+
+
+class Taking(BaseHTTPRequestHandler):
+    """Records the pushes that it receives; unavailable once."""
+
+    pushes: list[tuple[dict[str, list[str]], profile_pb2.Profile]] = []
+    rejections = [503]
+    has_one = threading.Event()
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        status = self.rejections.pop() if self.rejections else 200
+        if status == 200:
+            self.pushes.append((parse_qs(urlsplit(self.path).query), profile_pb2.Profile.FromString(body)))
+            self.has_one.set()
+        self.send_response(status)
+        self.send_header("Retry-After", "0")
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def log_message(self, *_: object) -> None:
+        """Suppress request logging."""
+
+
+@pytest.fixture
+def url() -> Iterator[str]:
+    server = HTTPServer(("127.0.0.1", 0), Taking)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    yield f"http://127.0.0.1:{server.server_port}"
+    server.shutdown()
+    server.server_close()
+
+
+def self_times(profile: profile_pb2.Profile) -> Counter[str]:
+    functions = {one.id: profile.string_table[one.name] for one in profile.function}
+    names = {one.id: functions[one.line[0].function_id] for one in profile.location}
+    times: Counter[str] = Counter()
+    for sample in profile.sample:
+        times[names[sample.location_id[0]]] += sample.value[0]
+    return times
+
+
+@pytest.mark.skipif(find_program() is None, reason="py-spy is not installed")
+@pytest.mark.skipif(not may_inspect(os.getppid()), reason="no right to look into processes")
+def test_time_of_child_processes_is_pushed_until_all_exit(url: str) -> None:
+    with subprocess.Popen([sys.executable, "-c", PROGRAM], stdin=subprocess.PIPE) as process:
+
+        def end_it() -> None:
+            Taking.has_one.wait()
+            process.communicate()
+
+        ending = threading.Thread(target=end_it)
+        ending.start()
+        options = ["--children", "--every=1", "--service=shop", f"--url={url}"]
+        done = CliRunner().invoke(cli, ["attach", str(process.pid), *options])
+        Taking.has_one.set()
+        ending.join()
+
+    assert done.exit_code == 0, done.output
+    assert {labels["service_name"][0] for labels, _ in Taking.pushes} == {"shop"}
+    times = sum((self_times(profile) for _, profile in Taking.pushes), Counter[str]())
+    assert times.most_common(1)[0][0] == "burn"
+
+
+def test_nonexistent_pid_is_reported(url: str) -> None:
+    with subprocess.Popen([sys.executable, "-c", ""]) as process:
+        process.wait()
+    done = CliRunner().invoke(cli, ["attach", str(process.pid), f"--url={url}"])
+
+    assert done.exit_code == 1
+    assert f"There is no process {process.pid}" in done.output
