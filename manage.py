@@ -3,16 +3,14 @@
 
 import os
 import sys
-from importlib.util import find_spec
 
-from phlareweb.server.up import preload
+from phlareweb import requirements
 
 
 def main() -> None:
-    if find_spec("django") is None:
-        sys.exit(
-            "This Python lacks packages of the server: run `make up` once, then .venv/bin/python manage.py COMMAND"
-        )
+    requirements.require_server()
+    from phlareweb.server.up import preload
+
     preload.prepare(sys.argv[1:])
     from phlareweb.server.launcher.manage import run
 

@@ -1,8 +1,4 @@
-"""Packages the server inside ``phlareweb``, as the folder ``phlareweb/server``.
-
-The distribution has a single top-level package, because ``ingest`` and ``ring`` could clash with the packages of a
-project that installs it for profiling. ``phlareweb.host.home`` locates this folder, or the checkout.
-"""
+"""Builds the client: the profiler with its C extension, and the commands. ``server/`` builds the server."""
 
 import atexit
 import os
@@ -15,52 +11,70 @@ from pathlib import Path
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
+from setuptools.errors import CompileError, SetupError
 
-#: The files and folders that the server needs at run time, relative to the checkout.
-SERVER = ("manage.py", "ingest", "ring", "templates", "static", "CHANGELOG.md", "requirements.txt")
+#: The modules at the top of the package that belong to the server's distribution.
+SERVER_MODULES = ("celery", "celery_main", "settings", "web_main", "wsgi")
 #: Free-threaded Python has no stable ABI, so it gets a package without the extension.
 HAS_STABLE_ABI = not sysconfig.get_config_var("Py_GIL_DISABLED")
+C_STANDARD = "-std=gnu23"
+
+_ALTERNATIVES = (
+    "Or install a wheel, which needs no compiler: see docs/how-to/install.md#wheels. "
+    "With CC=false, the profiler is installed without the extension, and records less detail."
+)
 
 
-def server_files() -> list[Path]:
-    """Return the server's files, relative to the checkout, which is the working directory."""
-    found = [path for name in SERVER for path in (Path(name), *Path(name).rglob("*"))]
-    return sorted(path for path in found if path.is_file() and "__pycache__" not in path.parts)
+class ClientBuild(build_py):
+    """Omits the server's modules."""
 
-
-class BuildWithServer(build_py):
-    """Copies the server's files into the built package. Editable installs use the checkout instead."""
+    def find_package_modules(self, package: str, package_dir: str) -> list[tuple[str, str, str]]:
+        modules = super().find_package_modules(package, package_dir)
+        return [module for module in modules if package != "phlareweb" or module[1] not in SERVER_MODULES]
 
     def run(self) -> None:
+        # An earlier build in this checkout may have left modules that no longer exist.
+        shutil.rmtree(Path(self.build_lib, "phlareweb"), ignore_errors=True)
         super().run()
-        if self.editable_mode:
-            return
-        target = Path(self.build_lib, "phlareweb", "server")
-        shutil.rmtree(target, ignore_errors=True)  # remove stale files from an earlier build
-        for source in server_files():
-            (target / source).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(source, target / source)
-
-    def get_source_files(self) -> list[str]:
-        """Return the files to include in an sdist."""
-        return [*super().get_source_files(), *map(str, server_files())]
 
 
-class StableAbiBuild(build_ext):
-    """Gives the extension a name that all supported Pythons import. Python 3.15 would add the platform to it."""
+class ExtensionBuild(build_ext):
+    """Builds the extension if there is a C compiler. A compiler that cannot build it is an error.
+
+    Installers hide warnings, so the user would otherwise get the Python fallback without knowing it.
+    """
 
     def get_ext_filename(self, fullname: str) -> str:
+        """Return a name that all supported Pythons import. Python 3.15 would add the platform to it."""
         return f"{Path(*fullname.split('.'))}.abi3.so"
 
+    def build_extensions(self) -> None:
+        if not self._compiles("int probe;"):
+            self.extensions = []
+            return
+        if not self._compiles("constexpr int probe = 1;", C_STANDARD):
+            raise SetupError(
+                f"The profiler's extension is written in C23, and {self.compiler.compiler_so[0]} is too old for it. "
+                f"Set CC to GCC 14, Clang 19 or later. {_ALTERNATIVES}"
+            )
+        if not self._compiles("#include <Python.h>"):
+            raise SetupError(
+                f"The profiler's extension needs Python's headers, which Debian has in python3-dev. {_ALTERNATIVES}"
+            )
+        super().build_extensions()
 
-def requirements() -> list[str]:
-    """Return the server's pinned requirements."""
-    lines = Path("requirements.txt").read_text(encoding="utf-8").splitlines()
-    return [line for line in lines if line and not line.startswith("#")]
+    def _compiles(self, source: str, *options: str) -> bool:
+        with tempfile.TemporaryDirectory() as folder:
+            (path := Path(folder, "probe.c")).write_text(f"{source}\n")
+            try:
+                self.compiler.compile([str(path)], output_dir=folder, extra_postargs=list(options))
+            except CompileError:
+                return False
+        return True
 
 
 def extensions() -> list[Extension]:
-    """Return the profiler's C extension. It uses the stable ABI, and is skipped if there is no compiler."""
+    """Return the profiler's C extension, which uses the stable ABI."""
     folder = Path("phlareweb", "agent", "native")
     sources = sorted(map(str, folder.glob("*.c")))
     if sys.platform != "linux" or not HAS_STABLE_ABI:
@@ -71,9 +85,8 @@ def extensions() -> list[Extension]:
         depends=sorted(map(str, folder.glob("*.h"))),
         libraries=["rt", "dl"],
         # Debug information would contain the path of the build folder, and builds would not be reproducible.
-        extra_compile_args=["-std=gnu11", "-fvisibility=hidden", "-g0"],
+        extra_compile_args=[C_STANDARD, "-fvisibility=hidden", "-g0"],
         py_limited_api=True,
-        optional=True,
     )
     return [native]
 
@@ -88,21 +101,7 @@ def work_folders() -> dict[str, dict[str, str]]:
 
 
 setup(
-    cmdclass={"build_ext": StableAbiBuild, "build_py": BuildWithServer},
+    cmdclass={"build_ext": ExtensionBuild, "build_py": ClientBuild},
     ext_modules=extensions(),
     options={"bdist_wheel": {"py_limited_api": "cp311"} if HAS_STABLE_ABI else {}, **work_folders()},
-    extras_require={
-        # For container images and offline machines. Otherwise the first start installs these.
-        "server": requirements(),
-        # The profiler needs no other package. The extra remains so that existing requirements stay valid.
-        "agent": [],
-        # For all `phlare` commands except `run`. Must match CLIENT_MINIMUMS in phlareweb/server/launcher/dependencies.py.
-        "client": ["click>=8.2", "protobuf>=7.35.1", "py-spy>=0.4.4", "tqdm>=4.66", "urllib3>=2.6.3"],
-        # For `phlareweb.open` and `phlare sql`.
-        "sql": ["duckdb>=2.0", "pyarrow>=26.0"],
-        # For a bucket in Azure Blob Storage.
-        "azure": ["azure-storage-blob==12.31.1"],
-        # For symbolizing native code, in general workers and web processes.
-        "symbols": ["symbolic==13.9.0", "pycxxfilt==1.2.0"],
-    },
 )

@@ -23,7 +23,7 @@ from phlareweb.cli.main import cli
 from phlareweb.server.config.tenant_limits import variable_name
 
 DOCS = Path(__file__).resolve().parent
-DESCRIPTIONS = DOCS.parent / "phlareweb" / "config" / "descriptions.toml"
+DESCRIPTIONS = DOCS.parent / "phlareweb" / "server" / "config" / "descriptions.toml"
 #: Django's own commands, which the project only adapts, and the alias of the client.
 _OMITTED_COMMANDS = frozenset({"makemigrations", "migrate", "shell", "phlare"})
 #: Options that most client commands have. cli.md or the top of the page describes them once.
@@ -94,7 +94,7 @@ def server_page() -> Iterator[str]:
         flag for action in BaseCommand().create_parser("", "")._actions for flag in action.option_strings
     )
     for name, app in sorted(get_commands().items()):
-        if app in ("ingest", "phlareweb") and name not in _OMITTED_COMMANDS:
+        if app in ("ingest", "phlareweb.server") and name not in _OMITTED_COMMANDS:
             parser = load_command_class(app, name).create_parser("phlareweb", name)
             yield from _section("phlareweb", _argparse_help(name, parser, common))
 

@@ -216,7 +216,6 @@ if isinstance(_database, Problem):
     _database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
 _database["STATEMENT_TIMEOUTS"] = service_urls.statement_timeouts(ROLE, INGEST.query_deadline_seconds)
 DATABASES = {"default": _database}
-DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 
 BUCKET_DIR = env.env_path("PHLARE_BUCKET_DIR", DATA_DIR / "bucket", "bucket/ in the data directory")
 S3_BUCKET = env.env_text("PHLARE_S3_BUCKET")
@@ -363,7 +362,7 @@ if BEHIND_TLS_PROXY:
     SESSION_COOKIE_SECURE = CSRF_COOKIE_SECURE = True
 
 INSTALLED_APPS = [
-    "phlareweb",
+    "phlareweb.server",
     "phlareweb.agent",
     "ring",
     "unfold.apps.BasicAppConfig",  # before the admin, whose templates it replaces

@@ -21,16 +21,19 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
+from phlareweb.host.user_folders import user_cache_folder
+
 _ROOT = Path(__file__).resolve().parents[2]
-#: The folder of the shipped cache directories, relative to the server's files.
-SHIPPED = "prebuilt/kernels"
+#: The folder of the shipped cache directories, relative to the folder that has the packages.
+SHIPPED = "ingest/jit/prebuilt"
 #: The file that marks a cache directory as complete.
 _MARK = "compiled"
-_PACKAGES = ("ingest", "ring")
+_PACKAGES = ("ingest", "ring", "phlareweb")
 _LATER = ("ingest.promql.", "ingest.metrics.", "ingest.profiles.formats.", "ingest.storage.merge.")
 _COMPILER = ("numba", "llvmlite", "numpy")
-#: Matches ``from a.b import (c, d)`` and ``import a.b``. Parsing the files instead would cost every process a second.
-_IMPORT = re.compile(r"^[ \t]*(?:from[ \t]+([\w.]+)[ \t]+import[ \t]*(\([^)]*\)|.*)|import[ \t]+(.*))", re.MULTILINE)
+#: Matches ``from a.b import (c, d)`` and ``import a.b``, also after ``lazy``. Parsing the files instead would cost
+#: every process a second.
+_IMPORT = re.compile(r"^[ \t]*(?:lazy[ \t]+)?(?:from[ \t]+([\w.]+)[ \t]+import[ \t]*(\([^)]*\)|.*)|import[ \t]+(.*))", re.MULTILINE)
 _COMMENT = re.compile(r"#.*")
 #: A warm-up deletes cache directories that have not been used for this long.
 _FORGET_AFTER_SECONDS = 30 * 24 * 3600
@@ -69,7 +72,7 @@ def root() -> Path | None:
     The candidates are ``NUMBA_CACHE_DIR``, a directory next to this file, and the user's cache directory. A shared
     directory such as /tmp is never used, because cached code is executed.
     """
-    own = Path(os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser(), "phlareweb", "kernels")
+    own = user_cache_folder() / "kernels"
     configured = os.environ.get("NUMBA_CACHE_DIR")
     wanted = [Path(configured)] if configured else []
     return next(filter(_is_writable, [*wanted, Path(__file__).resolve().parent / "__pycache__" / "kernels", own]), None)

@@ -28,7 +28,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from phlareweb.host.home import HOME, IS_INSTALLED
-from phlareweb.host.user_folders import user_data_folder
+from phlareweb.host.user_folders import create_private_folder, user_data_folder
 
 #: A Unix socket path, including its NUL terminator, is limited to 108 bytes on Linux and 104 on macOS.
 MAX_SOCKET_PATH_BYTES = 100
@@ -71,7 +71,7 @@ def _stored_secret(path: Path) -> str | DataDirUnusable:
     final name, and only the first link succeeds.
     """
     try:
-        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        create_private_folder(path.parent)
         if not path.exists():
             _write_once(path, secrets.token_urlsafe(SECRET_KEY_BYTES))
         secret = path.read_text(encoding="ascii").strip()

@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 from phlareweb.host.home import HOME
 from phlareweb.host.listeners import tcp_listeners
-from phlareweb.host.user_folders import user_cache_folder
+from phlareweb.host.user_folders import create_private_folder, user_cache_folder
 
 #: The URL of a server with default settings.
 DEFAULT_URL = "http://127.0.0.1:4040"
@@ -90,7 +90,7 @@ def recorded(server: LocalServer) -> Iterator[None]:
     """Register ``server`` for the duration of the context. A failure to write the record is ignored."""
     try:
         folder = _folder()
-        folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        create_private_folder(folder)
         descriptor, draft = tempfile.mkstemp(prefix=".", dir=folder)
     except OSError:
         yield

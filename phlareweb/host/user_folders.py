@@ -26,6 +26,16 @@ def user_cache_folder() -> Path:
     return _folder("XDG_CACHE_HOME", ".cache", "Library/Caches")
 
 
+def create_private_folder(folder: Path) -> None:
+    """Create a folder and its missing parents for this user alone, as the XDG specification demands.
+
+    ``Path.mkdir`` would give that mode only to the last folder.
+    """
+    if not folder.parent.exists():
+        create_private_folder(folder.parent)
+    folder.mkdir(mode=0o700, exist_ok=True)
+
+
 def _folder(variable: str, below_home: str, on_macos: str) -> Path:
     chosen = os.environ.get(variable, "")
     if os.path.isabs(chosen):  # the XDG specification says to ignore relative paths

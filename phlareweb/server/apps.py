@@ -15,7 +15,8 @@ log = structlog.get_logger(__name__)
 class PhlarewebConfig(AppConfig):
     """Registers the system checks, protects the data and metric files, and logs ignored environment variables."""
 
-    name = "phlareweb"
+    name = "phlareweb.server"
+    label = "phlareweb"
 
     def ready(self) -> None:
         import phlareweb.server.config.checks  # noqa: F401  registers on import, which needs the apps to be loaded

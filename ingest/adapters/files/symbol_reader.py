@@ -42,7 +42,7 @@ def make_symbols(path: bytes) -> bytes | Rejection:
         from symbolic.exceptions import SymbolicError
     except ImportError:
         return Rejection(
-            Reason.INTERNAL, "The worker lacks the libraries of phlareweb[symbols]. Install them, and upload again."
+            Reason.INTERNAL, "The worker lacks the libraries of the extra [symbols]. Install them, and upload again."
         )
     with open(path, "rb") as file:
         head = read_elf_head(file)

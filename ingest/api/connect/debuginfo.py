@@ -116,7 +116,7 @@ def _why_closed() -> str:
     """Return why uploads are disabled on this server, or an empty string if they are enabled."""
     if not settings.INGEST.debuginfo_max_bytes:
         return "uploads are disabled"
-    return "" if debuginfo.can_read() else "the server lacks the libraries of phlareweb[symbols]"
+    return "" if debuginfo.can_read() else "the server lacks the libraries of its extra [symbols]"
 
 
 def _offer_response(offer: Offer) -> RpcResponse:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from phlareweb.agent.delivery.protocol import Destination
-from phlareweb.host.user_folders import user_state_folder
+from phlareweb.host.user_folders import create_private_folder, user_state_folder
 
 #: The server accepts a request that has waited this long; see ``MAX_BACKLOG_AGE_NS``.
 MAX_AGE_DAYS = 7
@@ -125,5 +125,5 @@ def _create_private_folder(folder: Path) -> None:
     # Root owns the volumes of containers, and /tmp.
     if existing.stat().st_uid not in (os.geteuid(), *([] if existing == folder else [0])):
         raise PermissionError(errno.EACCES, f"{existing} belongs to another user")
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    create_private_folder(folder)
     folder.chmod(0o700)

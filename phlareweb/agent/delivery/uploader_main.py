@@ -42,25 +42,15 @@ def _run_reporter() -> Reporter:
     import json
 
     from phlareweb.agent.delivery.reporter import RunOptions
-
-    _add_server_path()
     from phlareweb.cli.run_summary.reporter import RunReporter
 
     return RunReporter(RunOptions(**json.loads(sys.argv[1])))
 
 
 def _cell_report(start_ns: int) -> Report:
-    _add_server_path()
     from phlareweb.cli.run_summary.cell_report import CellReport
 
     return CellReport(start_ns)
-
-
-def _add_server_path() -> None:
-    from phlareweb.host.home import HOME
-
-    if str(HOME) not in sys.path:
-        sys.path.append(str(HOME))
 
 
 if __name__ == "__main__":

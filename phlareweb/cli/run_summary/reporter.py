@@ -23,6 +23,7 @@ from phlareweb.cli.run_summary.page import run_page
 from phlareweb.cli.run_summary.report import RunReport
 from phlareweb.cli.run_summary.saved_run import SavedRun, encode_run, read_run
 from phlareweb.common.time_units import NS_PER_MS
+from phlareweb.host.user_folders import create_private_folder
 
 _NOT_LOADED = (
     "not profiled: no Python process loaded the profiler. The program must use Python 3.11 or later, must "
@@ -135,7 +136,7 @@ class RunReporter(Reporter):
         try:
             if self.options.output:
                 return self._profile.save(self._path)
-            self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            create_private_folder(self._path.parent)
             paths = self._profile.save(self._path)
             prune_cache(self._path.parent)
         except OSError as error:

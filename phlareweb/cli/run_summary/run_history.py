@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from phlareweb.host.user_folders import user_cache_folder
+from phlareweb.host.user_folders import create_private_folder, user_cache_folder
 
 LAST: Final = "last"
 #: Of all folders and commands together.
@@ -36,7 +36,7 @@ def preceding(key: str, start_ns: int) -> Path | None:
 def store(key: str, start_ns: int, content: bytes) -> None:
     """Write a run, and delete the oldest ones. A concurrent reader gets no partial file. Raises OSError."""
     path = _path(key, start_ns)
-    path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    create_private_folder(path.parent)
     partial = path.with_suffix(".partial")
     try:
         partial.write_bytes(content)

@@ -21,5 +21,6 @@ def azure_problems(connection_string: str, s3_bucket: str) -> list[Problem]:
             )
         )
     if not all(map(find_spec, ("azure", "azure.storage", "azure.storage.blob"))):
-        problems.append((f"{variable} is set, but Azure's client is not installed.", "Install phlareweb[azure]."))
+        hint = "Install the server with its extra [azure]."
+        problems.append((f"{variable} is set, but Azure's client is not installed.", hint))
     return [Problem(ProblemId.CONFLICT, variable, message, hint) for message, hint in problems]

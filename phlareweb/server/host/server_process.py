@@ -1,7 +1,6 @@
 """Importing this module prepares a server process, whether ``up``, a service manager or a shell has started it.
 
-Entry points import it first: before ``ingest``, which it makes importable, and before the libraries whose environment
-variables it sets or removes. The profiler and ``phlare`` must never import it.
+Entry points import it first, before the libraries whose environment variables it sets or removes.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ import os
 import sys
 from importlib import import_module
 
-from phlareweb.host.home import HOME, IS_INSTALLED
+from phlareweb.host.home import IS_INSTALLED
 from phlareweb.host.user_folders import user_cache_folder
 from phlareweb.server.host.foreign_variables import foreign_variables, is_settings_module_missing
 
@@ -70,7 +69,6 @@ def _is_broker_on_command_line() -> bool:
     return context is not None and context.get_parameter_source("broker") is click.core.ParameterSource.COMMANDLINE
 
 
-sys.path.insert(0, str(HOME))
 #: These two are logged once logging is configured; see :mod:`phlareweb.server.apps`.
 MISSING_SETTINGS = os.environ["DJANGO_SETTINGS_MODULE"] if is_settings_module_missing(os.environ, sys.path) else ""
 IGNORED_VARIABLES = _remove_foreign_variables()

@@ -1,1 +1,1 @@
-"""What runs before a command: installing missing dependencies, and selecting the server that it applies to."""
+"""What runs before a command: selecting the server that it applies to."""

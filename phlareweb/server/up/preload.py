@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from phlareweb.host.home import HOME
+from phlareweb.host.user_folders import create_private_folder, user_cache_folder
 
 #: The garbage collector's allocation threshold. Imports create hundreds of thousands of long-lived objects, and with
 #: the default of 700, collections take a sixth of the import time. The higher threshold costs a few megabytes.
@@ -77,8 +77,8 @@ def _option(arguments: Sequence[str], name: str) -> str:
 
 
 def _project_files() -> Iterator[Path]:
-    for folder in (Path(__file__).resolve().parents[1], HOME / "ingest", HOME / "ring"):
-        yield from folder.rglob("*.py")
+    for package in ("phlareweb", "ingest", "ring"):
+        yield from (Path(__file__).resolve().parents[3] / package).rglob("*.py")
 
 
 def _library_files() -> Iterable[Path]:
@@ -89,12 +89,12 @@ def _library_files() -> Iterable[Path]:
 def _own_folders() -> Iterator[Path]:
     if data_dir := os.environ.get("PHLARE_DATA_DIR"):
         yield Path(data_dir, "run", "bytecode")
-    yield Path(os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser(), "phlareweb", "bytecode")
+    yield user_cache_folder() / "bytecode"
 
 
 def _is_writable(folder: Path) -> bool:
     try:
-        folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        create_private_folder(folder)
     except OSError:
         return False
     return os.access(folder, os.W_OK | os.X_OK)

@@ -19,8 +19,9 @@ from importlib.metadata import distribution
 from pathlib import Path
 from urllib.parse import urlencode
 
-from ingest.jit import kernel_cache
 from phlareweb.server.launcher.dependencies import read_pins
+
+from ingest.jit import kernel_cache
 from tests.support.clients.toolchains import cached_build
 from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
 
