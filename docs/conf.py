@@ -4,8 +4,6 @@ The pages are plain Markdown that also reads well in the repository, and the sit
 navigation is derived from docs/README.md, so a page that is not listed there fails the build.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

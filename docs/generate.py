@@ -1,7 +1,5 @@
 """Writes the reference pages of settings, tenant limits and commands from the code. Run it as ``make reference``."""
 
-from __future__ import annotations
-
 import argparse
 import inspect
 import os

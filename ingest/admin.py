@@ -1,7 +1,5 @@
 """Registers the admin pages, which are in :mod:`ingest.ui.admin`."""
 
-from __future__ import annotations
-
 from django.contrib import admin
 from django.contrib.auth.models import Group, User
 

@@ -4,8 +4,6 @@ These are *worker* steps, because consumer steps restart whenever the broker con
 pool, so they start before the consumer receives any message, and can still run tasks after it has stopped.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any, NoReturn

@@ -1,7 +1,5 @@
 """The wall clock, for the edges of the server. The core takes the time as a parameter."""
 
-from __future__ import annotations
-
 import time
 
 from phlareweb.common.time_units import NS_PER_MS

@@ -3,8 +3,6 @@
 Per-tenant limits are in :mod:`ingest.profiles.limits`, and membership settings are in the ``ring`` package.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

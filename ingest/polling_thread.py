@@ -1,7 +1,5 @@
 """The one way to run a background loop."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

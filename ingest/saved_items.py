@@ -1,7 +1,5 @@
 """Value types and limits for the page settings and ad hoc uploads of a tenant. Storage is implemented elsewhere."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

@@ -4,8 +4,6 @@ Acks and responses go to a Redis list per caller, so no result backend is needed
 done, with two exceptions that reply by themselves: an ingester's reads, and its slow commands, which its stop awaits.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from celery import Task, shared_task

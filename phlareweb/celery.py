@@ -4,8 +4,6 @@ This module imports no tasks. Workers import ``ingest.tasks`` at startup (``CELE
 web server refer to tasks by name. Processes that never run a compiled kernel therefore do not load the kernels.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import warnings

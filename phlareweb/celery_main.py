@@ -4,8 +4,6 @@
 library. That costs 13 MiB and 0.1 s in each of five processes.
 """
 
-from __future__ import annotations
-
 from phlareweb.server.host import server_process  # noqa: F401
 
 # isort: split

@@ -4,8 +4,6 @@ This module must import quickly, because the supervisor, the scheduler and every
 does not import numpy, numba or pyarrow. Invalid values never raise; see :mod:`phlareweb.server.config.env`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import replace
@@ -420,7 +418,8 @@ USE_I18N = False
 FORMAT_MODULE_PATH = "phlareweb.server.formats"
 STATIC_URL = f"{BASE_PATH}/static/"
 STATICFILES_DIRS = [path for path in [BASE_DIR / "static"] if path.is_dir()]
-#: Content-hashed copies of the static files. Without them, the originals are served. See phlareweb.server.web.static_files.
+#: Content-hashed copies of the static files. Without them, the originals are served.
+#: See phlareweb.server.web.static_files.
 STATIC_ROOT = DATA_DIR / "static"
 STATIC_SHARING_ENABLED = env.env_bool("PHLARE_STATIC_SHARING_ENABLED", True)
 WHITENOISE_USE_FINDERS = True

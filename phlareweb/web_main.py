@@ -1,11 +1,9 @@
 """Runs the web server with the production settings: ``python -m phlareweb.web_main --host 0.0.0.0 --port 4040``.
 
-``granian phlareweb.wsgi:application`` serves the same site, but without the request limits of :mod:`phlareweb.server.gateway`.
-That command also allows only 1 024 connections, including idle connections, and closes idle connections after a minute.
-It does not report a client's port, so even the server's owner needs credentials there.
+``granian phlareweb.wsgi:application`` serves the same site, but without the request limits of
+:mod:`phlareweb.server.gateway`, and closes idle connections after a minute. It does not report a client's port, so even
+the server's owner needs credentials there.
 """
-
-from __future__ import annotations
 
 import argparse
 import json

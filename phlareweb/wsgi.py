@@ -1,7 +1,5 @@
 """The WSGI application that the web server imports in each of its workers."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Django system checks that reject an invalid ring configuration at start-up."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.conf import settings

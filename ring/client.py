@@ -10,8 +10,6 @@ previously known instances count as present during the grace period. If Redis ha
 client keeps its own view until an ingester has reset the ring, but at most for the grace period.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

@@ -1,7 +1,5 @@
 """The configuration of a ring."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

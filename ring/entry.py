@@ -3,8 +3,6 @@
 Unknown fields are ignored, so that older and newer processes can run side by side.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
@@ -68,5 +66,5 @@ def decode_roster(text: bytes | str | None) -> Roster:
     """Decode a roster. A damaged roster counts as missing, so that the ingesters restore it from their copies."""
     try:
         return msgspec.json.decode(text or b"{}", type=Roster)
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return NO_ROSTER

@@ -3,8 +3,6 @@
 A key without a usable replica set is not an exception but a result: :class:`ring.core.replication.RingRejection`.
 """
 
-from __future__ import annotations
-
 
 class RingError(Exception):
     """Base class of the ring's exceptions."""

@@ -7,8 +7,6 @@ A holder that finds another lease watches it in the same way, because Redis may 
 Only a lease that is seen to be renewed ends a process.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import socket

@@ -5,8 +5,6 @@ itself. The service that uses the lifecycler must call ``leave`` and ``finish``,
 its data is safe.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 import threading

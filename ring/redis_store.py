@@ -18,8 +18,6 @@ that touches the fields of one instance or the roster, so concurrent writers can
 values as bytes and never parse them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -257,7 +255,7 @@ class RedisRingStore:
                 entries.append(
                     HistoryEntry(int(at_ms), fields["id"], fields["before"], fields["after"], fields["reason"])
                 )
-            except (ValueError, KeyError, TypeError):
+            except ValueError, KeyError, TypeError:
                 continue  # skip a line that another version wrote
         return entries
 

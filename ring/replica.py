@@ -8,8 +8,6 @@ If Redis goes back to an earlier state, none of its entries and commit counts ca
 notices deletes them, which leaves the one case of an emptied Redis.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 import math

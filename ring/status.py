@@ -1,7 +1,5 @@
 """The status of a ring for pages and commands: its instances, their ownership, and notices."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import asdict, dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The tokens file, from which an instance restores its tokens if the ring has lost its entry."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

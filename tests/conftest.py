@@ -8,8 +8,6 @@ Each file runs on one worker, so that its fixtures are created once. Files that 
 Tests that measure or saturate the machine are marked ``alone``, and run with little else in parallel.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The shape of the project: which part may import which, and where things are."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Links in the documentation lead to files, headings and functions that exist, and paths it names are there."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from functools import cache

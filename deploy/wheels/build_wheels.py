@@ -5,8 +5,6 @@ Zig cross-compiles the extension, so any 64-bit Linux machine builds all four wi
 wheel is for the architecture and the Python that run this script.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Decides at a web server's start whether access control is on. No start opens a server without an explicit setting."""
 
-from __future__ import annotations
-
 
 class UndecidedAccessError(Exception):
     """An installation without access control is about to be reachable from other machines."""

@@ -4,8 +4,6 @@ Both classes track a bounded number of client addresses (sources), and evict the
 seconds on any monotonic clock.
 """
 
-from __future__ import annotations
-
 import ipaddress
 
 from cachetools import LRUCache

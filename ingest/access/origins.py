@@ -5,8 +5,6 @@ kinds. A cross-origin request cannot read its response, but it can change data. 
 resolves to this server, so the page can also read; only the ``Host`` header shows that.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Mapping
 from typing import Any, Final

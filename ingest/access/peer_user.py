@@ -4,8 +4,6 @@ TCP has no ``SO_PEERCRED``, so the client's socket is looked up through sock_dia
 reading ``/proc/net/tcp`` walks all sockets of the machine.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct
@@ -49,7 +47,7 @@ def peer_user(client: Endpoint, server: Endpoint) -> int | None:
             kernel.send(request)
             reply = kernel.recv(_MAX_REPLY_BYTES, socket.MSG_DONTWAIT)  # the kernel has replied during send()
         message_type, state, user_id, inode = _REPLY.unpack_from(reply)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
     # A closed socket has no inode, and is reported as root's. Without a connection, the kernel returns any socket that
     # listens on the client's port.

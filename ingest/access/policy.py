@@ -4,8 +4,6 @@ If the request names a tenant that the caller may not access, the request is den
 tenant. This module never checks whether a tenant exists, so a rejection does not reveal which tenants exist.
 """
 
-from __future__ import annotations
-
 from ingest.access.types import Principal, Scope
 from ingest.profiles.reasons import Reason, Rejection
 

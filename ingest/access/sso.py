@@ -1,7 +1,5 @@
 """Single sign-on through an authenticating proxy. Checks that the peer is trusted, and maps groups to rights."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network, IPv6Address, IPv6Network, ip_address

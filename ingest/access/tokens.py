@@ -5,8 +5,6 @@ second part is 256 random bits, which cannot be guessed, so the stored digest is
 slow password hash would add a quarter of a second to a push that takes milliseconds.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Principals and their permissions on tenants' data."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

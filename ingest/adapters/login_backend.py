@@ -3,8 +3,6 @@
 After too many failures, a client's attempts are rejected before the password is hashed.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Accounts for users authenticated by a trusted proxy. Their permissions are derived from their groups."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django.contrib.auth import get_user_model

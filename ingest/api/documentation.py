@@ -1,7 +1,5 @@
 """The REST API reference, as an OpenAPI document and as an HTML page without third-party scripts."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Starts and stops the gRPC server together with a web process."""
 
-from __future__ import annotations
-
 import structlog
 from django.conf import settings
 

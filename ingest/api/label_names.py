@@ -4,8 +4,6 @@ A label name can be any UTF-8 string, such as ``otel.scope.name``. Older clients
 use them in a selector, so these names are listed only for clients that opt in.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

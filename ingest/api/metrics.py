@@ -1,7 +1,5 @@
 """Prometheus metrics of the HTTP endpoints, under the names that existing dashboards use."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from http import HTTPStatus
 

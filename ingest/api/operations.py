@@ -1,7 +1,5 @@
 """Endpoints for operators and orchestrators: health, readiness, build, metrics. None of them needs a tenant."""
 
-from __future__ import annotations
-
 import platform
 
 from django.conf import settings

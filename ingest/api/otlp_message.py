@@ -4,8 +4,6 @@ Receivers identify a profile by ``type:unit:period type:period unit``, and expec
 multiply by the period. CPU nanoseconds are therefore written as samples with a period of 1. Other types are unchanged.
 """
 
-from __future__ import annotations
-
 from ingest.api.pprof_message import decode_pprof_message
 from ingest.api.proto import otlp_pb2
 from ingest.scheduling.cancellation import check_wanted

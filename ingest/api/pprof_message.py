@@ -1,7 +1,5 @@
 """Decodes a merged pprof, for the responses that convert it to another format in Python."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ingest.profiles.exports.stacks import too_large

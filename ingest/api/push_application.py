@@ -5,8 +5,6 @@ Django's request handling another 100 µs. Pushes need neither, because they use
 management or error page.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

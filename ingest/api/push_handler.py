@@ -1,7 +1,5 @@
 """Passes pushes from all endpoints to the distributor, so that every push is counted and recorded in the same way."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from enum import StrEnum

@@ -3,8 +3,6 @@
 A route is a read unless it is listed here, so a new route can never take the threads of pushes.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from functools import lru_cache
 from typing import Final, NamedTuple

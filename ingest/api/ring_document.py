@@ -1,7 +1,5 @@
 """The ring as a JSON document, for the ring page and in dskit's format."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any

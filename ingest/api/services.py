@@ -1,7 +1,5 @@
 """All RPC methods. Each is served over Connect, gRPC-Web and gRPC."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ingest.api.connect import adhoc, debuginfo, page_services, pusher, querier

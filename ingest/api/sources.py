@@ -1,7 +1,5 @@
 """Reports to clients which sources are missing from a query result."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ingest.querier.types import SourceReport, UnavailableError

@@ -1,7 +1,5 @@
 """The status of the installation and its components, as a JSON document and as plain text."""
 
-from __future__ import annotations
-
 import platform
 import time
 from collections.abc import Mapping, Sequence

@@ -5,8 +5,6 @@ profiles are deduplicated. It is stored again instead of just being acknowledged
 failed. Equal content alone is no retry: an idle program sends the same profile again and again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

@@ -1,7 +1,5 @@
 """URL routes of the API."""
 
-from __future__ import annotations
-
 from django.urls import path, re_path
 
 from ingest.api import documentation, operations

@@ -1,7 +1,5 @@
 """Authentication and authorization for the API, the pages, the admin and the commands."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Collection, Iterable, Mapping
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Combines the active alerts with their silences, for the pages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Configures and queries the tenants' Alertmanagers on behalf of the API."""
 
-from __future__ import annotations
-
 import socket
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """Prepares this installation for a backup or a restore."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re
@@ -194,7 +192,7 @@ def _load_ring() -> tuple[Snapshot, int] | None:
     client = redis_client(settings.REDIS_URL, seconds, seconds)
     try:
         loaded = RedisRingStore(client, config.name).load().view
-    except (redis.RedisError, OSError):
+    except redis.RedisError, OSError:
         return None
     finally:
         client.close()

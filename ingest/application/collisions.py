@@ -1,7 +1,5 @@
 """Checks OTLP counters for senders that share a series."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ingest.adapters.write_path.counter_readings import RedisCounterReadings

@@ -1,7 +1,5 @@
 """Accepts debug information for symbolization, and queues it for a worker."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 import redis

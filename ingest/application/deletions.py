@@ -1,7 +1,5 @@
 """Profile deletion for the API, the admin and the CLI."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import structlog

@@ -1,7 +1,5 @@
 """The forecasts of the disks, for pages."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from typing import Any

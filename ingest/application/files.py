@@ -1,11 +1,9 @@
 """Parses uploaded files. Large files are parsed in a subprocess, so that parsing does not block other requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from django.conf import settings
 
@@ -16,8 +14,6 @@ from ingest.profiles.formats.python_sampler import BYTE_ORDERS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.wiring.processes import get_redis
 from ingest.wiring.singleton import singleton
-
-T = TypeVar("T")
 
 #: Text of this size parses in about 20 ms, roughly the cost of passing it to a subprocess.
 LARGE_BYTES = 512 << 10
@@ -45,7 +41,7 @@ def get_upload_times() -> RedisUploadTimes:
     return RedisUploadTimes(get_redis())
 
 
-def read_file(function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
+def read_file[T](function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
     """Return ``function(data, *arguments)``.
 
     `function` must be one of the functions listed in :mod:`ingest.adapters.files.file_reader`.

@@ -1,10 +1,8 @@
 """Collects the findings on the home page: the stored results of the checks, and the live state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from django.conf import settings
 
@@ -27,8 +25,6 @@ from ingest.querier.types import QueryRejectedError, UnavailableError, whole
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox
 from ingest.wiring.metrics import get_metrics
-
-T = TypeVar("T")
 
 #: A tenant's first profiles are in a block after at most this long.
 _FIRST_MS: Final = 3 * 3_600_000
@@ -58,7 +54,7 @@ def get_findings(tenant: str, person: str, may_silence: bool = False) -> TenantF
     """
     now_ms, unknown = unix_ms(), []
 
-    def known(read: Callable[[], T], otherwise: T) -> T:
+    def known[T](read: Callable[[], T], otherwise: T) -> T:
         try:
             return read()
         except (QueryRejectedError, UnavailableError) as error:

@@ -1,7 +1,5 @@
 """The checks of the status page."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Collects the facts of the health status once. Commands do this, so the module loads no kernels and no Celery."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from functools import partial

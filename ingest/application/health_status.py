@@ -1,7 +1,5 @@
 """Collects the facts of the health status continuously, in web processes."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Prepares an import of metrics."""
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Reads incidents for the pages and the API."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple

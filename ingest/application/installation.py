@@ -3,8 +3,6 @@
 Unless documented otherwise, the functions raise BucketError and django.db.DatabaseError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, MutableMapping, Sequence
 from dataclasses import replace
 

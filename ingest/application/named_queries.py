@@ -1,7 +1,5 @@
 """Cancellation and progress reporting for queries that have a client-assigned id."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Collects the server's own metrics."""
 
-from __future__ import annotations
-
 import os
 
 from prometheus_client import REGISTRY, CollectorRegistry

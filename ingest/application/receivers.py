@@ -1,7 +1,5 @@
 """The receivers of alert and release notifications, and their delivery state."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from contextlib import suppress

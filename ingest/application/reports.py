@@ -1,7 +1,5 @@
 """Builds reports."""
 
-from __future__ import annotations
-
 import time
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """Retires stopped ingesters from their folders, without letting them join the ring."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -28,7 +26,7 @@ def retire_all(names: Sequence[str]) -> Iterator[ActionResult]:
         for name in tuple(waiting):
             try:
                 result = _retire(name)
-            except (DirectoryInUseError, NameInUseError):
+            except DirectoryInUseError, NameInUseError:
                 result = ActionResult(ActionOutcome.CONFLICT, f"{name} is not retired, because it is running.")
             except NewerFormatError as error:
                 result = ActionResult(ActionOutcome.FAILED, f"{name} is not retired. {error}")

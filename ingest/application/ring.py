@@ -1,7 +1,5 @@
 """The operator's actions on the ring and its queues."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass

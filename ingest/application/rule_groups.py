@@ -1,7 +1,5 @@
 """Stores rule groups and evaluates single expressions, for the API, the pages and the workers."""
 
-from __future__ import annotations
-
 from django.conf import settings
 
 from ingest.adapters.alerting import rule_records

@@ -1,7 +1,5 @@
 """Lists the running and queued queries of all web processes, and applies the cancellations of administrators."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from uuid import uuid4
 

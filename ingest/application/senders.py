@@ -1,7 +1,5 @@
 """Lists the senders of a tenant's profiles, and checks whether the profiles show any activity."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 
@@ -29,7 +27,7 @@ def noted_senders(tenant: str, now_ms: int) -> list[Sender]:
     try:
         work = _work(tenant, {sender.service_name for sender in senders}, now_ms)
         shared = shared_series(processes.get_querier(), tenant, now_ms - RECENT_MS, now_ms)
-    except (QueryRejectedError, UnavailableError):
+    except QueryRejectedError, UnavailableError:
         work, shared = {}, {}  # the remaining notes do not depend on these queries
     seen: set[str] = set()
     for sender in senders:

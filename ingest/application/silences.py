@@ -3,8 +3,6 @@
 All functions raise UnavailableError.
 """
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Such a server stores everything under one tenant, so that a client configured fo
 never rejects a push for its tenant id, which would lose the profile.
 """
 
-from __future__ import annotations
-
 from ingest.adapters.write_path.ignored_tenant_ids import RedisIgnoredTenantIds
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT, validate_tenant

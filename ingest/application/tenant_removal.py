@@ -6,8 +6,6 @@ it finds, waits for them, and looks again. Every step is idempotent, and an inte
 The functions raise RemovalError, MismatchError, StorageError, redis.RedisError and django.db.DatabaseError.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final, cast

@@ -1,7 +1,5 @@
 """Lists the tenants of the installation."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from ingest.adapters.tenants.tenant_names import known_tenants

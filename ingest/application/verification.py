@@ -1,7 +1,5 @@
 """Verifies blocks, and reports their damage."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Uses uploaded symbols to resolve code addresses to functions, and caches the results."""
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence

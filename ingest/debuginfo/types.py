@@ -1,7 +1,5 @@
 """The types that describe the debug information of binaries, and the interface for storing it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

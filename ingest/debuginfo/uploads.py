@@ -1,7 +1,5 @@
 """Receives and validates debug information uploads, and converts them to symbols on a worker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 Like an agent, it retries after transient errors and reports other errors immediately.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass

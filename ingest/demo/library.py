@@ -1,7 +1,5 @@
 """The recorded profiles that the demo pushes. Their origin is described in ingest/demo/README.md."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections.abc import Mapping

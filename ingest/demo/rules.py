@@ -3,8 +3,6 @@
 Its label keeps it from the server's receivers, which may page real people.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 NAMESPACE: Final = "demo"

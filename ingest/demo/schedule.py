@@ -5,8 +5,6 @@ with it its caller. The schedule is a pure function of time and of that release 
 profiles, which the server deduplicates, and ``--follow`` continues the same curves.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

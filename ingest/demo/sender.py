@@ -1,7 +1,5 @@
 """Pushes profiles with bounded concurrency, and counts the results."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

@@ -17,8 +17,6 @@ Invariants:
   enough, new pushes are rejected.
 """
 
-from __future__ import annotations
-
 import copy
 import sys
 import threading

@@ -6,8 +6,6 @@ cost less than profiles that are decoded as they arrive. As with PostgreSQL's ``
 there is no delay unless several pushes are in progress.
 """
 
-from __future__ import annotations
-
 #: With fewer concurrent pushes than this, there is no delay.
 MIN_CONCURRENT_PUSHES = 4
 #: A batch of this size is not delayed further, once it also has half of the concurrent pushes. One half is then

@@ -7,8 +7,6 @@ lost total restarts at zero, which queries treat as a counter reset.
 Summing deltas at query time instead would make a counter's value depend on the query range.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field

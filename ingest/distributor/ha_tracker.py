@@ -4,8 +4,6 @@ The servers of an HA cluster scrape the same targets. One server per cluster is 
 stored. Each server identifies itself by the labels ``cluster`` and ``__replica__`` on every series.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """Placement of metric series on the ring, by a hash of tenant and labels."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -9,8 +7,10 @@ import numpy as np
 import xxhash
 
 from ingest.distributor.ports import NoReplicaSet, Placement, ReplicaSet
+from ingest.metrics.histograms import Histograms
 from ingest.profiles.stacks.columns import I64
-from ingest.storage.metrics.samples import Samples, V
+from ingest.storage.metrics.samples import Samples
+from ingest.storage.metrics.union import F64
 from ring.core.tokens import token_for
 
 
@@ -19,7 +19,7 @@ def metric_token(tenant: str, identity: bytes) -> int:
     return token_for(tenant, f"{xxhash.xxh64_intdigest(identity):016x}")
 
 
-def place(
+def place[V: (F64, Histograms)](
     placement: Placement, tenant: str, samples: Samples[V], tokens: I64
 ) -> dict[ReplicaSet, Samples[V]] | NoReplicaSet:
     """Group samples by replica set. ``tokens`` has the ring token of each series."""

@@ -4,22 +4,22 @@ A single call to a compiled kernel maps the label bytes of each series to an int
 bytes are compared rather than their hashes, so two series can never collide.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
-from typing import Final, Generic, NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from ingest.distributor.ha_tracker import HATracker, Replica
 from ingest.distributor.metric_placement import metric_token
+from ingest.metrics.histograms import Histograms
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering
 from ingest.profiles.stacks.columns import I64
-from ingest.storage.metrics.samples import Flags, V, left_of
+from ingest.storage.metrics.samples import Flags, left_of
+from ingest.storage.metrics.union import F64
 
 #: Memory per series, excluding its key and identity. It covers one Python object and one row of the columns.
 _SERIES_BYTES: Final = 100
@@ -42,7 +42,7 @@ class IdentifiedSeries(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class NumberedSamples(Generic[V]):
+class NumberedSamples[V: (F64, Histograms) = F64]:
     """Samples whose series are identified by their numbers in a :class:`TenantMetricCache`."""
 
     numbers: I64  #: int64[series]
@@ -124,7 +124,9 @@ class TenantMetricCache:
         tokens: I64 = self._columns[_TOKEN][numbers]
         return tokens
 
-    def from_elected(self, samples: NumberedSamples[V], elections: HATracker) -> NumberedSamples[V]:
+    def from_elected[V: (F64, Histograms)](
+        self, samples: NumberedSamples[V], elections: HATracker
+    ) -> NumberedSamples[V]:
         """Return the samples that come from an elected HA replica, or from a sender without a replica label."""
         whose = self._columns[_REPLICA][samples.numbers]
         present = np.unique(whose[whose != _NO_REPLICA]).tolist()

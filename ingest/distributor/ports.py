@@ -1,7 +1,5 @@
 """The interfaces that the distributor uses to place series on the ring and to publish batches to ingesters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol

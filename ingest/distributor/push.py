@@ -10,8 +10,6 @@ them together; the other threads wait for their own result. This avoids a GIL ha
 request thread, so that it does not delay other pushes.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

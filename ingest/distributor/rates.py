@@ -20,8 +20,6 @@ request is accepted or rejected as a whole, so retries are not charged twice.
 The default burst is much larger than Pyroscope's 2 MiB, because 2 MiB is less than Pyroscope's own profile size limit.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import OrderedDict

@@ -5,8 +5,6 @@ only after a quorum has stored the records, so an interruption loses nothing. St
 because profiles are deduplicated by content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Protocol

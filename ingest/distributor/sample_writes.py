@@ -1,7 +1,5 @@
 """Writes metric samples to a quorum of ingesters, and counts how many were accepted."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ Metrics and profiles share the ring, the queues, the rate limit and the series l
 samples, its valid samples are still stored, and the response says why the rest were rejected.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -38,7 +36,7 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.promql.series import TooManySamplesError
 from ingest.storage.metrics.exemplars import exemplar_labels
-from ingest.storage.metrics.samples import METADATA, Flags, V, identity_of
+from ingest.storage.metrics.samples import METADATA, Flags, identity_of
 from ingest.storage.metrics.union import F64
 from phlareweb.common.time_units import NS_PER_MINUTE, NS_PER_MS
 
@@ -176,7 +174,7 @@ class SampleDistributor:
             else 0,
         )
 
-    def _select_samples(
+    def _select_samples[V: (F64, Histograms)](
         self,
         tenant: str,
         sent: NumberedSamples[V],
@@ -193,7 +191,7 @@ class SampleDistributor:
         )
         return parts, len(valid) - len(elected) + repeated
 
-    def _whole(
+    def _whole[V: (F64, Histograms)](
         self, tenant: str, samples: NumberedSamples[V], known: TenantMetricCache, rejected: _RejectedSamples
     ) -> tuple[list[NumberedSamples[V]], int]:
         """Return the samples with deltas replaced by totals, and the number of deltas that were already counted.
@@ -214,7 +212,7 @@ class SampleDistributor:
         rejected.add(_LATE_DELTA, accumulated.late, _LATE_DELTA.message)
         return [others, *accumulated.totals], accumulated.repeated
 
-    def _valid(
+    def _valid[V: (F64, Histograms)](
         self, sent: NumberedSamples[V], known: TenantMetricCache, limits: Limits, rejected: _RejectedSamples
     ) -> NumberedSamples[V]:
         """Return the samples that are valid."""
@@ -278,7 +276,7 @@ class SampleDistributor:
         if not isinstance(self._writer.write(tenant, [admitted], known), Rejection):
             self._described.update((tenant, entry) for entry in news)
 
-    def _apply_series_limit(
+    def _apply_series_limit[V: (F64, Histograms)](
         self,
         tenant: str,
         samples: NumberedSamples[V],

@@ -18,8 +18,6 @@ Series are counted centrally because counts per ingester would depend on the rin
 because it cannot report whether a series is already known.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Outcomes are values: callers branch on :class:`Outcome`, and only a programming 
 which are five times faster to create than frozen dataclasses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from enum import StrEnum
 from operator import attrgetter

@@ -1,12 +1,8 @@
 """Known bugs and limitations of profiling agents."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final
-
-from phlareweb.common.text.fork_advice import IN_EACH_FORK
 
 #: Agents that sample only the process that starts them. Forked children send no profiles, and the server cannot detect
 #: this from the pushes.

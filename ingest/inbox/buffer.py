@@ -1,7 +1,5 @@
 """A bounded in-memory buffer of push results. Recording a result costs one dictionary lookup."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from itertools import chain

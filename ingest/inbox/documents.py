@@ -18,8 +18,6 @@ A document has the keys below, and readers ignore unknown keys. ``v`` is 1.
 | ``skew_ms`` | arrival time minus the profile's timestamp; absent if the profile was rejected |
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

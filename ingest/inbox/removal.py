@@ -1,7 +1,5 @@
 """Decides which rows of the inbox show the labels of deleted or expired profiles."""
 
-from __future__ import annotations
-
 from ingest.inbox.buffer import MAX_VALUE_CHARS
 from ingest.inbox.types import Row
 from ingest.storage.parts.deletions import Deletion

@@ -4,8 +4,6 @@ The server cannot distinguish an idle program from a busy program whose agent mi
 states the observed facts and their possible causes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import StrEnum

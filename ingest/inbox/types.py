@@ -5,8 +5,6 @@ senders, and a row stays for as long as its outcome recurs. Rows for problems an
 limits, so that many healthy senders cannot hide one failing sender.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final, NamedTuple

@@ -19,8 +19,6 @@ A head that is sealed for its size counts as ending :data:`JITTER_NS` earlier. I
 that, unless a clock was wrong (:func:`rewound`). All times are Unix nanoseconds.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 

@@ -4,18 +4,14 @@ Small blocks mostly wait for fsync and the bucket, so several are processed in p
 and are processed one at a time. Blocks that have not been started by the deadline are skipped.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from ingest.storage.files.errors import StorageError
-
-T = TypeVar("T")
 
 #: Small blocks processed in parallel. More threads gain little: fsyncs on one disk are serialised, and each thread
 #: needs its own bucket connection.
@@ -35,16 +31,16 @@ class BlockExecutor(Protocol):
     is raised.
     """
 
-    def __call__(self, work: Callable[[T], None], blocks: Sequence[T], /) -> None: ...
+    def __call__[T](self, work: Callable[[T], None], blocks: Sequence[T], /) -> None: ...
 
 
-def one_by_one(work: Callable[[T], None], blocks: Sequence[T]) -> None:
+def one_by_one[T](work: Callable[[T], None], blocks: Sequence[T]) -> None:
     """Process the blocks in order on the calling thread."""
     for block in blocks:
         work(block)
 
 
-def batches(blocks: Sequence[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
+def batches[T](blocks: Sequence[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
     """Split blocks into batches. Large blocks come first, one per batch, because they hold most of the data."""
     small: list[T] = []
     for block in blocks:
@@ -80,7 +76,7 @@ class BlockThreadPool:
         """Shut down the threads."""
         self._threads.shutdown()
 
-    def __call__(self, work: Callable[[T], None], blocks: Sequence[T]) -> None:
+    def __call__[T](self, work: Callable[[T], None], blocks: Sequence[T]) -> None:
         """Call ``work`` for each block and wait for the threads.
 
         Raises DeadlineExceededError if some blocks have not been processed by the deadline.

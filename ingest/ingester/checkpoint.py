@@ -4,8 +4,6 @@ A checkpoint retains the records of *live* heads, which have not been written as
 is assigned to a head according to the marker records that precede the push (see :mod:`ingest.ingester.marks`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Writers run on their own threads and are serialised by one lock. The heads and t
 their own, and a head cannot be sealed ahead of a running append. A commit also needs no hand-over to another thread.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

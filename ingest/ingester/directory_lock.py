@@ -3,8 +3,6 @@
 Two ingesters sharing a WAL would delete each other's segments.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from contextlib import suppress

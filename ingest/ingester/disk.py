@@ -1,7 +1,5 @@
 """Checks that an ingester's disk is writable and has enough free space."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

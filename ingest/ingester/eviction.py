@@ -4,8 +4,6 @@ A block is never evicted before it is uploaded and in the catalogue, because it 
 be evicted, the ingester becomes read-only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 #: Early eviction starts when the free space is below this multiple of the configured minimum.

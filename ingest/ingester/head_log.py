@@ -7,8 +7,6 @@ Threads: only the committer writes the WAL. Heads are read and changed under a l
 changes the heads without the lock, so lookups iterate over copies.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -262,7 +260,7 @@ class HeadLog:
             write_checkpoint(
                 self._directory, plan.number, checkpoint_records(log, plan), self._segment_bytes, self._files
             )
-        except (WalError, OSError):
+        except WalError, OSError:
             self._failed_checkpoint = plan.number
             raise
 

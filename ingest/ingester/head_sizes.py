@@ -4,8 +4,6 @@ A head grows only when data is appended, so it is measured after each append. A 
 is replaced by its block.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The common interface of profile heads and metric heads."""
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 from ingest.storage.head.head import AppendOutcome

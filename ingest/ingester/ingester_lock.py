@@ -6,8 +6,6 @@
 | ``ingester.lock`` | locked by the running ingester |
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Final

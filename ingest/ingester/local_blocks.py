@@ -5,8 +5,6 @@ modification time is the upload time. The file saves a bucket lookup at the next
 is simply repeated.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterable

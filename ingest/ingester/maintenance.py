@@ -5,8 +5,6 @@ truncated. A block is in the bucket and the catalogue before it is evicted. Ever
 is logged and retried in the next cycle.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time
@@ -167,7 +165,7 @@ class Maintenance:
         store = self._store
         try:
             self._committer.run(lambda: store.seal_all("flush") if flush else store.seal_due())
-        except (StorageError, OSError):
+        except StorageError, OSError:
             self._flush_requested |= flush
             raise
 
@@ -197,7 +195,7 @@ class Maintenance:
             if errors:
                 self.is_failure_confined = True
                 raise next(iter(errors.values()))
-        except (StorageError, OSError):
+        except StorageError, OSError:
             self.is_upload_failing = True
             raise
         finally:

@@ -8,8 +8,6 @@ The payload of a mark is a JSON object with ``tenant``, ``ulid`` and ``at_ns``. 
 concatenation of the push records (:mod:`ingest.profiles.record.record`) that belong in this WAL.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from ingest.storage.files.fs import Buffer

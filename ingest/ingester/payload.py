@@ -1,7 +1,5 @@
 """Decodes a received payload into records and assigns each to a WAL."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, MutableMapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The per-second rate of a counter."""
 
-from __future__ import annotations
-
 from collections import deque
 
 #: Long enough for a steady rate when agents push every 15 seconds.

@@ -1,7 +1,5 @@
 """Rebuilds heads from a WAL after a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 

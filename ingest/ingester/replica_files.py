@@ -3,8 +3,6 @@
 They are in the WAL's folder, so that they are lost or restored together with the data that they vouch for.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

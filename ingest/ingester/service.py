@@ -1,7 +1,5 @@
 """The ingester service. A worker process starts the service, passes messages to it, and stops it."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import threading

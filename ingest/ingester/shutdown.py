@@ -4,8 +4,6 @@ The marker is an empty file named ``prepare-shutdown`` in the ingester's directo
 survives restarts until a shutdown has uploaded everything.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from pathlib import Path
 

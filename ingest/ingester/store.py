@@ -17,8 +17,6 @@ Invariants:
 * a segment is deleted only when every head with a record in it has a complete, fsynced block.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Statistics of a store, and the result of opening it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ingest.ingester.head_log import HeadLogOpenResult

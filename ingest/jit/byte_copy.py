@@ -1,7 +1,5 @@
 """A memcpy intrinsic for kernels."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from numba import types

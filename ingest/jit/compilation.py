@@ -4,8 +4,6 @@
 instead of spending minutes compiling the same kernels. If the lock is free, a process compiles kernels on demand.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator

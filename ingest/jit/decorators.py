@@ -8,12 +8,10 @@ numba's own cache is invalidated when a kernel's file changes, but not when an i
 numba could run stale code. :mod:`ingest.jit.kernel_cache` therefore chooses the cache directory for each file.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import numba
 from numba.core.codegen import JITCPUCodegen
@@ -22,8 +20,6 @@ from numba.np import arrayobj
 
 from ingest.jit import kernel_cache
 from ingest.jit.kernel_cache import core_kernel_modules
-
-Kernel = TypeVar("Kernel", bound=Callable[..., Any])
 
 _config: Any = numba.config
 _njit: Any = numba.njit
@@ -36,7 +32,7 @@ _codegen._get_host_cpu_name = lambda _self: _CPU_NAME
 _codegen._get_host_cpu_features = lambda _self: _CPU_FEATURES
 
 
-def kernel(function: Kernel) -> Kernel:
+def kernel[Kernel: Callable[..., Any]](function: Kernel) -> Kernel:
     """Compile ``function`` on its first call. It is cached on disk, releases the GIL and has no bounds checks.
 
     Use this only for trusted arrays that the project built itself. Division follows numpy and never raises
@@ -45,7 +41,7 @@ def kernel(function: Kernel) -> Kernel:
     return _compiled(function, boundscheck=False)
 
 
-def checked_kernel(function: Kernel) -> Kernel:
+def checked_kernel[Kernel: Callable[..., Any]](function: Kernel) -> Kernel:
     """Like :func:`kernel`, but with bounds checks. Use this for kernels that read untrusted bytes or indexes.
 
     The checks are a second line of defence: the kernel must still validate its input and return a status.
@@ -53,7 +49,7 @@ def checked_kernel(function: Kernel) -> Kernel:
     return _compiled(function, boundscheck=True)
 
 
-def inlined_kernel(function: Kernel) -> Kernel:
+def inlined_kernel[Kernel: Callable[..., Any]](function: Kernel) -> Kernel:
     """Like :func:`kernel`, but the function is inlined into each calling kernel and uses the caller's bounds-check
     setting.
 
@@ -84,7 +80,7 @@ def warm_up_module(name: str) -> str:
     return name
 
 
-def _compiled(function: Kernel, *, boundscheck: bool, inline: str = "never") -> Kernel:
+def _compiled[Kernel: Callable[..., Any]](function: Kernel, *, boundscheck: bool, inline: str = "never") -> Kernel:
     """Apply ``numba.njit``, using the cache directory for the file of ``function``."""
     configured = _config.CACHE_LOCATOR_CLASSES
     _config.CACHE_LOCATOR_CLASSES = f"{__name__}.{KernelLocator.__name__}"
@@ -98,7 +94,7 @@ def _compiled(function: Kernel, *, boundscheck: bool, inline: str = "never") -> 
         _config.CACHE_LOCATOR_CLASSES = configured
 
 
-def _for_any_number(compiled: Kernel) -> Kernel:
+def _for_any_number[Kernel: Callable[..., Any]](compiled: Kernel) -> Kernel:
     """Prevent numba from specializing a kernel for literal arguments.
 
     By default, numba recompiles the kernel for each constant argument, even for a loop variable's initial value. Where

@@ -6,8 +6,6 @@ never loaded. Unrelated changes cause no recompilation, and several checkouts ca
 ships such directories, which are copied into the cache on first use.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.metadata
 import os
@@ -33,7 +31,9 @@ _LATER = ("ingest.promql.", "ingest.metrics.", "ingest.profiles.formats.", "inge
 _COMPILER = ("numba", "llvmlite", "numpy")
 #: Matches ``from a.b import (c, d)`` and ``import a.b``, also after ``lazy``. Parsing the files instead would cost
 #: every process a second.
-_IMPORT = re.compile(r"^[ \t]*(?:lazy[ \t]+)?(?:from[ \t]+([\w.]+)[ \t]+import[ \t]*(\([^)]*\)|.*)|import[ \t]+(.*))", re.MULTILINE)
+_IMPORT = re.compile(
+    r"^[ \t]*(?:lazy[ \t]+)?(?:from[ \t]+([\w.]+)[ \t]+import[ \t]*(\([^)]*\)|.*)|import[ \t]+(.*))", re.MULTILINE
+)
 _COMMENT = re.compile(r"#.*")
 #: A warm-up deletes cache directories that have not been used for this long.
 _FORGET_AFTER_SECONDS = 30 * 24 * 3600

@@ -1,13 +1,9 @@
 """A decorator that disables reference counting in a kernel."""
 
-from __future__ import annotations
-
-from typing import Any, TypeVar
-
-Kernel = TypeVar("Kernel")
+from typing import Any
 
 
-def leaf(compiled: Kernel) -> Kernel:
+def leaf[Kernel](compiled: Kernel) -> Kernel:
     """Disable reference counting in a kernel that neither allocates nor returns arrays.
 
     The caller holds references to the arguments. Reference counting costs two atomic instructions per array in each

@@ -1,7 +1,5 @@
 """Loads the core Numba kernels once per process. Forked child processes inherit the loaded kernels."""
 
-from __future__ import annotations
-
 import gc
 import time
 from functools import cache

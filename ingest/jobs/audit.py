@@ -4,8 +4,6 @@ Two sweeps advance with each step: one over the recent uploads, and one over the
 Redis, so any worker can take the next step. If Redis loses them, the sweeps begin again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -4,8 +4,6 @@ Each kind of check has a lane (:class:`ingest.operations.job_lane.JobLane`), so 
 others. Turning findings into incidents and notifications has a lane too.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -311,7 +309,7 @@ def _series(tenant: str, expr: str) -> Vector | None:
     until_ms = unix_ms() // _STEP_MS * _STEP_MS
     try:
         found = expression_result(tenant, expr, Range(until_ms - _CHART_MS, until_ms, _STEP_MS))
-    except (QueryError, RetryLaterError):
+    except QueryError, RetryLaterError:
         return None
     return found if isinstance(found, Vector) else None
 

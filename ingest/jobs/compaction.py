@@ -1,7 +1,5 @@
 """Plans compaction jobs, sends them to the workers, and runs them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import redis

@@ -1,7 +1,5 @@
 """Parses uploaded debug information, and downloads what is missing from debuginfod."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

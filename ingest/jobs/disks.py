@@ -1,7 +1,5 @@
 """Records the free space of the disks for their forecast."""
 
-from __future__ import annotations
-
 import json
 import math
 from contextlib import suppress

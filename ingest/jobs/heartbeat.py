@@ -4,8 +4,6 @@ Web processes send it, because a worker cannot know that any process accepts pus
 every step: an unknown state or an error withholds it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import redis

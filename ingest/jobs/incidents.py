@@ -1,7 +1,5 @@
 """Tracks incidents, and sends their messages."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final

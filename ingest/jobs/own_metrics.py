@@ -1,7 +1,5 @@
 """Stores the server's own metrics in a tenant, so that their history is available without Prometheus."""
 
-from __future__ import annotations
-
 import socket
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The code of each periodic job. :mod:`ingest.operations.duties` declares when it runs, and what health says of it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager

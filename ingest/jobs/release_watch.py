@@ -1,7 +1,5 @@
 """Sends notifications of new releases."""
 
-from __future__ import annotations
-
 import structlog
 from django.conf import settings
 from django.db import DatabaseError

@@ -1,7 +1,5 @@
 """Sends the weekly report to the webhook."""
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Deletes the blocks and roll-ups that are past their retention period."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import asdict
 

@@ -1,7 +1,5 @@
 """Evaluates the rules, and sends their alerts."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Sequence

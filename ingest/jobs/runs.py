@@ -3,8 +3,6 @@
 A job's function returns if it has succeeded, and raises otherwise. A task and a duty succeed only if the work is done.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress

@@ -1,7 +1,5 @@
 """A worker's periodic checks of the bucket and the catalogue."""
 
-from __future__ import annotations
-
 import time
 
 import redis

@@ -1,7 +1,5 @@
 """The work of a tick: it triggers the ingesters' uploads, and reroutes orphaned queues."""
 
-from __future__ import annotations
-
 import time
 
 import redis

@@ -1,7 +1,5 @@
 """A base class for commands whose help ends with examples."""
 
-from __future__ import annotations
-
 from argparse import RawDescriptionHelpFormatter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Identifies the user who runs a command, for the ring history and the audit log."""
 
-from __future__ import annotations
-
 import getpass
 
 
@@ -9,5 +7,5 @@ def operator_name() -> str:
     """Return the operating system user's name, as recorded in the audit log."""
     try:
         return f"{getpass.getuser()} with manage.py"
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return "an unnamed user with manage.py"

@@ -1,7 +1,5 @@
 """A progress bar for long-running commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from tqdm import tqdm

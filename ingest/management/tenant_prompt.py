@@ -1,7 +1,5 @@
 """The confirmation prompts that commands show before they create a tenant or delete its data."""
 
-from __future__ import annotations
-
 import sys
 from argparse import ArgumentParser
 from collections.abc import Iterable

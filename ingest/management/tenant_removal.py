@@ -1,7 +1,5 @@
 """The dialogue of ``phlareweb tenant remove``: a preview, a confirmation, and the progress."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Argparse option types whose error messages show the expected format."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 
 from phlareweb.common.text.units import no_count, no_duration, parse_count, parse_duration

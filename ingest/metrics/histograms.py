@@ -10,8 +10,6 @@ buckets' values.
 Counts are floats, as in PromQL, and are exact up to 2 ** 53.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Reads and writes Prometheus' ``Histogram`` message, which remote write 1.0, 2.0 and remote read share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ See https://prometheus.io/docs/prometheus/latest/querying/remote_read_api/. Only
 implemented, because every client supports it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice, pairwise
@@ -59,7 +57,7 @@ def read_request(message: bytes) -> Sequence[RemoteReadQuery] | Rejection:
             return too_many_items("matchers in a query", MAX_MATCHERS)
         budget = RegexBudget()
         return [_query(message, start, end, budget) for start, end in queries]
-    except (MalformedMessageError, IndexError):
+    except MalformedMessageError, IndexError:
         return _NO_REQUEST
     except ValueError as error:  # invalid regular expression
         return Rejection(Reason.BAD_SELECTOR, str(error))

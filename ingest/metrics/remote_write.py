@@ -8,8 +8,6 @@ NumPy extracts the values. The protobuf runtime would create an object per sampl
 protocol, so it has a specialised kernel that needs no table of fields.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -176,7 +174,7 @@ def _exemplars(found: Fields, labels_of: Callable[[Fields, int], Iterable[Labels
         tuple((_valid_utf8(name), _valid_utf8(value)) for name, value in label_set)
         for label_set in labels_of(fields.of(1), count)
     ]
-    return list(map(Exemplar, some.message.tolist(), own, times_ms.tolist(), values.tolist()))
+    return list(map(Exemplar, some.message.tolist(), own, times_ms.tolist(), values.tolist(), strict=True))
 
 
 def _numbered(texts: list[bytes], labels: Fields, messages: int) -> tuple[I64, I64]:

@@ -1,7 +1,5 @@
 """Validates and normalizes incoming native histograms, for all protocols."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

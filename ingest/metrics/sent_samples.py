@@ -1,7 +1,5 @@
 """The protocol-independent form of incoming metric samples, before their labels are decoded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple

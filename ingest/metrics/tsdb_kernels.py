@@ -3,8 +3,6 @@
 Kernels that process several items return ``(status, index of the failing item)``.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import numpy as np

@@ -4,8 +4,6 @@ The wire format rules are those of :mod:`ingest.profiles.pprof.varint_kernels`. 
 skipped.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Tokens, roles and the audit log."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """Per-tenant Alertmanager configuration and state."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.profiles.tenant import MAX_TENANT_BYTES

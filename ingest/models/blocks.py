@@ -3,8 +3,6 @@
 The catalogue is an index, not a source of truth: ``phlareweb catalogue rebuild`` recreates it from the bucket.
 """
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.maintenance.compaction.plan import JobState

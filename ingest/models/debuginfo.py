@@ -1,7 +1,5 @@
 """Tables for the debug information of native binaries."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.profiles.tenant import MAX_TENANT_BYTES

@@ -1,7 +1,5 @@
 """Tables for the findings on a tenant's home page, and for users' dismissals of these findings."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.profiles.tenant import MAX_TENANT_BYTES

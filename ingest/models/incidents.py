@@ -1,7 +1,5 @@
 """Tables for incidents, their notifications, and the services behind destinations. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.profiles.tenant import MAX_TENANT_BYTES

@@ -1,7 +1,5 @@
 """Facts about the whole installation: its identity, its storage formats, its ingesters and its disks."""
 
-from __future__ import annotations
-
 from django.db import models
 
 

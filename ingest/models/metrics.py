@@ -1,7 +1,5 @@
 """The catalogue of metric blocks."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.maintenance.retention.plan import BlockState

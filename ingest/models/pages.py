@@ -1,7 +1,5 @@
 """Tables for the settings and ad hoc uploads that the web UI stores for a tenant."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.profiles.tenant import MAX_TENANT_BYTES

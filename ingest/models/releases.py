@@ -1,7 +1,5 @@
 """Tables for the verdicts on releases, and for the messages about them. Times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.profiles.tenant import MAX_TENANT_BYTES

@@ -1,7 +1,5 @@
 """Tracks which weekly reports were sent."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.profiles.tenant import MAX_TENANT_BYTES

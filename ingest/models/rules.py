@@ -1,7 +1,5 @@
 """Alerting and recording rules over profiles and metrics, and their evaluation state."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from ingest.models.tenants import is_tenant_id

@@ -1,7 +1,5 @@
 """Per-tenant overrides of the default settings, and their history."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any, cast

@@ -4,8 +4,6 @@ Each action writes an audit log entry, runs, and then records its result. If the
 does not run. A crash during the action leaves the entry in the state ``begun``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ingest.operations.ports import AuditLog, Ingesters, InstanceQueues, RingEntries

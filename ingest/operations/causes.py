@@ -1,7 +1,5 @@
 """Describes each problem of an installation and its remedy. All pages and commands show these same messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

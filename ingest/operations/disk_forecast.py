@@ -4,8 +4,6 @@ WALs, compaction and replaced blocks take space for less than an hour. Each hour
 free space. A whole day is compared where possible, because traffic follows the time of day.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise

@@ -5,8 +5,6 @@ code is the function in :mod:`ingest.jobs.periodic` that names its duty. The two
 processes need the declarations, and must not import the jobs. CONTRIBUTING.md has the recipe for a new job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto

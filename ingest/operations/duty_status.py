@@ -4,8 +4,6 @@ A duty is overdue if work has been waiting for longer than its deadline without 
 so this also notices work that hangs or never starts, which no count of failures would.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

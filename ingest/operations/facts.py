@@ -1,7 +1,5 @@
 """A snapshot of the facts that determine an installation's health, and the ingester conditions derived from them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Runs the health checks of all components in parallel, with a timeout."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field

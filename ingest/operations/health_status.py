@@ -7,8 +7,6 @@ The status is a pure function of the health facts. It uses the same availability
 recent outcomes overrule that prediction.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, replace

@@ -10,8 +10,6 @@ The number advances after every upload, compaction and deletion, so a failover t
 It does not advance while nothing changes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

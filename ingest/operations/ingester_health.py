@@ -1,7 +1,5 @@
 """Derives an ingester's health from its heartbeat, its status report and the latency of a probe query."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ingest.operations.facts import IngesterReport

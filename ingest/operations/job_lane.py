@@ -1,7 +1,5 @@
 """Runs periodic jobs in turn, without letting one of them hold up the others."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

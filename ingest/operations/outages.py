@@ -1,7 +1,5 @@
 """Tracks outages of services. A single failed check does not count as an outage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ingest.operations.facts import Service

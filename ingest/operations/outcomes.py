@@ -7,8 +7,6 @@ Health should be ``ok`` as soon as a fault that it has named is repaired. A proc
 that began during such a fault. They stay in the totals.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping, Sequence

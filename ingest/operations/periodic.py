@@ -5,8 +5,6 @@ Instead, messages count as late if they arrive in a burst. The first message of 
 skipped.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The interfaces that the operator actions depend on."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

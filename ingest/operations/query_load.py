@@ -1,7 +1,5 @@
 """What the web processes report about their queries, and the overload that health derives from these reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Polls the state of the storage in a background thread, so that a hung bucket does not delay the health status."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Types for operator actions on an ingester, and for their results."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Refreshes the health status in the background, so that reading the status needs no I/O. Logs each change once."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import replace

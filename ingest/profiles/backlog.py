@@ -4,8 +4,6 @@ The sender declares how long a request has waited. The age of its profiles is ju
 began, so a wrong clock is still rejected.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ingest.profiles.limits import Limits

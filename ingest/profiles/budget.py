@@ -5,8 +5,6 @@ compressed streams and messages counts its usage against that budget. The limits
 automatically. The limits are listed in ``docs/reference/limits.md``.
 """
 
-from __future__ import annotations
-
 from contextvars import ContextVar, Token
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The labels of calls. A call is one request or one run of a task, and its handler is the route or task."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 

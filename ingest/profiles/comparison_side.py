@@ -1,7 +1,5 @@
 """What a query reads for one side of a comparison."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Queries for the cost of libraries and functions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

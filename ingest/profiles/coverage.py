@@ -1,7 +1,5 @@
 """Unions of time intervals."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ stack's *weight* is its value in both types together. Its estimate is its weight
 the total remains the measured time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The limits that apply to every compressed stream of a request, whatever its codec."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

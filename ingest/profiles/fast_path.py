@@ -5,8 +5,6 @@ rule. Sample types and series are the same in all profiles of an agent, so they 
 through :func:`~ingest.profiles.prepare.prepare_message`; both paths produce byte-identical records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache

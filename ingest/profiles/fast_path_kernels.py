@@ -5,8 +5,6 @@ has to be rejected or repaired, and :mod:`ingest.profiles.prepare` then decodes 
 selected sample groups of the profile.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

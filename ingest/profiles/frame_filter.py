@@ -1,7 +1,5 @@
 """A filter that selects whole stacks by the names of their functions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache

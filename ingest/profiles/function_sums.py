@@ -1,7 +1,5 @@
 """Builds matrices of function values per time interval and per instance, for the permutation test."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

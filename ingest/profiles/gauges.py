@@ -12,8 +12,6 @@ adjacent timestamps, and the result does not depend on where rows are stored. An
 the same rule in SQL.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

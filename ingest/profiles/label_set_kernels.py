@@ -1,7 +1,5 @@
 """Kernels that encode and digest the label sets of a profile, see :mod:`ingest.profiles.labels.sample_labels`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

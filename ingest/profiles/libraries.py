@@ -4,8 +4,6 @@ A library is identified as ``language:name``, such as ``python:json``, because n
 store these ids, so changing a rule splits a library's history at the time of the change.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

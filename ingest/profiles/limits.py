@@ -4,8 +4,6 @@ Names and defaults follow Pyroscope's per-tenant overrides, with the unit added 
 durations ``int`` nanoseconds. Zero disables a limit only where the field says so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Any

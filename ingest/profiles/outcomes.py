@@ -1,7 +1,5 @@
 """Parses the frames of the profiles of outcomes, and says what each status means."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from enum import StrEnum

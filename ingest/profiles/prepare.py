@@ -1,7 +1,5 @@
 """Prepares a pushed profile for storage: decode, validate, repair, normalise, split by labels, relabel, assign ids."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Identifies and names the processes that send gauge profiles, such as memory in use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

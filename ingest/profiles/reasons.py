@@ -10,8 +10,6 @@ The codes up to ``out_of_order`` are spelled as in Pyroscope and Phlare, so that
 Pyroscope's ``ingest_limit_reached`` and ``dropped_by_sampling_rules`` are omitted because they never occur here.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -4,8 +4,6 @@ Each rule is one line with a selector, the repository URL and, optionally, the c
 ``{service_name="shop"} https://github.com/acme/shop /srv/shop``. The first matching rule applies.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

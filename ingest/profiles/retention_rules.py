@@ -7,8 +7,6 @@ block's age is checked. A changed period therefore applies to all blocks of the 
 tenant's period.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 

@@ -1,7 +1,5 @@
 """Filters that select the samples of a query and trim their stacks."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """A time series as NumPy columns, for analyses that read one series per process."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -3,8 +3,6 @@
 Such profiles are stored. The problem is reported separately, because a push response cannot carry a warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 

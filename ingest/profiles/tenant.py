@@ -1,7 +1,5 @@
 """Validation of tenant ids, the only request input that becomes part of paths, object keys and queue names."""
 
-from __future__ import annotations
-
 import re
 
 from ingest.profiles.reasons import Reason, Rejection

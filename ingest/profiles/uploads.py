@@ -3,8 +3,6 @@
 The file is not stored with the tenant's profiles, so its labels and timestamps are ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 

@@ -19,8 +19,6 @@ The rules and their order are Pyroscope's, except that these profiles are repair
 * If all functions have id 0, as in early .NET profilers, they get the ids of the locations.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import numpy as np

@@ -4,8 +4,6 @@ The operators reuse the compiled kernels of the range functions. The values of o
 kernel as if they were the samples of one time window.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Splits the work of a kernel, which cannot be interrupted, so that a query can be cancelled in between."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Binary operators on scalars and vectors, including vector matching."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Quantiles and fractions of classic histograms, whose buckets are series with an ``le`` label."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Final

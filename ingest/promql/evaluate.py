@@ -1,7 +1,5 @@
 """Evaluates an expression at all steps of a query at once."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

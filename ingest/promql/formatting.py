@@ -1,7 +1,5 @@
 """Formats an expression as Prometheus' ``format_query`` endpoint does."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Final

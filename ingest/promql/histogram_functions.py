@@ -1,7 +1,5 @@
 """Functions that compute floats from native histograms, such as ``histogram_quantile`` and ``histogram_count``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

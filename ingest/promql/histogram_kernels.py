@@ -1,7 +1,5 @@
 """Kernels over native histogram buckets, in the column layout of :mod:`ingest.metrics.histograms`."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

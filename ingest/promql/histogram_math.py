@@ -1,7 +1,5 @@
 """Vectorized arithmetic on native histograms. Operations that combine histograms are built on weighted sums."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Operators with a native histogram on either side."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

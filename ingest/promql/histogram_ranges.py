@@ -1,7 +1,5 @@
 """Range functions, such as ``rate(x[5m])``, over series that contain native histograms."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final

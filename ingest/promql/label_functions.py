@@ -1,7 +1,5 @@
 """The PromQL functions that rewrite labels or sort by them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Final

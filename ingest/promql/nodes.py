@@ -1,10 +1,8 @@
 """The nodes of a parsed PromQL expression. They are immutable, and compared by identity."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from ingest.profiles.labels.selector import Matcher
 
@@ -19,7 +17,7 @@ class ValueType(StrEnum):
 
 
 #: The argument of ``@``: Unix milliseconds, or an end of the query's range.
-FixedTime: TypeAlias = int | Literal["start", "end"]
+type FixedTime = int | Literal["start", "end"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +113,7 @@ class Call:
     arguments: tuple[Expression, ...]
 
 
-Expression: TypeAlias = (
+type Expression = (
     NumberLiteral
     | StringLiteral
     | Parentheses

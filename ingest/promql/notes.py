@@ -1,7 +1,5 @@
 """Warnings and informational messages about a query result, with the same wording as in Prometheus."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Sources that return a selector's series page by page, so that large ranges fit in memory."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Parses PromQL and checks its types, in one pass over the text."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Range functions such as ``rate(x[5m])``, which give one result per series and window."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

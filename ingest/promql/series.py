@@ -1,7 +1,5 @@
 """The engine's data types: columnar samples, the interface of a sample source, and instant vectors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol

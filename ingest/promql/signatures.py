@@ -1,7 +1,5 @@
 """The signatures of PromQL's functions and aggregation operators."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

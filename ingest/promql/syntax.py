@@ -1,7 +1,5 @@
 """Properties of a parsed expression that do not depend on any data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

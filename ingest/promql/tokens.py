@@ -1,7 +1,5 @@
 """Splits PromQL into tokens."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Converts an expression to the syntax tree of Prometheus' ``parse_query`` endpoint, which query editors display."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL

@@ -1,7 +1,5 @@
 """Element-wise functions: arithmetic, rounding, trigonometry and date parts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

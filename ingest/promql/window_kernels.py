@@ -3,8 +3,6 @@
 The same kernels reduce a series' samples over time and a group's members at one step.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

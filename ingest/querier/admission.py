@@ -4,13 +4,11 @@ Pushes never pass through here, and have threads of their own. This module calls
 if it only loads a page or changes a setting.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, TypeVar
+from typing import Final
 from uuid import UUID
 
 from ingest.profiles.reasons import Reason, Rejection
@@ -18,8 +16,6 @@ from ingest.scheduling.account import QueryAccount
 from ingest.scheduling.cancellation import reading_while
 from ingest.scheduling.fair_scheduler import Capacity, FairScheduler, Ticket, TicketState
 from ingest.scheduling.memory_pool import MemoryPool
-
-T = TypeVar("T")
 
 CANCELLED_MESSAGE: Final = "An administrator cancelled the query."
 #: The longest query text in a listing or a log line.
@@ -136,7 +132,7 @@ class QueryAdmission:
         if not query.is_wanted():  # it was stopped before it was in the queue
             self._scheduler.withdraw(ticket)
 
-    def run(self, query: Query, work: Callable[[], T]) -> T:
+    def run[T](self, query: Query, work: Callable[[], T]) -> T:
         """Call ``work`` on the query's account, and then free its slot. Its reads end early if the query is stopped."""
         assert query.ticket is not None
         try:

@@ -4,8 +4,6 @@ Like the quantiles of a Prometheus summary, each sample covers a sliding window 
 calls of all processes are therefore merged here, with the arithmetic that the pages use.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace

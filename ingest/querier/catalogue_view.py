@@ -6,8 +6,6 @@ before the list was read, and still have the same parts in the same process. The
 the earlier ones could have contained, which is every write that was acknowledged before the response's request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Applies :mod:`ingest.profiles.cpu_estimate` to tables of costs. Each service keeps its measured total."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace

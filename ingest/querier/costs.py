@@ -6,8 +6,6 @@ library, such as Python's ``json`` or ``pickle``. Also, the totals of a library'
 summed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache

@@ -1,10 +1,8 @@
 """Builds histograms of call durations from the results of queries for totals."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 
@@ -13,12 +11,12 @@ from ingest.querier.totals import Totals
 from ingest.storage.parts.grouping import sum_by
 from phlareweb.common.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
 
-K = TypeVar("K")
-
 _NO_BUCKET: Final = -1
 
 
-def histograms_of(calls: Totals, sums: Totals, key_of: Callable[[Labels], K]) -> dict[tuple[K, int], DurationHistogram]:
+def histograms_of[K](
+    calls: Totals, sums: Totals, key_of: Callable[[Labels], K]
+) -> dict[tuple[K, int], DurationHistogram]:
     """Return the histogram of each key and step, given the totals by leaf of both sample types of the buckets."""
     numbers: dict[K, int] = {}
     columns = []
@@ -35,7 +33,9 @@ def histograms_of(calls: Totals, sums: Totals, key_of: Callable[[Labels], K]) ->
     # Each histogram has the buckets with calls between its start and the next.
     used = np.flatnonzero(count)
     buckets = zip(
-        bounds_ns[bucket[used]].tolist(), map(DurationBucket, count[used].tolist(), sum_ns[used].tolist()), strict=True
+        bounds_ns[bucket[used]].tolist(),
+        map(DurationBucket, count[used].tolist(), sum_ns[used].tolist(), strict=True),
+        strict=True,
     )
     sizes, keys = np.diff(np.searchsorted(used, starts), append=len(used)), list(numbers)
     return {

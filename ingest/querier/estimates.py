@@ -1,7 +1,5 @@
 """Applies :mod:`ingest.profiles.cpu_estimate` to the replies of all sources."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -11,8 +11,6 @@ ends only after the catalogue lists its blocks. See :mod:`ingest.querier.catalog
 response share these two steps.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

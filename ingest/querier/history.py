@@ -1,7 +1,5 @@
 """Long-term history of a function, read from roll-ups, which are retained longer than profiles."""
 
-from __future__ import annotations
-
 import io
 import threading
 from collections import defaultdict
@@ -11,7 +9,7 @@ from contextvars import copy_context
 from dataclasses import dataclass, replace
 from functools import partial
 from operator import call
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import structlog
 from cachetools import LRUCache
@@ -38,7 +36,6 @@ from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_HOUR, NS_PER_MS
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 _SERVICE_LABELS: Final = (LABEL_PRIVATE_SERVICE_NAME, LABEL_SERVICE_NAME)
 #: Whole hours from 1970 until the largest time in int64 nanoseconds.
@@ -253,7 +250,7 @@ class History:
         shown = tuple(line for line in made if query.function is None or _has_function(line))
         return FunctionHistory(shown, requested, join_spans(missing, requested), join_spans(repeated, requested))
 
-    def read_each(
+    def read_each[T](
         self,
         tenants: Sequence[str],
         requested: Span,
@@ -317,7 +314,7 @@ class History:
             yield _hours_of(*times_ns)
         yield whole_hours(self._now_ms() - self._upload_ms, requested.until_ms - 1)
 
-    def _read_through_cache(self, key: Hashable, read: Callable[[], list[T] | None]) -> list[T] | None:
+    def _read_through_cache[T](self, key: Hashable, read: Callable[[], list[T] | None]) -> list[T] | None:
         with self._cache_lock:
             rows = self._cache.get(key)
         if rows is None and (rows := read()) is not None and len(rows) < _CACHED_TOTALS:
@@ -325,7 +322,7 @@ class History:
                 self._cache[key] = rows
         return rows
 
-    def _read(self, rollup: StoredRollup, read: Callable[[io.IOBase], list[T]], until: float) -> list[T] | None:
+    def _read[T](self, rollup: StoredRollup, read: Callable[[io.IOBase], list[T]], until: float) -> list[T] | None:
         """Return the result of ``read`` for a roll-up, or None if the file is missing or corrupt.
 
         Raises UnavailableError after the deadline or if the bucket is unavailable.

@@ -1,7 +1,5 @@
 """Applies :mod:`ingest.profiles.cpu_estimate` to a function's history, by step, service and roll-up labels."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import replace

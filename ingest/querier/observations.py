@@ -1,7 +1,5 @@
 """Fetches the observations for a significance test: function totals by time step and by instance."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Finds the services and releases that run a function, and when they were first and last seen."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

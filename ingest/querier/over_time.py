@@ -1,7 +1,5 @@
 """Builds read requests for timelines and heatmaps."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ingest.profiles.labels.selector import matchers_to_json

@@ -1,7 +1,5 @@
 """Caches the replies about periods of finished days. A key names immutable blocks, so no entry needs invalidation."""
 
-from __future__ import annotations
-
 import threading
 from typing import Final
 

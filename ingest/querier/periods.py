@@ -1,7 +1,5 @@
 """Reads the time that profiles cover, from their timestamps and durations."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final

@@ -16,8 +16,6 @@ The plan applies these rules per series:
 This module does no I/O. All arrays of a digest have one entry per series.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Merges partial timelines and heatmaps from several sources."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace

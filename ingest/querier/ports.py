@@ -1,19 +1,14 @@
 """The querier's interfaces for finding and querying sources, and for listing the blocks in the bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ingest.querier.quorum_read import QuorumGroup, QuorumReadTracker
 from ingest.querier.types import MissingSource
 from ingest.query_executor.messages import BlockRef, ReadReply, ReadRequest
 from ingest.storage.parts.deletions import Deletion
 from ring.core.replication import nothing_is_lost
-
-T = TypeVar("T")
-U = TypeVar("U")
 
 #: A predicate that takes the sources that have not responded, and returns whether the remaining sources have every
 #: acknowledged write.
@@ -164,10 +159,10 @@ class Catalogue(Protocol):
 class PairRunner(Protocol):
     """Runs two independent reads, possibly at the same time."""
 
-    def __call__(self, first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
+    def __call__[T, U](self, first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
         """Return both results. If both reads fail, the first one's exception is raised."""
 
 
-def in_turn(first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
+def in_turn[T, U](first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
     """Implement :class:`PairRunner` on the calling thread."""
     return first(), second()

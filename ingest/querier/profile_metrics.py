@@ -10,8 +10,6 @@ first step without a value. Without the marker, PromQL would repeat the last val
 include both the ended series and the series that replaced it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,14 +1,9 @@
 """Combines the source reports of the queries behind one result."""
 
-from __future__ import annotations
-
 import threading
-from typing import TypeVar
 
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, SourceReport
-
-T = TypeVar("T")
 
 
 class QueryLog:
@@ -19,13 +14,13 @@ class QueryLog:
         self._profiles = 0
         self._lock = threading.Lock()
 
-    def value(self, result: QueryResult[T]) -> T:
+    def value[T](self, result: QueryResult[T]) -> T:
         """Record a result and return its value."""
         with self._lock:
             self._sources = together([self._sources, result.sources])
             self._profiles = max(self._profiles, result.profiles)
         return result.value
 
-    def result(self, value: T) -> QueryResult[T]:
+    def result[T](self, value: T) -> QueryResult[T]:
         """Wrap ``value`` with the combined report of all recorded results, and their largest number of profiles."""
         return QueryResult(value, self._sources, self._profiles)

@@ -12,8 +12,6 @@ or the hedging delay passes. Groups with an unavailable member are queried last,
 be complete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

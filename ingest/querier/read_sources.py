@@ -1,7 +1,5 @@
 """Tracks the sources of one fan-out read, and whether the result is complete despite failed sources."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from ingest.querier.ports import BUCKET, MinimizedReads, ReadSet

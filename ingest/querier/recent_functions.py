@@ -3,8 +3,6 @@
 The values are read from raw profiles, because the roll-ups for an hour are written only some hours later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final

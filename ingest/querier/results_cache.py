@@ -9,8 +9,6 @@ samples. The second part is the state of the blocks and deletions. Mimir instead
 minutes, which hides out-of-order samples and still queries the ingesters every time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol

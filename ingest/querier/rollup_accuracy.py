@@ -5,8 +5,6 @@ roll-up remain, which has two consequences. Replicas that were uploaded too late
 deduplicated. Also, a deleted profile can be removed only by omitting its whole hour.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """Serves totals from the roll-ups of compacted blocks, so that calls and costs over a long range read no profiles."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 

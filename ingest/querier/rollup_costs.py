@@ -3,8 +3,6 @@
 The web UI repeatedly queries the last month. Between such queries, only the first and the last week change.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

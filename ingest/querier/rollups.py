@@ -5,8 +5,6 @@ counts mean that none of the rows is deleted, duplicated elsewhere or out of ran
 itself is read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
@@ -278,7 +276,7 @@ class RollupQuerier:
         try:
             file = FlameGraphFile(open_object(self._bucket, rollup.key, rollup.size_bytes))
             hours = [(_labels_of(cell), cell.start_ns) for cell in file.cells(NS_PER_HOUR, profile_type, None)]
-        except (ArrowException, OSError, ValueError, StorageError):  # reported when the sums are read
+        except ArrowException, OSError, ValueError, StorageError:  # reported when the sums are read
             return []
         return [
             (labels, start_ns)

@@ -8,8 +8,6 @@ Two alternatives were rejected. Splitting the query by time would decode a daily
 not evaluate ``increase(x[30d])``. Aggregating in the workers would count overlapping blocks twice.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor

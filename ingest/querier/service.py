@@ -1,7 +1,5 @@
 """The querier: checks a query against the tenant limits, reads the deduplicated rows and builds the result."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Sequence
 from copy import copy
@@ -599,5 +597,5 @@ def _utc(time_ms: int) -> str:
     """Format a timestamp in UTC to the minute, or as milliseconds if it is outside the range of ``datetime``."""
     try:
         return f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return f"{time_ms} ms"

@@ -3,14 +3,10 @@
 Nothing is shared between two responses, so each still has every write that was acknowledged before its request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 _results: ContextVar[dict[Hashable, Any] | None] = ContextVar("shared_reads", default=None)
 
@@ -29,7 +25,7 @@ def is_sharing_reads() -> bool:
     return _results.get() is not None
 
 
-def read_once(key: Hashable, read: Callable[[], T]) -> T:
+def read_once[T](key: Hashable, read: Callable[[], T]) -> T:
     """Return the result of ``read``, or the earlier result for ``key`` while reads are shared."""
     if (results := _results.get()) is None:
         return read()

@@ -4,8 +4,6 @@ The profiles of a single process arrive at regular intervals. If n processes sha
 irregular, but every n-th timestamp forms a regular sequence.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the source code for the profiles of a query."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

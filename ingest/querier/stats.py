@@ -1,7 +1,5 @@
 """Computes the time range of a tenant's data and the cost of a query, without reading any profiles."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import astuple
 

@@ -4,11 +4,8 @@ Each series is computed from its own group alone. Unlike the lines of a timeline
 a total.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,8 +15,6 @@ from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.step_series import StepSeries
 from ingest.query_executor.messages import IntegralReply, PointsReply, ReadReply, f64_column, i64_column
 from phlareweb.common.time_units import NS_PER_MS
-
-_Reply = TypeVar("_Reply", IntegralReply, PointsReply)
 
 
 def sum_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> Iterator[StepSeries]:
@@ -52,8 +47,8 @@ def gauge_series(replies: Sequence[ReadReply], start_ms: int, step_ms: int) -> I
             yield StepSeries(labels, times_ms, values)
 
 
-def _by_group(replies: Iterable[_Reply]) -> dict[Labels, list[_Reply]]:
-    groups: dict[Labels, list[_Reply]] = defaultdict(list)
+def _by_group[Reply: (IntegralReply, PointsReply)](replies: Iterable[Reply]) -> dict[Labels, list[Reply]]:
+    groups: dict[Labels, list[Reply]] = defaultdict(list)
     for group in replies:
         groups[tuple(sorted((name, value) for name, value in group.labels if value))].append(group)
     return groups

@@ -6,8 +6,6 @@ changes the key, a period is requested by the hour, and without the matchers on 
 The caller has checked against the catalogue that the period's sums are exact, as it does for an uncached read.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from typing import Final

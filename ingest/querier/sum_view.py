@@ -3,8 +3,6 @@
 See :mod:`ingest.storage.sums.manifest` for the rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

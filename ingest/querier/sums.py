@@ -4,8 +4,6 @@ The result is that of the profiles alone. See :mod:`ingest.storage.sums.manifest
 exact. As in every read, the ingesters are queried before the catalogue, so a late profile is seen in one of the two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -193,7 +191,7 @@ def _longest_runs(hours: I64) -> list[range]:
     if not len(hours):
         return []
     is_last = np.append(np.diff(hours) > 1, True)
-    runs = list(map(range, hours[np.roll(is_last, 1)].tolist(), (hours[is_last] + 1).tolist()))
+    runs = list(map(range, hours[np.roll(is_last, 1)].tolist(), (hours[is_last] + 1).tolist(), strict=True))
     longest = sorted(runs, key=len)[-MAX_RUNS:]
     return [run for run in runs if run in longest or len(run) >= _LONG_RUN_HOURS]
 

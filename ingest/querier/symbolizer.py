@@ -1,7 +1,5 @@
 """Symbolizes native frames in query results. Ingesters and block workers return only the addresses of these frames."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol

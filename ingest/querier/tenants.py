@@ -5,8 +5,6 @@ never mistaken for replicas. Tenants are read sequentially to bound the memory o
 tenants is enforced earlier, when the request is received.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import msgspec

@@ -9,8 +9,6 @@ parts are *interleaved* in time. Interleaving is caused by out-of-order profiles
 labels that place a process's series on different ingesters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 

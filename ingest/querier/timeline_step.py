@@ -4,8 +4,6 @@ Steps of 15 seconds contain alternately one and two profiles of 10 seconds, so c
 Spreading each profile over its duration would hide that too, but a bar would then differ from its flame graph.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final

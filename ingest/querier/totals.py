@@ -1,7 +1,5 @@
 """Merges the sources' replies to a query for totals."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ingest.query_executor.messages import ReadReply

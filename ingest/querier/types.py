@@ -4,14 +4,11 @@ Every result reports which sources were queried and which did not respond. A rej
 of returning a result, because callers can do nothing but propagate the rejection.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher
@@ -21,8 +18,6 @@ from ingest.profiles.stacks.columns import Labels
 from ingest.profiles.stacks.frame_options import EVERY_FRAME, FrameOptions
 from ingest.scheduling.errors import UnavailableError as UnavailableError  # noqa: PLC0414 (exported)
 from phlareweb.common.profiles.profile_type import ProfileType
-
-T = TypeVar("T")
 
 
 def included_range(from_ms: int, until_ms: int) -> tuple[int, int]:
@@ -97,7 +92,7 @@ class SourceReport:
 
 
 @dataclass(frozen=True, slots=True)
-class QueryResult(Generic[T]):
+class QueryResult[T]:
     """A query's value, with a report on its sources."""
 
     value: T
@@ -224,7 +219,7 @@ def accepting_gaps() -> Iterator[list[SourceReport]]:
         _gaps.reset(token)
 
 
-def whole(result: QueryResult[T]) -> T:
+def whole[T](result: QueryResult[T]) -> T:
     """Return the value of a complete result.
 
     Raises UnavailableError for a partial result, except inside :func:`accepting_gaps`.

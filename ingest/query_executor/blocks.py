@@ -8,8 +8,6 @@ The cache is not in Redis, because pushes need Redis's memory. Results for a que
 because relative ranges change with every refresh.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import Final

@@ -4,12 +4,10 @@ Parts are read sequentially, so a request needs memory for only one part at a ti
 reported in the reply and does not affect the other parts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 import numpy as np
@@ -63,8 +61,6 @@ from ingest.storage.parts.series_table import group_rows_by
 from ingest.storage.parts.totals import Totals
 from ingest.storage.parts.weighting import WeightedRows, processes, unit_of
 
-Result = TypeVar("Result")
-Sums = TypeVar("Sums", GroupSums, Totals)
 #: Maximum number of rows for read-ahead. The read-ahead result is discarded if the replicas differ, so it must be cheap
 #: to compute.
 AHEAD_ROWS = 20_000
@@ -178,7 +174,7 @@ class _Reader:
             if part.min_time_ns < self._end_ns and part.max_time_ns >= self._start_ns and part.part_id not in skipped:
                 yield part
 
-    def _over(self, parts: Iterable[Part], read: Callable[[Part], Result]) -> Iterator[Result]:
+    def _over[Result](self, parts: Iterable[Part], read: Callable[[Part], Result]) -> Iterator[Result]:
         """Yield the result of ``read`` for each part. Unreadable parts are recorded and skipped."""
         for part in parts:
             check_wanted()
@@ -194,7 +190,7 @@ class _Reader:
                 self._gone.remove(part.part_id)
                 yield part
 
-    def _over_profiles(
+    def _over_profiles[Result](
         self, read: Callable[[RowSource, Rows], Result], names: Collection[str] | None, with_totals: bool = True
     ) -> Iterator[Result]:
         """Yield the result of ``read`` for each batch of selected rows; see :meth:`MatchingRows.profiles`."""
@@ -394,7 +390,7 @@ class _Reader:
 
         return chain.from_iterable(self._over(self._selected_parts(), read))
 
-    def _check_series_limit(self, sums: Sums) -> Sums:
+    def _check_series_limit[Sums: (GroupSums, Totals)](self, sums: Sums) -> Sums:
         """Return ``sums``. Raises TooManySeriesError if its groups take the result past the limit."""
         self._groups.update(sums.groups)
         check_series(self._request, self._groups)

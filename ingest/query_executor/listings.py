@@ -1,7 +1,5 @@
 """Lists series, label names and label values, a batch at a time, so that a listing can end early."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs read requests on an ingester's heads and local blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

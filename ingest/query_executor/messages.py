@@ -10,11 +10,8 @@ reader skips unknown fields. A field is never removed, because its neighbours wo
 It becomes a *reserved* slot, which this version does not read. A slot is sent as the preceding version needs it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import TypeVar
 
 import msgspec
 import numpy as np
@@ -26,8 +23,6 @@ from ingest.profiles.stacks.columns import I64, U64, Labels
 from ingest.storage.metrics.order import ALL_SERIES, SeriesRange
 from ingest.storage.parts.deletions import Deletion
 from ingest.storage.parts.totals import Totals
-
-T = TypeVar("T")
 
 #: Raise this in a release that changes the messages. Processes whose versions differ by more than 1 cannot be mixed.
 PROTOCOL_VERSION = 2
@@ -412,10 +407,12 @@ def distinct_labels(replies: Iterable[ReadReply]) -> list[Labels]:
     # Each reply is sorted, so preserving their order makes the final sort cheap.
     encoded = dict.fromkeys(bytes(series) for reply in replies for series in reply.series)
     pairs: dict[tuple[str, str], tuple[str, str]] = {}  # interned, because most series differ in only one label
-    return sorted(tuple(map(pairs.setdefault, labels, labels)) for labels in map(_labels_decoder.decode, encoded))
+    return sorted(
+        tuple(map(pairs.setdefault, labels, labels, strict=True)) for labels in map(_labels_decoder.decode, encoded)
+    )
 
 
-def _decoded(decoder: msgspec.msgpack.Decoder[T], data: bytes) -> T:
+def _decoded[T](decoder: msgspec.msgpack.Decoder[T], data: bytes) -> T:
     """Decode a message, treating excessive nesting as a decode error."""
     try:
         return decoder.decode(data)

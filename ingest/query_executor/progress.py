@@ -1,7 +1,5 @@
 """Sends progress reports to the client while its query reads many blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -3,8 +3,6 @@
 Only the querier has the sums of all sources, so only it can scale these rows.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import StrEnum
 from typing import Final

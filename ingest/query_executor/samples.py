@@ -4,8 +4,6 @@ Replicas of a sample are identical, so the result is the union of all parts and 
 comparison is needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any, Final, Protocol

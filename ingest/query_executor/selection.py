@@ -4,8 +4,6 @@ Replicas are deduplicated by stored row. Rows are split by sample labels only af
 it, so the querier never handles sample groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Final

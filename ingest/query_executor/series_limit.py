@@ -4,8 +4,6 @@ A source checks its result after every batch of rows, and the querier checks the
 too large therefore costs little more than the largest one that is allowed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from itertools import chain, islice

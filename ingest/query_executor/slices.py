@@ -3,12 +3,10 @@
 A worker handles one slice at a time, so the slice size determines how long other queries wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import numpy as np
@@ -19,8 +17,6 @@ from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.symbols import merge_profiles
 from ingest.profiles.stacks.weighted_sum import merge_weighted
 from ingest.query_executor.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest, u64_column
-
-T = TypeVar("T")
 
 #: Maximum blocks and selected bytes per slice. A larger block gets its own slice. Larger slices make short queries wait
 #: longer behind long queries; ``make bench ARGS=shared_reads`` measures this.
@@ -144,9 +140,9 @@ def _cost(block: BlockRef, selection: PartSelection | None) -> tuple[float, floa
     return 1 / 2, share * min(block.size_bytes, block.samples or block.size_bytes)
 
 
-def _all(lists: Iterable[list[T]]) -> list[T]:
+def _all[T](lists: Iterable[list[T]]) -> list[T]:
     return list(chain.from_iterable(lists))
 
 
-def _each_once(lists: Iterable[Iterable[T]]) -> list[T]:
+def _each_once[T](lists: Iterable[Iterable[T]]) -> list[T]:
     return list(dict.fromkeys(chain.from_iterable(lists)))

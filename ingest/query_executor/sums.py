@@ -1,7 +1,5 @@
 """Runs read requests on sum blocks. Their rows need no deduplication, so one request does the whole read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -5,8 +5,6 @@ their duration. See :mod:`ingest.profiles.gauges` for the definition, and :mod:`
 corresponding code in the querier.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

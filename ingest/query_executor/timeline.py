@@ -4,8 +4,6 @@ A cell is a time step, or one value bucket of a step. Rows are added part by par
 is retained, so memory is proportional to the result rather than to the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 

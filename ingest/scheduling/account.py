@@ -4,17 +4,12 @@ The code that starts a query opens the account, and the read path finds it in a 
 in a command or in compaction, the functions of this module do nothing.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar, Token
-from typing import TypeVar
 
 from ingest.scheduling.memory_pool import UNRESERVED_BYTES, MemoryPool
-
-T = TypeVar("T")
 
 #: Memory that a query needs per byte of its replies, to decode and merge them and to encode its response.
 MEMORY_PER_REPLY_BYTE = 8
@@ -86,7 +81,7 @@ def charge_cpu(seconds: float) -> None:
         account.charge_cpu(seconds)
 
 
-def call_and_charge(work: Callable[[], T]) -> T:
+def call_and_charge[T](work: Callable[[], T]) -> T:
     """Call ``work`` on a helper thread that has a copy of the query's context, and charge its CPU time to the query."""
     started_seconds = time.thread_time()
     try:

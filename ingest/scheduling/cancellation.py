@@ -4,8 +4,6 @@ The caller installs a callback that returns whether the result is still needed. 
 between steps. Reads without a callback, such as those of compaction, are never cancelled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """A thread pool that does not delay the exit of its process."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future

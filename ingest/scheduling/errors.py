@@ -1,7 +1,5 @@
 """The reasons why a valid query has no result."""
 
-from __future__ import annotations
-
 
 class UnavailableError(Exception):
     """The query cannot run now, for example because the ring or a store is unavailable. Retrying may help."""

@@ -1,18 +1,12 @@
 """An LRU cache whose memory is shared fairly between tenants."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
-
-Key = TypeVar("Key", bound=Hashable)
-Value = TypeVar("Value")
 
 
 @dataclass(slots=True)
-class _Share(Generic[Key, Value]):
+class _Share[Key: Hashable, Value]:
     """The entries of one tenant. In both mappings, the least recently used comes first."""
 
     entries: OrderedDict[Key, tuple[Value, int]] = field(default_factory=OrderedDict)  #: each value with its size
@@ -20,7 +14,7 @@ class _Share(Generic[Key, Value]):
     size_bytes: int = 0
 
 
-class FairCache(Generic[Key, Value]):
+class FairCache[Key: Hashable, Value]:
     """Holds at most ``max_bytes``, and frees memory at the cost of the tenant that uses the most. Not thread-safe."""
 
     def __init__(self, max_bytes: int) -> None:

@@ -1,7 +1,5 @@
 """A thread pool whose threads are shared fairly between tenants."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

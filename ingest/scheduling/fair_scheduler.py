@@ -8,17 +8,12 @@ long the others' work takes. So does a client that has nothing running, but only
 Otherwise a tenant with many clients could keep the reserve busy, and no regular slot would become free for the others.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TypeVar
-
-Key = TypeVar("Key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +178,7 @@ class FairScheduler:
         self._queued -= 1
 
 
-def _decrement(counts: Counter[Key], key: Key) -> None:
+def _decrement[Key](counts: Counter[Key], key: Key) -> None:
     """Subtract one, and delete a count of zero, because there is no bound on the tenants and clients over time."""
     counts[key] -= 1
     if not counts[key]:

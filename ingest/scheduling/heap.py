@@ -1,7 +1,5 @@
 """Returns freed heap memory to the operating system."""
 
-from __future__ import annotations
-
 import ctypes
 
 

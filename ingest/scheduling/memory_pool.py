@@ -6,8 +6,6 @@ never waits. So a query that is larger than the pool still succeeds, and queries
 waits for memory while it holds a lock that others need.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Hashable
 from typing import Final

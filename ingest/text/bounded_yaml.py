@@ -7,8 +7,6 @@ Python, where they can be counted and other threads get the GIL.
 libyaml's own composer cannot be bounded and holds the GIL.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import yaml

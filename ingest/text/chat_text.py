@@ -6,8 +6,6 @@ certain patterns even in code, so an invisible character is inserted into these 
 instead would break the links that a rule's author wrote.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Callable, Sequence

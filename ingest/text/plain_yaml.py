@@ -1,7 +1,5 @@
 """Parses rule files in YAML or JSON. Unquoted scalars are left as strings, and aliases and merge keys are resolved."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The format is never guessed from the host: a plain URL of these services may lea
 Alertmanager's JSON.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from enum import StrEnum

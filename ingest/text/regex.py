@@ -5,8 +5,6 @@ does not bound that time: 900 characters of ``a{0,1000}`` take 15 s. So the cost
 unit is about one instruction of the compiled program, which takes up to a microsecond.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Any, Final

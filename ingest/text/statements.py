@@ -1,7 +1,5 @@
 """Shortens SQL statements for findings and messages."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

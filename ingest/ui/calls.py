@@ -1,7 +1,5 @@
 """CPU time per call, for services whose calls are counted but not timed: by Datadog's profilers or by a metric."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from ingest.insights.releases.detection import Release

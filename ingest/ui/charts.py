@@ -1,7 +1,5 @@
 """Provides the data of the time charts, which ``service_charts.js`` draws, and lays out the histogram of durations."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections import Counter

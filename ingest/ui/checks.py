@@ -1,7 +1,5 @@
 """The service page's tab with its checks, and with the changes that they have not reported."""
 
-from __future__ import annotations
-
 from typing import Any, TypedDict
 
 from ingest.application.incidents import get_check_status

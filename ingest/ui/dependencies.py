@@ -1,7 +1,5 @@
 """The service page's tab with what a service calls and what calls it, and the form that names a destination."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, Final, TypedDict
 

@@ -1,7 +1,5 @@
 """The endpoint page: the durations and failures of one route or task, and the lines in which its time is spent."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence

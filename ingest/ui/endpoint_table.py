@@ -1,7 +1,5 @@
 """The tables of a service's routes and tasks."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from ingest.insights.releases.verdicts import ReleaseVerdict

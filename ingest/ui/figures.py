@@ -1,7 +1,5 @@
 """Formats the figures of server-rendered pages. An unknown figure is a dash."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Final
 

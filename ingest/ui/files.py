@@ -1,7 +1,5 @@
 """The template context of the upload page: supported formats, the tools that create them, and value types."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE

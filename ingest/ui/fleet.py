@@ -1,13 +1,11 @@
 """Shared code of the pages about services. These pages are rendered on the server and readable without JavaScript."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
 from types import MappingProxyType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import urlencode
 
 from django.conf import settings
@@ -33,8 +31,6 @@ from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring.calls import get_page_reader
 from phlareweb.common.text.notices import APPROXIMATE_NOTICE
 from phlareweb.common.time_units import MS_PER_HOUR
-
-T = TypeVar("T")
 
 DEFAULT_START: Final = "now-1h"
 #: For a longer range, a browser first gets these pages without their figures.
@@ -86,7 +82,7 @@ class FleetPage:
             raise RequestRejectedError(Rejection(Reason.BAD_REQUEST, flatten_errors(query.errors)))
         return dict(query.validated_data)
 
-    def value(self, result: QueryResult[T]) -> T:
+    def value[T](self, result: QueryResult[T]) -> T:
         """Return the value of a query result. Add a notice to the page if the result is incomplete or approximate.
 
         Raises UnavailableError if an incomplete result has no data.

@@ -1,7 +1,5 @@
 """The response to a page's form that could not be carried out."""
 
-from __future__ import annotations
-
 import json
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """The home page: the incidents, the other findings, and all services, the worst first."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TypedDict
 from urllib.parse import urlsplit, urlunsplit

@@ -1,7 +1,5 @@
 """The cards of incidents, and the page that lists those of a time range."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The Libraries page: the CPU cost of libraries and functions across all services, with a drill-down into each."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Formats a table of lines for ``line_table.html``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

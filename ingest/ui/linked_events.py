@@ -1,9 +1,6 @@
 """Finds the run or the death that a link names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from ingest.insights.process_state.deaths import Death
 from ingest.insights.process_state.reader import ProcessStateReader, event_selection
@@ -11,13 +8,11 @@ from ingest.insights.process_state.runs import ScriptRun
 from ingest.querier.types import Selection
 from ingest.ui.service_scope import ServiceScope
 
-Event = TypeVar("Event", ScriptRun, Death)
-
 #: By URL parameter: what it names, and what a page shows without it.
 _SUBJECTS = {"run": ("run", "latest"), "base_run": ("baseline run", "previous"), "death": ("death", "latest")}
 
 
-def linked_event(
+def linked_event[Event: (ScriptRun, Death)](
     scope: ServiceScope,
     parameter: str,
     listed: Sequence[Event],

@@ -1,7 +1,5 @@
 """The part of the memory tab that shows the peak of single processes, and how close cgroups are to their limits."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Security headers of every page: content security policy and permissions policy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from django.http import HttpRequest, HttpResponse

@@ -1,7 +1,5 @@
 """The panels of workers, of running calls and of deaths on the service and endpoint pages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime

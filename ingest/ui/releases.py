@@ -1,7 +1,5 @@
 """The Releases tab of a service, and the verdicts in its table of endpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The report and comparison pages. They are rendered on the server, and can be downloaded as files."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any, Final

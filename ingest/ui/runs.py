@@ -1,7 +1,5 @@
 """The service page's tab for scripts: their runs, and the line table of one run beside another."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final, TypedDict

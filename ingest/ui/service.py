@@ -1,7 +1,5 @@
 """The service page: charts and endpoints, with tabs for releases, queries, dependencies, memory, deaths and runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial

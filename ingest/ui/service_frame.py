@@ -1,7 +1,5 @@
 """The heading and tabs of a service, which also frame its flame graph, comparison and report."""
 
-from __future__ import annotations
-
 from typing import Final, TypedDict
 
 from django.http import HttpRequest
@@ -67,7 +65,7 @@ def frame_context(request: HttpRequest, tab: str) -> ServiceFrame:
     service = Matcher(LABEL_SERVICE_NAME, "=", name)
     try:
         types = read_types(page.reader, narrowed(page.selection, service)).get(name)
-    except (RequestRejectedError, QueryRejectedError, UnavailableError):
+    except RequestRejectedError, QueryRejectedError, UnavailableError:
         return {}
     if types is None:
         return {}

@@ -1,7 +1,5 @@
 """The service, release and baseline that a service or endpoint page shows, and the links between these pages."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TypedDict

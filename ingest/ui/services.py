@@ -1,7 +1,5 @@
 """The table of all services on the home page."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from datetime import datetime

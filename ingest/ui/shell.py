@@ -1,7 +1,5 @@
 """The template context that all pages share: navigation, base path, and content security policy."""
 
-from __future__ import annotations
-
 import time
 from typing import Any, Final
 

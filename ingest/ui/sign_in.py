@@ -1,7 +1,5 @@
 """The pages where users of this site sign in and change their password."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.contrib.auth import authenticate

@@ -5,8 +5,6 @@ The placeholders are ``@URL@``, ``@USER@`` (any name works), ``@TOKEN@`` and ``@
 :func:`fill_snippet` removes the lines that a server does not need.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

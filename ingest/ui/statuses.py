@@ -1,7 +1,5 @@
 """The chart of statuses on the service and endpoint pages."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ingest.insights.calls.arrays import F64

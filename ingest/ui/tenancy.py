@@ -1,7 +1,5 @@
 """Tenant selection for server-rendered pages, which take it from the ``tenant`` query parameter instead of a header."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from django.conf import settings

@@ -3,8 +3,6 @@
 The choice is a cookie, because both the server and ``time_zone.js`` format times. The API always uses UTC.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import Final

@@ -1,7 +1,5 @@
 """URL routes of the pages."""
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.contrib.auth.views import LogoutView
 from django.urls import path

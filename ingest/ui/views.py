@@ -1,7 +1,5 @@
 """Views of the pages whose scripts load their data from the API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.conf import settings

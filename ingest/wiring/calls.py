@@ -1,7 +1,5 @@
 """Wires up the readers of calls."""
 
-from __future__ import annotations
-
 from ingest.adapters.insights.verdict_records import OrmVerdicts
 from ingest.clock import unix_ms
 from ingest.insights.releases.call_costs import CallCosts

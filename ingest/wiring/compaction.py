@@ -1,7 +1,5 @@
 """Wires up compaction: the planners, and the compactors that run jobs on general workers."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

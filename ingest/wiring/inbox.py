@@ -1,7 +1,5 @@
 """Wires up the push inbox: the buffer that endpoints write to, and the store that pages read."""
 
-from __future__ import annotations
-
 from django.conf import settings
 
 from ingest.adapters.write_path.redis_inbox import InboxWriter, RedisInbox

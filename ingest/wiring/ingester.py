@@ -1,7 +1,5 @@
 """Wires up an ingester process."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Wires up reading and writing of stored metrics."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from functools import partial

@@ -1,7 +1,5 @@
 """Counts this process's requests and acks for the health status."""
 
-from __future__ import annotations
-
 import time
 from http import HTTPStatus
 

@@ -1,7 +1,5 @@
 """Wires up the storage of UI settings and ad-hoc profile uploads."""
 
-from __future__ import annotations
-
 from ulid import ULID
 
 from ingest.adapters.tenants.orm_adhoc import OrmAdHocProfiles

@@ -3,8 +3,6 @@
 Nothing is built at import time, so a process pays only for what it uses.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable

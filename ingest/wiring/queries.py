@@ -4,8 +4,6 @@ These objects are no singletons. The web server uses them on its event thread, w
 which singletons are built. They have no thread and no connection, so they can be created before a fork.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Wires up the handling of orphaned ingester queues."""
 
-from __future__ import annotations
-
 import time
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """Builds the Redis clients. This module has few imports, because short commands load it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Wires up retention."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 

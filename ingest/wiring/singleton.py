@@ -1,19 +1,14 @@
 """Objects of which a process has one, each built on first use."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from functools import update_wrapper
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 #: One lock for all, because singletons build each other in any order.
 _lock = threading.RLock()
 
 
-class Singleton(Generic[T]):
+class Singleton[T]:
     """A function without arguments that runs once, and then returns the same object. Thread-safe.
 
     Unlike ``functools.cache``, it never builds a second object, which would start a second set of threads.
@@ -37,7 +32,7 @@ class Singleton(Generic[T]):
 SINGLETONS: list[Singleton[object]] = []
 
 
-def singleton(build: Callable[[], T]) -> Singleton[T]:
+def singleton[T](build: Callable[[], T]) -> Singleton[T]:
     """Decorate a function that builds a singleton."""
     made = Singleton(build)
     SINGLETONS.append(made)  # type: ignore[arg-type]

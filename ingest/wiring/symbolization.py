@@ -1,7 +1,5 @@
 """Wires up the symbolization of native code in query results."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import structlog

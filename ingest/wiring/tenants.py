@@ -1,7 +1,5 @@
 """Wires up tenant settings. This module has few imports, because every process loads it through the admin."""
 
-from __future__ import annotations
-
 import redis
 from django.conf import settings
 

@@ -1,7 +1,8 @@
 """Reads typed settings from environment variables. The readers never raise.
 
 An invalid value is recorded as a :class:`Problem` and replaced by the default, so that one start reports all mistakes.
-Problems are reported as Django system checks (:mod:`phlareweb.server.config.checks`), and prevent servers from starting.
+Problems are reported as Django system checks (:mod:`phlareweb.server.config.checks`), and prevent servers from
+starting.
 
 Every variable that is read is recorded as a :class:`DeclaredVariable`. These records are used to test the documentation
 and to detect misspelt names.

@@ -1,7 +1,5 @@
 """Computes how much of a ring is writable and readable, by the same rules that writes and reads use."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,19 +1,13 @@
 """A cache that is bounded by the size of its values and evicts the oldest entries."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Hashable
 from operator import itemgetter
-from typing import Generic, TypeVar
 
 from cachetools import FIFOCache
 
-Key = TypeVar("Key", bound=Hashable)
-Value = TypeVar("Value")
 
-
-class SizeBoundedCache(Generic[Key, Value]):
+class SizeBoundedCache[Key: Hashable, Value]:
     """A thread-safe first-in, first-out cache. A value larger than ``max_bytes`` is not cached."""
 
     def __init__(self, max_bytes: int) -> None:

@@ -1,7 +1,5 @@
 """Ring instances as plain values, without a token index."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum

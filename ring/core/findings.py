@@ -3,8 +3,6 @@
 Instance health is not considered here; see :mod:`ring.status`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum

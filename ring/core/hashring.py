@@ -5,8 +5,6 @@ the shard members stay valid until instances or tokens change. Ring walks stay v
 A heartbeat invalidates only the health flags and the replica sets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -5,8 +5,6 @@ are present. An instance therefore waits for its predecessor, with a timeout so 
 the others (see CanJoin in dskit's ``ring/spread_minimizing_token_generator.go``).
 """
 
-from __future__ import annotations
-
 from ring.core.desc import RingDesc
 from ring.core.spread_tokens import instance_number
 

@@ -13,8 +13,6 @@ Two clocks are used and never mixed: ``clock_ms`` is the local monotonic clock, 
 clock, for timestamps in entries.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace

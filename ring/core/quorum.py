@@ -4,8 +4,6 @@ Client errors and server errors are counted separately, so that a write is rejec
 of replicas rejects it. The outcome is final: later acks do not change it.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 

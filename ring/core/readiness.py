@@ -1,7 +1,5 @@
 """The readiness check of an instance."""
 
-from __future__ import annotations
-
 from ring.core.desc import RingDesc
 from ring.core.states import InstanceState
 

@@ -15,8 +15,6 @@ Only the member itself removes these records, once it has uploaded the data that
 ingester's disk have a copy of the roster, which ingesters merge back if Redis loses it, or its latest changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Explains how a tenant's write shard was chosen, for pages and commands."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ring.core.findings import are, count

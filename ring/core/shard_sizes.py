@@ -4,8 +4,6 @@ Growing a tenant's shard only adds instances. To find every instance that receiv
 therefore uses the largest size that was in effect since T, and includes ring changes back to T.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Random numbers come from SplitMix64 seeded by tenant and zone, not from a librar
 version must compute the same shard.
 """
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence

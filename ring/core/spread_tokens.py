@@ -8,8 +8,6 @@ All tokens of a zone are congruent to the zone's index modulo 8, so tokens of di
 zone's tokens are a shifted copy of the first zone's tokens.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 import re

@@ -6,8 +6,6 @@ one authoritative copy, so leaving deletes the entry.
 States are strings, so that a missing or zero value cannot be mistaken for ACTIVE.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from types import MappingProxyType

@@ -4,8 +4,6 @@ The read shard also includes the instances that received writes before the shard
 changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ring.core.desc import Instance

@@ -1,7 +1,5 @@
 """Tokens, which are positions on a circle of size 2**32, and the hash that maps a series to a position."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Collection, Iterable
 from functools import lru_cache

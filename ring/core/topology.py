@@ -3,8 +3,6 @@
 Invariant: each token has exactly one owner. :func:`ring.core.tokens.keeps_token` resolves conflicts.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass

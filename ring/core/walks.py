@@ -6,8 +6,6 @@ far fewer positions than keys. Small batches of positions are walked in a Python
 with NumPy.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from typing import Any

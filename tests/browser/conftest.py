@@ -5,8 +5,6 @@ or a request to another host fails the test. With ``PICTURES=1``, as in ``make p
 ``build/pictures``.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from typing import Any

@@ -2,8 +2,6 @@
 initial states, and this file covers the others.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 The pages mix django-unfold's templates with ours, and an axe-core violation in either fails these tests.
 """
 
-from __future__ import annotations
-
 import json
 import re
 

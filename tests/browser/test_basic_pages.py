@@ -1,7 +1,5 @@
 """The ring and inbox pages in Chromium against a real cluster with the demo's profiles: rendering, clicks and links."""
 
-from __future__ import annotations
-
 import re
 
 from playwright.sync_api import Page, expect

@@ -1,7 +1,5 @@
 """A browser's clock may be hours off. Ranges and ages are relative to the server's time."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The table of routes leads to flame graphs per call, and Explore opens a trace by its id."""
 
-from __future__ import annotations
-
 import re
 import time
 

@@ -3,8 +3,6 @@
 The recordings are compared as pushed profiles on the diff page, and as files on the upload page.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import time

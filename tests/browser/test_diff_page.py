@@ -1,7 +1,5 @@
 """The diff page against a real database: its main workflows and all its states, with pointer and keyboard."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

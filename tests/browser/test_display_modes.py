@@ -1,7 +1,5 @@
 """Pages without JavaScript, in forced-colours mode, and in print."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

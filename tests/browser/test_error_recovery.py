@@ -2,8 +2,6 @@
 recover.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

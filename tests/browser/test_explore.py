@@ -1,7 +1,5 @@
 """Explore in Chromium against a real cluster with the demo's profiles: clicks, typing, links and the back button."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Every figure on the explore page matches the API's result for the same query."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The requests before the first flame graph. ``make bench-ui`` measures how long they take."""
 
-from __future__ import annotations
-
 from collections import Counter
 from urllib.parse import urlencode
 

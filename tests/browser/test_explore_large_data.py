@@ -2,8 +2,6 @@
 few.
 """
 
-from __future__ import annotations
-
 import json
 
 from playwright.sync_api import Page, expect

@@ -1,7 +1,5 @@
 """The layout of the explore and diff pages: the flame graph is in the first screen and two tab stops away."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import urlencode
 

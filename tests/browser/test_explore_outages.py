@@ -1,7 +1,5 @@
 """The explore page's messages while Redis or an ingester hangs, and before its scripts have loaded."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The explore page's loading, empty, error and partial states."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -3,8 +3,6 @@
 Function names are never executed as code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 The data has several pods, gaps, a service that stops, a rollback and rejected pushes.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import re

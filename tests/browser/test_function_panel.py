@@ -1,7 +1,5 @@
 """The function panel: source text with the cost of each line, callers and callees, history and other services."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Five incidents. The first page reports each, and one or two clicks lead to the cause and the remedy."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from datetime import datetime

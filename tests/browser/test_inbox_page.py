@@ -1,7 +1,5 @@
 """The inbox lists binaries without symbols and agents that may miss work, with advice."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from urllib.parse import urlsplit

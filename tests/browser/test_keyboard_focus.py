@@ -1,7 +1,5 @@
 """When an element closes, disappears or is re-rendered, the keyboard focus moves to a nearby element."""
 
-from __future__ import annotations
-
 import re
 
 from playwright.sync_api import Page, expect

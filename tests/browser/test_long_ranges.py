@@ -1,7 +1,5 @@
 """A page for a long range appears before its figures, shows progress, and cancels its query when the reader leaves."""
 
-from __future__ import annotations
-
 import re
 
 from playwright.sync_api import Browser, Page, Route, expect

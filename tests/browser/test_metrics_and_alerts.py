@@ -1,7 +1,5 @@
 """The metrics page and the alerts page, with access control, several tenants and a real Alertmanager."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Common navigation paths, against a real cluster. Each ends on a page with data."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """The start page from waiting to success, its rejection messages and snippets, and the limits page afterwards."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

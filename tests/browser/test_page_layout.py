@@ -1,7 +1,5 @@
 """Every page in both themes, from phone to 4K: no serious axe violation, horizontal scrolling or console message."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Signing in, switching tenants, and a start page that offers token creation only to authorized users."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The navigation bar, the theme, the keyboard, and page behaviour while the server is slow or unavailable."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

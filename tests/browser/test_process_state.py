@@ -1,7 +1,5 @@
 """From the home page, one click leads to a stuck line, a death or a memory limit. The alert form can watch them."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

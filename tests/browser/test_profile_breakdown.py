@@ -1,7 +1,5 @@
 """Heatmap areas, libraries, side-by-side values, source lines in Diff, and a file's flame chart."""
 
-from __future__ import annotations
-
 import json
 import re
 from urllib.parse import parse_qsl, urlencode, urlsplit

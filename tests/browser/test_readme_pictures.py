@@ -1,7 +1,5 @@
 """The views that the README and the manual show, each with data."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 import pytest

@@ -3,8 +3,6 @@
 Lines are checked by position, because the uploader omits source text if a busy machine delays reading it.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The files are in ``PHLARE_CORPUS_DIR``, and ``expected.json`` there has the reader's results.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

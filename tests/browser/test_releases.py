@@ -1,7 +1,5 @@
 """In the demo shop the regression of a release is one click away from Explore."""
 
-from __future__ import annotations
-
 import json
 import re
 from urllib.parse import urlencode

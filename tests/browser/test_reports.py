@@ -1,7 +1,5 @@
 """The report of the demo, and a comparison, saved as a file and opened from disk without network and scripts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

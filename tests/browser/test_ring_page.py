@@ -1,7 +1,5 @@
 """The ring page for rings that are large, empty, single, too small, starting or unreadable."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

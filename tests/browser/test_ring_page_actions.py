@@ -2,8 +2,6 @@
 keyboard use.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import urllib.parse

@@ -1,7 +1,5 @@
 """The services and libraries pages. Typing filters them, and each row links onwards, down to source lines."""
 
-from __future__ import annotations
-
 import re
 
 from playwright.sync_api import Page, expect

@@ -1,7 +1,5 @@
 """Inbox, limits and status poll the server. Their data is marked stale during an outage and refreshed afterwards."""
 
-from __future__ import annotations
-
 import json
 import re
 

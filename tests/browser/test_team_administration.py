@@ -1,7 +1,5 @@
 """A team's admin manages alerts, receivers and tokens on a server with one tenant and no Alertmanager."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """The upload page against a real cluster. Files are drawn, compared or rejected, and stored only on request."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

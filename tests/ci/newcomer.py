@@ -4,8 +4,6 @@ It runs ``make up`` and ``make test`` in a fresh copy of the checkout, without r
 has a space, and in a time zone with an odd offset. Only the standard library is imported.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import re

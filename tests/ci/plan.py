@@ -4,8 +4,6 @@ A stage is due unless it has passed with the same inputs within a day. So a chan
 found a day later. The history of the checkout plays no part.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

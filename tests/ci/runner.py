@@ -1,7 +1,5 @@
 """Runs the stages of CI, and records their passes and durations. ``.ci/run`` calls this module after its set-up."""
 
-from __future__ import annotations
-
 import math
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The pytest plugin behind ``--check-slow``: it fails the quick tests that ``make test`` leaves out."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

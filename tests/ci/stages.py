@@ -3,8 +3,6 @@
 Only the standard library is imported, because ``.ci/run`` reads this table before it creates the environment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path

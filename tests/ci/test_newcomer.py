@@ -1,7 +1,5 @@
 """The README's commands are tried on every Python, and leftover processes are noticed."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A stage is due unless it has passed with the same inputs within a day."""
 
-from __future__ import annotations
-
 import math
 import os
 import subprocess

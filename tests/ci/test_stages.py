@@ -1,7 +1,5 @@
 """No test falls between the stages of CI."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

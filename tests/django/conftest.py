@@ -1,7 +1,5 @@
 """Automatic fixtures for every Django test."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Any

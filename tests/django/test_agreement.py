@@ -3,8 +3,6 @@
 ``PHLARE_AGREEMENT_SEEDS=3,4,5`` runs other seeds.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Counts of calls and trace ids pass through the same storage as any profile."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from statistics import fmean
 

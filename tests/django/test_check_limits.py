@@ -1,7 +1,5 @@
 """The checks read ranges of a fixed length, so a tenant's limit on the range of its queries must not stop them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

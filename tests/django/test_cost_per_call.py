@@ -1,7 +1,5 @@
 """Costs per call over REST, on the page and in the report, against a ledger of every call."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -3,8 +3,6 @@
 ``PHLARE_MODEL_SEEDS=3,4,5`` runs other seeds. ``make model`` runs the same scenario against real processes.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

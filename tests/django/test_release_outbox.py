@@ -1,7 +1,5 @@
 """The message about a release is sent once, by one worker, across restarts and upgrades."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.adapters.insights.outbox import LEASE_MS

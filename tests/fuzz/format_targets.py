@@ -1,7 +1,5 @@
 """Fuzz targets for other file formats: every converted profile must also pass push validation."""
 
-from __future__ import annotations
-
 import json
 
 from ingest.api.http.form import read_form

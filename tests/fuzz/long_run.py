@@ -4,8 +4,6 @@ An input fails if it is slow, or gives anything but a result or a clean rejectio
 folder, and the run continues.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

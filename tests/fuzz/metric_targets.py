@@ -1,7 +1,5 @@
 """Fuzz targets for metric ingestion requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Ways to damage a pprof message, for fuzzing in the test suite and by hand."""
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Callable, Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """Fuzz targets for OpenTelemetry requests and gRPC frames."""
 
-from __future__ import annotations
-
 import json
 
 from google.protobuf import json_format

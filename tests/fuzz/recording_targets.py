@@ -1,7 +1,5 @@
 """Fuzz targets for JFR: recordings with every kind of event in both integer encodings, and their labels."""
 
-from __future__ import annotations
-
 from ingest.profiles.formats.app_name import AppName
 from ingest.profiles.formats.convert import Parts, convert_body
 from ingest.profiles.formats.jfr.event_types import EVENT_TYPES

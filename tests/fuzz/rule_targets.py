@@ -1,7 +1,5 @@
 """Fuzz targets for alerting rules: their files, expressions and templates."""
 
-from __future__ import annotations
-
 from ingest.alerting.rules.groups import InvalidRulesError, parse_groups
 from ingest.alerting.rules.templates import Subject, expand
 from ingest.promql.formatting import format_expression

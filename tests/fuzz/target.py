@@ -1,7 +1,5 @@
 """What a fuzz target is."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Fuzz targets: each parser's seeds, and a run that fails on anything but a result or a clean rejection."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Any input to the Connect endpoints gets a valid protocol response, never a server error."""
 
-from __future__ import annotations
-
 import gzip
 import json
 

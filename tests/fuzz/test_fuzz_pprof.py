@@ -1,7 +1,5 @@
 """Any pushed bytes give a prepared profile or a rejection, quickly and in bounded memory."""
 
-from __future__ import annotations
-
 import gzip
 import subprocess
 import sys

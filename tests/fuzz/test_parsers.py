@@ -1,7 +1,5 @@
 """A short fuzz run: every parser returns a result or a clean rejection for any input."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

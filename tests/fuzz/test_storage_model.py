@@ -3,8 +3,6 @@
 A failure prints its steps, which ``replay`` can run again. ``make fuzz`` searches for new failures.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterable

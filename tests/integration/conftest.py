@@ -1,7 +1,5 @@
 """One cluster with the default settings for all tests that only push and read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

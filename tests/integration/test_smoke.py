@@ -1,7 +1,5 @@
 """One real cluster from end to end: push, query, kill -9 and ``phlare run``. Part of ``make test``."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 With ``--record``, no server runs, and the uploads replace the recordings that CI replays.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

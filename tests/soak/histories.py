@@ -3,8 +3,6 @@
 The events and messages are printed for a history that fails, or that is played alone.
 """
 
-from __future__ import annotations
-
 import sys
 
 from tests.support.histories.generator import generate

@@ -5,8 +5,6 @@ its stacks differ from other services' stacks. A variant of a service has sample
 profile is a variant with a unique timestamp, so that no profile is a duplicate.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import os
@@ -155,7 +153,7 @@ def _read_response(connection: _Connection, selector: selectors.BaseSelector, co
     """Read the available bytes. Returns whether the connection is free for another request."""
     try:
         status = connection.receive()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         selector.unregister(connection.socket)
         connection.socket.close()
         counts.add(2)

@@ -3,8 +3,6 @@
 An episode takes several minutes, because it waits for real retention. Exits with 1 on a difference.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

@@ -8,8 +8,6 @@ Prints a JSON line with the peak resident memory (VmHWM) of both processes. The 
 more memory than the first process, or lost profiles.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

@@ -3,8 +3,6 @@
 The messages are printed for a history that fails, or that the pattern has selected.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """Plays many histories of the cluster simulation: ``make simulate``."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 import os

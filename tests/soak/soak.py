@@ -6,8 +6,6 @@ larger than ``--max-process-mib``, if memory grew after the first block, or if a
 It is also 1 if the run ended too soon after that block to judge growth.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

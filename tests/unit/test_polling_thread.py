@@ -1,7 +1,5 @@
 """Background loops."""
 
-from __future__ import annotations
-
 import threading
 
 from structlog.testing import capture_logs

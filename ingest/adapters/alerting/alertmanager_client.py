@@ -1,7 +1,5 @@
 """Access to Prometheus' Alertmanager: checks configurations with amtool, and calls the API of a running process."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

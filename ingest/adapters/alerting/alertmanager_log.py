@@ -2,8 +2,6 @@
 notifications.
 """
 
-from __future__ import annotations
-
 import threading
 from functools import partial
 from typing import IO, Final

@@ -3,8 +3,6 @@
 Separate processes isolate the tenants' silences, templates and receivers from each other.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
 import socket

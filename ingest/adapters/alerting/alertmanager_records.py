@@ -3,8 +3,6 @@
 All functions raise UnavailableError if the database is unavailable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 The timeouts of urllib3 apply to each read, so a server that sends a byte now and then would never exceed them.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """Copies the delivery states of receivers to the database, because Redis loses them when it restarts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 Checking the URLs in a configuration would miss redirects, templates, and names that resolve differently later.
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 import socket
@@ -67,7 +65,7 @@ class _Handler(BaseHTTPRequestHandler):
             except ForbiddenAddressError:
                 self.send_error(HTTPStatus.FORBIDDEN, "The address is in PHLARE_RECEIVER_FORBIDDEN_NETWORKS")
                 return
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 self.send_error(HTTPStatus.BAD_GATEWAY, "The receiver cannot be reached")
                 return
             with suppress(OSError):

@@ -1,7 +1,5 @@
 """Sends notifications by SMTP, with the same deadline and forbidden networks as webhooks."""
 
-from __future__ import annotations
-
 import smtplib
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Sends notifications to alert and release receivers, and records the results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

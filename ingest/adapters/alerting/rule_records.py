@@ -1,7 +1,5 @@
 """Stores rule groups in the database, together with the workers' leases on them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace

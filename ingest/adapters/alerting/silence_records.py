@@ -1,7 +1,5 @@
 """Stores silences in the database. All functions raise UnavailableError if the database is unavailable."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

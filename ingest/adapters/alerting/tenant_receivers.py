@@ -1,7 +1,5 @@
 """Stores the webhooks that tenants' admins add. All functions raise UnavailableError if the database is unavailable."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Posts notifications to receivers."""
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Mapping
@@ -126,7 +124,7 @@ def _retry_after_seconds(response: urllib3.BaseHTTPResponse) -> float:
         if "X-RateLimit-Global" in response.headers or "X-RateLimit-Reset-After" in response.headers:
             seconds = min(seconds, float(response.headers.get("X-RateLimit-Reset-After", 0)))
         return min(max(0, seconds), _MAX_RETRY_AFTER_SECONDS)
-    except (urllib3.exceptions.InvalidHeader, ValueError, OverflowError):
+    except urllib3.exceptions.InvalidHeader, ValueError, OverflowError:
         return 0
 
 

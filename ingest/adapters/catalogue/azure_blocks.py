@@ -1,7 +1,5 @@
 """The Azure Blob Storage backend of django-storages, adapted for storing blocks. Needs the extra ``azure``."""
 
-from __future__ import annotations
-
 import copy
 import io
 import os
@@ -9,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from azure.core.exceptions import ResourceNotFoundError
 from azure.core.pipeline.transport import RequestsTransport
@@ -24,8 +22,6 @@ from ingest.adapters.catalogue.storages_bucket import (
 )
 from ingest.storage.files.bucket import check_key
 from ingest.storage.files.errors import ObjectNotFoundError
-
-T = TypeVar("T")
 
 #: Keys per listing request, which is Azure's maximum.
 PAGE_KEYS = 5000
@@ -143,7 +139,7 @@ class AzureBucket(StorageBucket):
         for page in names.by_page():
             yield tuple(name.removeprefix(root) for name in page)
 
-    def _use_blob(self, key: str, use: Callable[[BlobClient], T]) -> T:
+    def _use_blob[T](self, key: str, use: Callable[[BlobClient], T]) -> T:
         """Call ``use`` with an object's client. A missing container is an error, and not a missing object."""
         check_key(key)
 

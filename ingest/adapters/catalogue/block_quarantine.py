@@ -1,7 +1,5 @@
 """Takes a damaged block out of the catalogue, and adds it again once it is repaired."""
 
-from __future__ import annotations
-
 from ingest.adapters.catalogue.catalogue_rebuild import add_unlisted
 from ingest.adapters.catalogue.identity_records import record_change_or_defer
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue

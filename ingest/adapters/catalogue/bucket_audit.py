@@ -4,8 +4,6 @@ Both are in use meanwhile. So the page is listed before the rows are read, and e
 request before it is reported or repaired.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

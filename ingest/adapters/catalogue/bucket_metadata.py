@@ -4,12 +4,10 @@ Without the deletion records, deleted profiles would reappear. Without the setti
 delete blocks using the wrong retention period. All functions raise BucketError and django.db.DatabaseError.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 import structlog
@@ -30,8 +28,6 @@ from ingest.storage.files.fs import escape_component
 from phlareweb.common.time_units import NS_PER_DAY
 
 log = structlog.get_logger(__name__)
-
-Content = TypeVar("Content")
 
 
 class _Deletion(msgspec.Struct, frozen=True):
@@ -202,9 +198,9 @@ def current_rollup_periods() -> dict[str, int]:
     return {tenant: int(limit_value(period) or 0) for tenant, period in own}
 
 
-def _read(bucket: Bucket, key: str, decoder: msgspec.json.Decoder[Content]) -> Content | None:
+def _read[Content](bucket: Bucket, key: str, decoder: msgspec.json.Decoder[Content]) -> Content | None:
     """Return the content of an object, or None if it is missing or damaged."""
     try:
         return decoder.decode(bucket.get(key))
-    except (ObjectNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
+    except ObjectNotFoundError, msgspec.DecodeError, UnicodeDecodeError:
         return None

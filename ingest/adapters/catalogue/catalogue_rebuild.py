@@ -9,8 +9,6 @@ no matter how these two steps interleave with the rebuild:
   later, the ingester adds the row itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 

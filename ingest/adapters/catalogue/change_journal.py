@@ -5,8 +5,6 @@ may have no entry, because its slot was reused, its process died, or it is older
 have changed. All functions raise BucketError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, NamedTuple
 
@@ -57,7 +55,7 @@ def changes_after(bucket: Bucket, sequence: int | None, published: int) -> LostC
 def _read_entry(bucket: Bucket, sequence: int) -> _Entry | None:
     try:
         entry = _DECODER.decode(bucket.get(_key(sequence)))
-    except (ObjectNotFoundError, AccessDeniedError, msgspec.DecodeError, UnicodeDecodeError):
+    except ObjectNotFoundError, AccessDeniedError, msgspec.DecodeError, UnicodeDecodeError:
         return None
     return entry if entry.sequence == sequence else None
 

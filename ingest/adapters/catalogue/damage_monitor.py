@@ -1,7 +1,5 @@
 """Maintains the list of damaged blocks: verifies the suspected ones, and removes those that have been repaired."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable
 from pathlib import Path

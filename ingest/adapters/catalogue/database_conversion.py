@@ -4,8 +4,6 @@ The target gets the schema that the backup's migrations describe, and then every
 older schema is converted as it is, and migrated afterwards like any restored database.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Takes online snapshots of the database and restores them."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Stores profile deletions in the database. The table is append-only: a deletion cannot be undone."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any

@@ -11,8 +11,6 @@ creation time only so that rows whose watermark is a time remain valid.
 The functions that use the database raise django.db.DatabaseError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Final
 

@@ -9,8 +9,6 @@ authentication. The relay speaks only the part of PostgreSQL's protocol that ``p
 ``COPY TO``. See https://www.postgresql.org/docs/current/protocol-message-formats.html.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import tempfile

@@ -3,8 +3,6 @@
 All functions can raise django.db.DatabaseError. Functions with a bucket argument can also raise BucketError.
 """
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -64,7 +62,7 @@ def bucket_identity(bucket: Bucket) -> BucketIdentity | None:
     """Return the bucket's identity without using the database, or None if the identity object is missing or damaged."""
     try:
         return _decode(bucket.get(IDENTITY_KEY))
-    except (ObjectNotFoundError, ValueError):
+    except ObjectNotFoundError, ValueError:
         return None
 
 

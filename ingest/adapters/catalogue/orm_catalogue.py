@@ -4,8 +4,6 @@ The lookups that every query makes use raw SQL. Django takes longer to build a s
 which would be half the CPU time of a small query.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

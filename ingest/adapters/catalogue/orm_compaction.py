@@ -1,7 +1,5 @@
 """Stores compaction jobs and the state of their blocks in the database."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Catalogue access for the verification of sums and roll-ups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from django.db.models import Exists, OuterRef

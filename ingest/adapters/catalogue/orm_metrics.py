@@ -1,7 +1,5 @@
 """The catalogue of metric blocks in the database."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 

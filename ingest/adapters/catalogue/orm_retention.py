@@ -1,7 +1,5 @@
 """Catalogue access for retention: finds expired blocks and tracks the stages of their deletion."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 

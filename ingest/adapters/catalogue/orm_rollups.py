@@ -1,7 +1,5 @@
 """The catalogue of roll-ups in the database."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

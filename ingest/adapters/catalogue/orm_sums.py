@@ -1,7 +1,5 @@
 """The manifests of sum blocks in the database."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from operator import itemgetter
 

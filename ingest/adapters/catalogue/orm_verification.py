@@ -1,7 +1,5 @@
 """Catalogue access for block verification."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from ingest.adapters.catalogue.orm_catalogue import block_columns

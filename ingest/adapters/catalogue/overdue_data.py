@@ -3,8 +3,6 @@
 Only workers can detect them, because their variables set the default retention periods.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any, Final

@@ -4,8 +4,6 @@ Planning is idempotent, and no query depends on it. A day that is wrongly left o
 Days are numbered from 1970, in UTC.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final

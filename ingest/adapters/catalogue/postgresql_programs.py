@@ -1,7 +1,5 @@
 """Dumps and restores PostgreSQL with its client programs. All functions raise BackupError."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

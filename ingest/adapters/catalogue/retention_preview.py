@@ -4,8 +4,6 @@ Everything is read from the database, never from a cache. Until the cache of ten
 default values. Using those defaults could delete the blocks of a tenant that has a longer retention period.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

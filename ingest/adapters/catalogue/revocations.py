@@ -6,8 +6,6 @@ and the database no longer has was revoked, by whatever code. The bucket gets no
 A password is identified by a digest of its stored hash. That cannot confirm a guess, because the salt is missing.
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from typing import Any, Final
@@ -182,7 +180,7 @@ def _read_grants(bucket: Bucket) -> Grants:
         return _DECODER.decode(bucket.get(GRANTS_KEY))
     except ObjectNotFoundError:
         return Grants()
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         log.error("revocations_unreadable", key=GRANTS_KEY, advice="after a restore, check the tokens and users")
         return Grants()
 

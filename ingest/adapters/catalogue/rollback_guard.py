@@ -1,7 +1,5 @@
 """Fails queries while the database is older than the bucket, as after a failover to a replica that was behind."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Rebuilds the catalogue of roll-ups from the bucket, after the database was lost or the bucket was restored."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from django.db.models import QuerySet

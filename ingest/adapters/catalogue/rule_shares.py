@@ -1,7 +1,5 @@
 """Measures how much of a tenant's data each retention rule matches, by reading the series of its blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from django.db.models import QuerySet

@@ -3,8 +3,6 @@
 It uses short timeouts and boto3's default credential chain, and supports servers that lack Amazon's checksums.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import threading
@@ -13,7 +11,7 @@ from contextlib import closing
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import boto3
@@ -30,8 +28,6 @@ from ingest.adapters.catalogue.storages_bucket import (
     StorageBucket,
 )
 from ingest.storage.files.bucket import check_key
-
-T = TypeVar("T")
 
 #: Idle connections that a process retains for its threads.
 POOL_SIZE = 32
@@ -92,7 +88,7 @@ class S3Blocks(S3Storage):
     def as_bucket(self) -> S3Bucket:
         return S3Bucket(self)
 
-    def read_object(self, name: str, consume: Callable[[Any], T], **options: str) -> T:
+    def read_object[T](self, name: str, consume: Callable[[Any], T], **options: str) -> T:
         """Send one GET request, and pass the stream of its body to ``consume``. Raises FileNotFoundError."""
         try:
             response = self.connection.meta.client.get_object(
@@ -238,7 +234,7 @@ class S3Bucket(StorageBucket):
             # Consoles and file system drivers create empty objects that stand for folders.
             yield from (key for key in keys if key and not key.endswith("/"))
 
-    def _read_object(self, key: str, consume: Callable[[Any], T], **options: str) -> T:
+    def _read_object[T](self, key: str, consume: Callable[[Any], T], **options: str) -> T:
         check_key(key)
         return self._call(key, lambda: self._storage.read_object(key, consume, **options))
 

@@ -1,7 +1,5 @@
 """Reads the tables of a backup's database without a database server. All functions raise BackupError."""
 
-from __future__ import annotations
-
 import codecs
 import re
 import sqlite3

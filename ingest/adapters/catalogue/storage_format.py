@@ -3,8 +3,6 @@
 A format is enabled only when an upgrade is finished, because the preceding release still runs during the upgrade.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from ingest.models import StorageFormatRecord

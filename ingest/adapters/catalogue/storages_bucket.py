@@ -1,14 +1,12 @@
 """Adapts Django storage backends to the Bucket interface, so that any django-storages backend can store blocks."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 from django.core.files.base import ContentFile, File
@@ -19,7 +17,6 @@ from ingest.storage.files.errors import AccessDeniedError, BucketError, ObjectNo
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 #: Alias in ``STORAGES`` of the backend that holds blocks.
 BLOCKS_ALIAS = "blocks"
@@ -132,7 +129,7 @@ class StorageBucket(Bucket):
     def _save(self, key: str, content: File) -> str:
         return str(self._call(key, lambda: self._storage.save(key, content), missing_is_not_found=False))
 
-    def _read(self, key: str, read: Callable[[File], T]) -> T:
+    def _read[T](self, key: str, read: Callable[[File], T]) -> T:
         """Open an object and pass the open file to the function ``read``.
 
         On object stores, opening fetches only metadata.
@@ -145,7 +142,7 @@ class StorageBucket(Bucket):
 
         return self._call(key, opened_and_read)
 
-    def _call(self, key: str, call: Callable[[], T], missing_is_not_found: bool = True) -> T:
+    def _call[T](self, key: str, call: Callable[[], T], missing_is_not_found: bool = True) -> T:
         try:
             return call()
         except BucketError:

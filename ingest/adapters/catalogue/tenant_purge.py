@@ -4,8 +4,6 @@ Every table with a column ``tenant`` is included, so a new table needs no change
 django.db.DatabaseError, and those with a bucket also BucketError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice

@@ -4,8 +4,6 @@ Like any deletion, it is copied to the bucket. So it also hides data that comes 
 from an ingester that was out of the ring.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final

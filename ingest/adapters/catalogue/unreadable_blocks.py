@@ -5,8 +5,6 @@ block is not in the catalogue. Notes are added by queries, by workers, and by th
 The health check reports the notes, and a worker removes the notes of repaired blocks.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final

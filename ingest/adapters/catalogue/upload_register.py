@@ -1,7 +1,5 @@
 """Adds uploaded blocks to the catalogue in such a way that the database cannot lose them unnoticed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ingest.adapters.catalogue.identity_records import record_change_or_defer

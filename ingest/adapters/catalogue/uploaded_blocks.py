@@ -1,7 +1,5 @@
 """Recognises heads in a WAL that have been uploaded since, because the disk was restored from an earlier state."""
 
-from __future__ import annotations
-
 import structlog
 from django.db import DatabaseError
 

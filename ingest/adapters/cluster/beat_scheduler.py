@@ -1,7 +1,5 @@
 """The scheduler of Celery beat."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """The hourly free space of the disks, in the database. All functions raise django.db.DatabaseError."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import groupby
 from typing import Final

@@ -1,7 +1,5 @@
 """The workers' records of their duties, in one Redis hash. All times are on the clock of Redis."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Executes an operator's commands on an ingester. Fast commands run in their task, and slow ones one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

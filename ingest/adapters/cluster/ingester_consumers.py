@@ -4,8 +4,6 @@ Celery's event loop consumes the push queue on the main Redis, and runs each wri
 consumer on its own thread, so a slow disk blocks no read, and one Redis does not block another.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The life of an ingester process. ``start`` and ``stop`` list its steps in order, on the worker's main thread."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

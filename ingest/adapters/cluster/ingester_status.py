@@ -1,7 +1,5 @@
 """Reads the status of ingesters and workers from Redis in one round trip, for the health check."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace

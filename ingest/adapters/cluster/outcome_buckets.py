@@ -1,7 +1,5 @@
 """Stores the buckets of :mod:`ingest.operations.outcomes` in Redis, by its clock."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping
 

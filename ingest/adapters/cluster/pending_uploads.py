@@ -5,8 +5,6 @@ even after an unexpectedly long bucket outage. The entry of a dead ingester is n
 not been uploaded.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection
 from typing import Any

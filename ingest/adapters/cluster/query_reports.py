@@ -1,7 +1,5 @@
 """Shares each web process's report of its queries, in one Redis hash. All times are on the clock of Redis."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

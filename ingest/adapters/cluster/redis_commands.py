@@ -7,8 +7,6 @@ comes back an hour later does not execute a stale shutdown.
 A command is encoded as its name. A result is encoded as a MessagePack array of outcome, message and details.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Keeps an ingester's :class:`~ring.replica.Replica` in sync, in a running ingester and while one is retired."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

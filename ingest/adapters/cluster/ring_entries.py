@@ -1,7 +1,5 @@
 """Access to the ring store and the ingester queues for administrative actions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 

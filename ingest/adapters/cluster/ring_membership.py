@@ -1,7 +1,5 @@
 """Implements the distributor's and the querier's placement interfaces on top of the hash ring."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

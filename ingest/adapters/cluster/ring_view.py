@@ -1,7 +1,5 @@
 """Data for the ring page: the members and each ingester's latest status."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -151,7 +149,9 @@ class RingView:
             pipeline.llen(write_queue(instance))
             pipeline.lindex(write_queue(instance), -1)
         replies = pipeline.execute()
-        return dict(zip(instances, map(_Backlog, replies[0::2], self._ages(client, replies[1::2])), strict=True))
+        return dict(
+            zip(instances, map(_Backlog, replies[0::2], self._ages(client, replies[1::2]), strict=True), strict=True)
+        )
 
     def _ages(self, client: redis.Redis, messages: Sequence[bytes | None]) -> list[float | None]:
         """Return the age of each message. The age is computed from the remaining TTL of the message's first payload."""

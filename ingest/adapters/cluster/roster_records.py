@@ -1,7 +1,5 @@
 """The copy of the roster in the database."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from django.db import connection

@@ -3,8 +3,6 @@
 Each check returns a short text for the status page, or raises an error that says what is wrong.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Health checks of the database and the stored data. They import no storage engine, because commands run them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

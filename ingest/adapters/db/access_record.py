@@ -1,7 +1,5 @@
 """Stores in the database whether access control is on, so that it survives restarts and restores."""
 
-from __future__ import annotations
-
 from django.db import connection
 
 from ingest.models import AccessRecord, BlockRecord, InstallationRecord, MetricBlockRecord

@@ -1,7 +1,5 @@
 """Database helpers for adapters: connection handling in long-lived threads, and error translation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Stops a release that is too old for the database. Uses no models, so it also works before Django is set up."""
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -1,7 +1,5 @@
 """Stores the audit log in the database, with a bounded number of entries."""
 
-from __future__ import annotations
-
 import structlog
 from django.db import DatabaseError
 

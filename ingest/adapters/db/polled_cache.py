@@ -1,9 +1,6 @@
 """An in-memory cache of database records, refreshed by a polling thread."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
-from typing import Generic, TypeVar
 
 import redis
 import structlog
@@ -16,10 +13,8 @@ from ingest.polling_thread import PollingThread
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
-
-class PolledCache(ABC, Generic[T]):
+class PolledCache[T](ABC):
     """Base class for caches that poll the database. Call ``start`` once.
 
     While the database is unavailable, the cache serves the last records that it read. If another process has copied

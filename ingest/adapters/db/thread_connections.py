@@ -4,8 +4,6 @@ Django leaves that to the garbage collector, because its connection objects have
 collects, so every short-lived thread that had read the database would leave file descriptors behind.
 """
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

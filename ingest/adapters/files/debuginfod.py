@@ -1,7 +1,5 @@
 """Downloads debug information for distribution packages from the configured debuginfod server."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import IO, Final
 

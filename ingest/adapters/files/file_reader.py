@@ -1,7 +1,5 @@
 """Entry point of the subprocess that parses large files. See :mod:`ingest.adapters.files.reader_loop`."""
 
-from __future__ import annotations
-
 import sys
 
 from ingest.adapters.files.reader_loop import serve_calls

@@ -1,7 +1,5 @@
 """Stores the list of debug files in the database."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Started by :mod:`ingest.adapters.files.reader_processes` as ``python -m <module> <seconds> <bytes>``.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import resource

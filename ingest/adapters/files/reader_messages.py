@@ -5,8 +5,6 @@ parts: the function name, the arguments other than the file, and the file. A res
 :class:`Rejection` and a result, one of which is None. Each part is prefixed with its length in 8 bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import IO, Any, get_args, get_type_hints

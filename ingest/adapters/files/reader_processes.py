@@ -3,8 +3,6 @@
 Subprocesses start on demand and exit after an idle timeout, so an idle web server has no such subprocesses.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
@@ -13,14 +11,12 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from ingest.adapters.files.reader_messages import decode_response, encode, receive, send
 from ingest.profiles.reasons import Reason, Rejection
-
-T = TypeVar("T")
 
 _BUSY = Rejection(Reason.DEADLINE, "The server is busy parsing other large files. Try again later.")
 
@@ -53,7 +49,7 @@ class ReaderProcesses:
         self._lock = threading.Lock()
         self._idle: dict[subprocess.Popen[bytes], threading.Timer] = {}
 
-    def call(self, function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
+    def call[T](self, function: Callable[..., T | Rejection], data: bytes, *arguments: Any) -> T | Rejection:
         """Call ``function(data, *arguments)`` in a subprocess and return its result.
 
         Returns a Rejection if the pool is busy or the call exceeds its CPU or memory limit. Raises RuntimeError if the
@@ -78,7 +74,7 @@ class ReaderProcesses:
         try:
             send(process.stdin, function.__name__.encode(), encode(arguments), data)
             rejection, result = receive(process.stdout), receive(process.stdout)
-        except (OSError, EOFError):
+        except OSError, EOFError:
             return self._why_it_ended(process)
         self._release(process)
         return msgspec.msgpack.decode(rejection, type=Rejection | None) or decode_response(function, result)

@@ -3,8 +3,6 @@
 Parsing is isolated because binaries are untrusted input and the libraries that parse them are native code.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from typing import Any, Final

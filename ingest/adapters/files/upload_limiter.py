@@ -1,7 +1,5 @@
 """Limits the memory used by large uploads. Further request bodies are not read until there is capacity."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Prometheus metrics of the checks for findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Stores the services behind destinations. All functions raise UnavailableError if the database is unavailable."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 All functions raise UnavailableError if the database is unavailable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final

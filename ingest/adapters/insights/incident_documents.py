@@ -4,8 +4,6 @@ During an upgrade, the preceding release advances the same incidents. It reads a
 may write a coarser one into ``kind``. It discards the cause of a symptom without ``exact_kind``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

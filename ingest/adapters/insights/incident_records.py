@@ -1,7 +1,5 @@
 """Stores incidents and their outbox. All functions raise UnavailableError if the database is unavailable."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Leases on the rows of messages that are due, so that one worker sends each."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django.db.models import Q, QuerySet

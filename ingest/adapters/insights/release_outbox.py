@@ -1,7 +1,5 @@
 """The outbox of the messages about releases."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Records which weekly reports were sent. Uses the database, because Redis may lose its data in a restart."""
 
-from __future__ import annotations
-
 from ingest.adapters.db.database import database
 from ingest.models import WeeklyReportRecord
 from ingest.querier.types import UnavailableError

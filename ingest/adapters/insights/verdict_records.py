@@ -1,7 +1,5 @@
 """The verdicts on releases in the database. They quote routes, lines and statements, so they go with their profiles."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ A local bucket is read in place. From a remote bucket, each file is downloaded w
 traced fleet's bytes are span ids, which few queries read, and most of its blocks lack a given service.
 """
 
-from __future__ import annotations
-
 import itertools
 import shutil
 import threading

@@ -1,7 +1,5 @@
 """Local copies of the files of blocks in a remote bucket."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 from collections import OrderedDict

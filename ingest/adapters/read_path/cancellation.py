@@ -5,8 +5,6 @@ Administrators cancel queries this way. So do pages, because a proxy may keep it
 left.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Any

@@ -4,8 +4,6 @@ A read still has Celery's message format, since it shares its queue with other t
 Celery.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import kombu

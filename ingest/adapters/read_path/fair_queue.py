@@ -8,8 +8,6 @@ Within a tenant, slices are served in rounds. The first slice of a new query joi
 does not wait for running queries to finish.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

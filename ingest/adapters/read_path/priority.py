@@ -1,7 +1,5 @@
 """Lets background checks pause while users' queries run, because both share the same workers and ingesters."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

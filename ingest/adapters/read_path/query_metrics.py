@@ -1,7 +1,5 @@
 """Prometheus metrics that show which tenant's queries load the server."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from functools import lru_cache
 from typing import Final

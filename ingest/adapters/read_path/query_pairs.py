@@ -1,11 +1,8 @@
 """Runs two independent reads at once, so that the web process, the ingesters and the workers overlap their work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextvars import copy_context
-from typing import TypeVar
 
 from django.db import connection
 
@@ -14,15 +11,12 @@ from ingest.adapters.read_path.priority import is_in_background
 from ingest.query_executor.progress import NO_PROGRESS, reporting_progress
 from ingest.scheduling.account import call_and_charge
 
-T = TypeVar("T")
-U = TypeVar("U")
-
 #: Threads start on demand and stay, with their SQLite connections.
 MAX_THREADS = 8
 _pool = ThreadPoolExecutor(MAX_THREADS, "second-query")
 
 
-def at_once(first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
+def at_once[T, U](first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
     """Implement :class:`~ingest.querier.ports.PairRunner`. Neither read is still running when this returns."""
     # Background checks should leave a worker thread free, and another thread would not see an open transaction.
     if is_in_background() or connection.in_atomic_block:
@@ -39,7 +33,7 @@ def at_once(first: Callable[[], T], second: Callable[[], U]) -> tuple[T, U]:
     return result, other.result() if has_started else second()
 
 
-def _in_pool(read: Callable[[], T]) -> T:
+def _in_pool[T](read: Callable[[], T]) -> T:
     try:
         with reporting_progress(NO_PROGRESS):  # a counter follows one read at a time
             return call_and_charge(read)

@@ -3,8 +3,6 @@
 The process that runs a query writes the progress, and any process can read the progress.
 """
 
-from __future__ import annotations
-
 import time
 from uuid import UUID
 

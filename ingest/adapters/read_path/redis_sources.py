@@ -7,8 +7,6 @@ Requests are not embedded in the messages, because Celery's transport wraps mess
 request can be large if it lists individual rows.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -189,7 +187,7 @@ class RedisSources(Sources, QuorumSources):
             fanout.unsent += apply_priority(fanout.connection)
             try:
                 yield fanout
-            except (QueryCancelledError, TooManySeriesError):
+            except QueryCancelledError, TooManySeriesError:
                 fanout.withdraw()
                 raise
             fanout.withdraw()

@@ -1,7 +1,5 @@
 """The handlers behind the Celery read tasks: decode the request, run it, and encode the reply."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from enum import StrEnum

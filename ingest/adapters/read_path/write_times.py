@@ -8,8 +8,6 @@ Timestamp 0 represents writes whose timestamps are unknown, either because the w
 created, or because their entries were dropped to limit the set's size.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping
 

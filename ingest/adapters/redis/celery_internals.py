@@ -3,8 +3,6 @@
 After an upgrade of either, run ``tests/integration/queues/test_celery_internals.py``. It has one test per assumption.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Mapping, Sequence
@@ -55,7 +53,7 @@ def parse_task_message(raw: bytes) -> tuple[str, list[Any]] | None:
     try:
         envelope = _envelope_decoder.decode(raw)
         return envelope.headers.task, _body_decoder.decode(envelope.body)[0]
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return None
 
 

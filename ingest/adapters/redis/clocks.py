@@ -1,7 +1,5 @@
 """Detects clock skew. The Redis clock is the reference, because every process can read it."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

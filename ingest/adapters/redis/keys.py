@@ -47,8 +47,6 @@ workers list their queues without it. Single-use keys contain the ring's name in
 | ``phlare:unuploaded`` | sorted set | ingesters by the time (ms) of their oldest data not yet uploaded | always |
 """
 
-from __future__ import annotations
-
 import re
 import uuid
 

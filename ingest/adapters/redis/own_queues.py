@@ -1,7 +1,5 @@
 """Decides which queues a worker consumes. A task from a foreign queue would be lost, or run in the wrong name."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import structlog

@@ -1,7 +1,5 @@
 """Consumers on their own threads, for the queues that Celery's one event loop cannot serve."""
 
-from __future__ import annotations
-
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable

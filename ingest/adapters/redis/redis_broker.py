@@ -4,8 +4,6 @@ Kombu parses URLs differently: it does not understand ``?db=3``, and drops the p
 connected to a server that has become a replica.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -83,7 +81,7 @@ class Transport(kombu.transport.redis.Transport):
         """Deliver a message to Celery. A malformed one is dropped, because its error would end the worker."""
         try:
             super().on_readable(fileno)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             log.exception("push_message_unreadable")
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:

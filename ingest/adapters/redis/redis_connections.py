@@ -10,8 +10,6 @@ Socket options make the operating system close an unresponsive connection after 
 cover blocking reads.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from typing import Any

@@ -6,10 +6,8 @@ clock. The copy is therefore only seconds old, and is restored quickly if Redis 
 access to Redis is not enough to forge a token.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 import redis
@@ -20,7 +18,6 @@ from ingest.adapters.redis.signatures import is_signed, signature_of
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 #: TTL of a copy that is no longer refreshed. Bounds how stale the copy of a stopped installation can be.
 TTL_SECONDS = 24 * 3600
@@ -44,14 +41,14 @@ return redis.call('EXPIRE', KEYS[1], ARGV[5])
 
 
 @dataclass(frozen=True, slots=True)
-class RecordsSnapshot(Generic[T]):
+class RecordsSnapshot[T]:
     """A set of database records that reflects every change made up to `at_ms`."""
 
     records: T
     at_ms: int  #: by the database's clock
 
 
-class RedisCopy(Generic[T]):
+class RedisCopy[T]:
     """Stores a copy of one kind of database records in Redis. All methods raise redis.RedisError."""
 
     def __init__(self, client: redis.Redis, name: str, shape: type[T]) -> None:

@@ -4,8 +4,6 @@ The push path sends a few commands at a very high rate. For each call, redis-py'
 pool, tests it and updates counters, which costs more than the I/O itself.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -54,7 +52,7 @@ class PinnedConnection:
         with self._lock:
             try:
                 return self._exchange(commands, meanwhile)
-            except (redis.ConnectionError, redis.TimeoutError):
+            except redis.ConnectionError, redis.TimeoutError:
                 return self._exchange(commands, meanwhile)
 
     def release(self) -> None:

@@ -3,8 +3,6 @@
 Celery's configuration is Django's settings, with the URLs of Redis and of webhooks. Flower would show them all.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import celery

@@ -1,7 +1,5 @@
 """Signs data with ``PHLARE_SECRET_KEY``, so that a process can trust what it reads from Redis."""
 
-from __future__ import annotations
-
 import hmac
 
 from django.utils.crypto import salted_hmac

@@ -1,7 +1,5 @@
 """Celery pools in which periodic tasks neither wait for other tasks nor hold them up."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from functools import partial
 from typing import Any, Final

@@ -5,8 +5,6 @@ signals. The kombu transport of this module then adds the message to the caller'
 messages take one round trip to the right Redis, under the caller's timeout and with one reply per message.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds and deletes the Redis keys of one tenant. The functions raise redis.RedisError."""
 
-from __future__ import annotations
-
 import redis
 
 from ingest.adapters.redis import keys

@@ -1,7 +1,5 @@
 """The consumer of every Celery worker (``CELERY_WORKER_CONSUMER``)."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any
 

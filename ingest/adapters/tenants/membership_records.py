@@ -1,7 +1,5 @@
 """Stores users' roles in the database. Each change is recorded in the audit log in the same transaction."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db import transaction

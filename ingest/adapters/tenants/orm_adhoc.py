@@ -3,8 +3,6 @@
 The bucket is not used, because not every web process may write to it. A tenant's oldest uploads are evicted first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pyarrow as pa

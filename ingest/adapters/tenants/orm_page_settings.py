@@ -1,7 +1,5 @@
 """Stores a bounded number of UI settings per tenant in the database. The latest change wins."""
 
-from __future__ import annotations
-
 from django.db import IntegrityError, transaction
 
 from ingest.adapters.db.database import database

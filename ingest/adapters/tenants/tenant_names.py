@@ -1,7 +1,5 @@
 """Collects the names of all tenants from the database. No single table lists them all."""
 
-from __future__ import annotations
-
 from ingest.models import ApiToken, BlockRecord, Membership, MetricBlockRecord, RuleGroup, Tenant
 from ingest.profiles.tenant import DEFAULT_TENANT
 

@@ -4,8 +4,6 @@ Always change settings through :func:`save_tenant` or :func:`delete_tenant`, whi
 transaction. Processes poll the history, so they do not notice changes made in any other way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta

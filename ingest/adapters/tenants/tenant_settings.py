@@ -12,8 +12,6 @@ A database failover can lose a shard size that writes have already used. A reade
 ring until those writes are older than its lookback period.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ The limit is computed from the tables of users, groups and roles whenever tokens
 the user lost a right, and ends if they regain it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ Always create, change and revoke tokens through these functions. Each writes an 
 and changes the revision that processes poll (:mod:`ingest.adapters.tenants.token_table`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

@@ -5,8 +5,6 @@ Creating or revoking a token takes effect within seconds. During a database outa
 a newly started process (:mod:`ingest.adapters.redis.redis_copy`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol

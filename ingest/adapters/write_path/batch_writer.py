@@ -5,8 +5,6 @@ It leaves their messages in the queue, and their tasks find nothing left to do. 
 one fsync, no task finishes before its commit, and the backlog of a slow disk stays in Redis.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -146,7 +144,7 @@ class BatchWriter:
         while True:
             try:
                 return self._connection.execute(*commands)
-            except (redis.ConnectionError, redis.TimeoutError):
+            except redis.ConnectionError, redis.TimeoutError:
                 if time.monotonic() >= until_seconds:
                     raise
                 time.sleep(self._pause_seconds)

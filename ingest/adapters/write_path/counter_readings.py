@@ -1,7 +1,5 @@
 """The last readings of some OTLP counters. They are in Redis, because each sender may reach another web process."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

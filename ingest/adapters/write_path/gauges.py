@@ -1,7 +1,5 @@
 """Hides unset gauges from a process's metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from prometheus_client.metrics_core import Metric

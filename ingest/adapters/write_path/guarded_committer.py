@@ -1,7 +1,5 @@
 """The ring's conditions for a write. Apart from a failed commit, only these can withhold an ack."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ingest.ingester.committer import AddressedAck, Committer, WriteMessage, WriteTarget

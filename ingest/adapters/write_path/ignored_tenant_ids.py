@@ -1,7 +1,5 @@
 """The tenant ids under which clients have pushed while multi-tenancy was off. All web processes share them."""
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import suppress

@@ -4,8 +4,6 @@ The exposition sums counters over all processes. Gauges report the latest value,
 the ingester's name.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from functools import cache

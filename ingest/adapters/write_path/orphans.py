@@ -1,7 +1,5 @@
 """Handles orphaned queues, whose ingesters have left the ring or moved to another Redis."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Transports acks from ingesters to web processes. Each web process reads its acks from its own Redis list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

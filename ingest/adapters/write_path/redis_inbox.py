@@ -24,8 +24,6 @@ Pushes are grouped by cause, and pushes with problems are listed separately. Suc
 therefore cannot hide one failing agent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

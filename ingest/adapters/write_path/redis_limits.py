@@ -4,8 +4,6 @@ The state consists of a token bucket, the active series, and the elected Prometh
 atomic script that uses the server's clock. Keys expire once they are no longer relevant.
 """
 
-from __future__ import annotations
-
 import collections
 import itertools
 from collections.abc import Collection, Sequence

@@ -3,8 +3,6 @@
 A hint is a write that is queued for an unavailable ingester.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Prometheus metrics of the Redis servers that have push queues."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from prometheus_client import Gauge

@@ -1,7 +1,5 @@
 """Sends push batches to ingesters: the payloads as raw Redis strings, and one Celery task per ingester."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Mapping, Sequence

@@ -1,19 +1,15 @@
 """Inspects and empties the ingesters' queues in Redis, for rerouting and administration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 import redis
 
 from ingest.adapters.redis.keys import instance_of_queue, payload_key, read_queue, write_queue
 from ingest.adapters.write_path.batch_writer import parse_push_message
 from ingest.distributor.reroute import QueuedMessage, Queues, QueuesUnreachableError
-
-T = TypeVar("T")
 
 #: The COUNT hint for SCAN.
 _SCAN_COUNT = 1000
@@ -103,7 +99,7 @@ def payload_names(raw: bytes) -> tuple[str, ...] | None:
     return None if message is None else tuple(message.payload_names)
 
 
-def _call_redis(call: Callable[[], T]) -> T:
+def _call_redis[T](call: Callable[[], T]) -> T:
     try:
         return call()
     except redis.RedisError as error:

@@ -1,7 +1,5 @@
 """Support for push queues on several Redis servers: which server each ingester uses, and the health of each server."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor

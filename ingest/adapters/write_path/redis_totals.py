@@ -6,8 +6,6 @@ whole value again. Each total is therefore tagged with the Redis server's run id
 changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

@@ -14,8 +14,6 @@ The series within the limit and those in the reserve are two *pools* with the sa
 - ``labels:WINDOW:SERVICE``: the label names of a large service, and below that key a HyperLogLog of each one's values.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # KEYS: the tenant's key. ARGV: window length in ms, limit, maximum of services, the name for further services, the

@@ -4,8 +4,6 @@ Each Redis server (a *shard*) has its own sender thread. A slow or unavailable s
 for its own ingesters, and pushes reach their quorum through the other servers.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Measures for how long a push queue of an ingester has made no progress although a write is waiting."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import redis

@@ -5,8 +5,6 @@ be stored as a second profile. To prevent this, a retry gets the timestamp of th
 deduplicated like a replica.
 """
 
-from __future__ import annotations
-
 import redis
 
 from ingest.adapters.redis.keys import upload_key

@@ -5,8 +5,6 @@ name a file are therefore rejected. Alertmanager never gets the original text: t
 again.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -6,8 +6,6 @@ notifications are logged only at the level ``debug``.
 This module therefore depends on three log messages, which a test checks against the real program.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Groups the active alerts by rule, and orders them by urgency."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

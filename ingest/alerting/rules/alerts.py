@@ -1,7 +1,5 @@
 """The alert state machine: each evaluation of a rule moves its alerts between pending, firing and resolved."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Repairs rule states that were saved while the clock was ahead."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from ingest.alerting.rules.alerts import Alert

@@ -1,7 +1,5 @@
 """Evaluates a rule group at every timestamp that is due. After downtime, several timestamps are evaluated at once."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Parses and writes rule groups in the Prometheus rule file format. Errors give the line and column."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence

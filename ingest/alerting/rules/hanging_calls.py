@@ -4,8 +4,6 @@ Their metrics cover finished calls, so they improve or disappear when calls stop
 left alone, and only it can start an alert. A second expression, derived here, says which alerts must not end.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache

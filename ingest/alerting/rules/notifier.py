@@ -3,8 +3,6 @@
 Each receiver has its own thread, so a receiver that hangs blocks neither the other receivers nor rule evaluation.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

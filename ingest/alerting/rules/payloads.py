@@ -1,7 +1,5 @@
 """Notification payloads in the formats of the Alertmanager API and of Alertmanager webhooks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime

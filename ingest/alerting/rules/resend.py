@@ -3,8 +3,6 @@
 Alertmanager resolves an alert that has not been resent for a few minutes, and a slow evaluation can take that long.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol

@@ -4,8 +4,6 @@ Every message has ``text``, in which untrusted values are code spans (:mod:`inge
 also have Alertmanager's fields.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Callable, Iterator, Mapping

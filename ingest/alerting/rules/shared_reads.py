@@ -6,8 +6,6 @@ Families are learned from the rules' queries. Metrics that had few samples in th
 recording rules, are fetched together in one read.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections import OrderedDict, defaultdict

@@ -1,7 +1,5 @@
 """Silences, their format in Alertmanager's API, and the alerts that they apply to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The functions available in templates: Prometheus' template functions and Go's built-in functions."""
 
-from __future__ import annotations
-
 import html
 import ipaddress
 import math

@@ -1,7 +1,5 @@
 """Parses Go ``text/template`` syntax into a tree."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Go-compatible formatting and methods for times and durations in templates."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ This interpreter is more lenient than Go's: integers can be compared with floats
 as numbers. We wrote our own interpreter because no Python library implements Go's template language.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Evaluates the rule groups that are due, and passes their alerts to the notifiers."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

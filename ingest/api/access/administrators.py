@@ -4,8 +4,6 @@ The check applies even when access control is off. See :mod:`ingest.api.access.c
 credentials.
 """
 
-from __future__ import annotations
-
 from django.http import HttpRequest
 
 from ingest.access.types import Principal

@@ -14,8 +14,6 @@ Submitted credentials are never stored or echoed. This includes unknown user nam
 typed into the wrong field.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import copy
@@ -191,7 +189,7 @@ def _basic(credentials: str) -> tuple[str, str] | None:
     """Return user name and password of Basic credentials; None if they are malformed."""
     try:
         name, colon, password = base64.b64decode(credentials.strip(), validate=True).decode("utf-8").partition(":")
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return None
     return (name, password) if colon else None
 

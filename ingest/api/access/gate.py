@@ -5,8 +5,6 @@ has set ``PHLARE_ACCESS_ENABLED=0``. The exception is that other programs on thi
 is treated as if access control were on, so tokens and accounts work for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import MutableMapping
 from enum import StrEnum
 from typing import Any, Final

@@ -5,11 +5,9 @@ the sign-in page and all other routes return 401. Views then check per-tenant pe
 (:mod:`ingest.api.access.tenancy`). The push endpoint and gRPC bypass middleware and authenticate their own calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any
 
 from django.conf import settings
 from django.contrib.auth.views import redirect_to_login
@@ -26,8 +24,6 @@ from ingest.profiles.reasons import Reason, Rejection, http_status
 #: Module prefixes of the views that render HTML pages. The admin's views wrap Django's.
 _PAGES = ("ingest.ui.", "unfold.", "django.")
 
-View = TypeVar("View", bound=Callable[..., Any])
-
 
 class Audience(StrEnum):
     """Users who may open a view."""
@@ -39,7 +35,7 @@ class Audience(StrEnum):
     METRICS = "metrics"  #: staff, and holders of the metrics token
 
 
-def audience(allowed: Audience, is_page: bool = False) -> Callable[[View], View]:
+def audience[View: Callable[..., Any]](allowed: Audience, is_page: bool = False) -> Callable[[View], View]:
     """Decorator that sets who may open a view or view class. The default is any authenticated caller.
 
     With ``is_page``, anonymous users are redirected to the sign-in page. Views of :mod:`ingest.ui` always count as

@@ -5,8 +5,6 @@ cannot fill another tenant's queue. Tokens are checked in memory. A session or a
 counts as unauthenticated until this process has seen it succeed, and again once it has seen it fail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from hashlib import blake2b

@@ -8,8 +8,6 @@ Accounts with a password are never taken over. There is no OIDC client, because 
 support the providers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

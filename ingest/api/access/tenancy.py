@@ -1,7 +1,5 @@
 """Determines the tenants of a request, and checks the caller's permissions for those tenants."""
 
-from __future__ import annotations
-
 from django.conf import settings
 
 from ingest.access.policy import rejection_for, resolve_tenants

@@ -1,7 +1,5 @@
 """adhocprofiles.v1.AdHocProfileService: uploaded files that can be viewed, but are not included in queries."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re
@@ -39,7 +37,7 @@ def upload(call: RpcCall, request: messages.AdHocProfilesUploadRequest) -> RpcRe
     nodes = _nodes(tenant, request)
     try:
         content = base64.b64decode(request.profile, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise invalid("The field `profile` is not base64.") from None
     profiles = _read(tenant, content)
     name = _OTHER.sub("_", request.name)[:MAX_UPLOAD_NAME_CHARS] or "profile"

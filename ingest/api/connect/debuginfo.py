@@ -5,8 +5,6 @@ A client calls ``ShouldInitiateUpload``, posts the raw file to :data:`UPLOAD_PAT
 Web processes upload a file straight to the bucket, because a gigabyte fits into neither Redis nor the database.
 """
 
-from __future__ import annotations
-
 import tempfile
 import threading
 import time

@@ -3,14 +3,13 @@
 Pushes arrive here at a high rate, so the view uses no session, CSRF check or REST framework.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable
 from functools import partial
 
 from django.http import HttpRequest, HttpResponse
+from google.protobuf.message import Message
 
 from ingest.access.types import Scope
 from ingest.api.access.middleware import Audience, audience
@@ -27,14 +26,14 @@ from ingest.api.http.compression import MIN_BYTES, compress
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import ACCEPT_POST, Codec, codec_of
 from ingest.api.rpc.errors import ConnectError, error_response, invalid
-from ingest.api.rpc.method import IncomingCall, RequestT, Rpc, as_connect_error, perform
+from ingest.api.rpc.method import IncomingCall, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
 from ingest.profiles.reasons import ConnectCode
 
 _TIMEOUT = re.compile(r"[0-9]{1,10}", re.ASCII)
 
 
-def unary(
+def unary[RequestT: Message](
     rpc: Rpc[RequestT], respond: Callable[..., HttpResponse] = HttpResponse
 ) -> Callable[[HttpRequest], HttpResponse]:
     """Return the view that serves ``rpc``.
@@ -77,7 +76,9 @@ def unimplemented(path: str) -> Callable[[HttpRequest], HttpResponse]:
     return view
 
 
-def _handle_other(rpc: Rpc[RequestT], request: HttpRequest, started: float) -> tuple[HttpResponse, int]:
+def _handle_other[RequestT: Message](
+    rpc: Rpc[RequestT], request: HttpRequest, started: float
+) -> tuple[HttpResponse, int]:
     """Handle a request that is not a Connect call. Return the response, and the status code to record in metrics.
 
     The recorded status can differ from the response's status, because gRPC-Web always responds with 200.
@@ -95,7 +96,7 @@ def _handle_other(rpc: Rpc[RequestT], request: HttpRequest, started: float) -> t
     return response, response.status_code
 
 
-def _call(
+def _call[RequestT: Message](
     rpc: Rpc[RequestT], request: HttpRequest, codec: Codec, started: float, respond: Callable[..., HttpResponse]
 ) -> HttpResponse:
     environ = request.META

@@ -1,7 +1,5 @@
 """Auxiliary services that Pyroscope's UI calls: version, feature flags and UI settings."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ingest.api.access.tenancy import Scope

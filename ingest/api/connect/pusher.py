@@ -1,7 +1,5 @@
 """push.v1.PusherService: the endpoint that agents push through."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from operator import attrgetter

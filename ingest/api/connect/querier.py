@@ -1,10 +1,10 @@
 """querier.v1.QuerierService: the endpoint that Grafana and profilecli read through."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
+
+from google.protobuf.message import Message
 
 from ingest.api.connect.responses import NamesBody, SeriesBody
 from ingest.api.connect.selection import all_of
@@ -20,7 +20,7 @@ from ingest.api.label_names import shown_label_names, wants_utf8
 from ingest.api.proto import querier_pb2
 from ingest.api.rpc.codec import MessageBody
 from ingest.api.rpc.errors import invalid
-from ingest.api.rpc.method import RequestT, Rpc, RpcCall, RpcResponse
+from ingest.api.rpc.method import Rpc, RpcCall, RpcResponse
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import DataStats, Selection
@@ -134,7 +134,7 @@ def _with_type(matcher: Matcher) -> Matcher:
     return replace(matcher, name=LABEL_PROFILE_TYPE) if is_type else matcher
 
 
-def _rpc(
+def _rpc[RequestT: Message](
     method: str, request_type: type[RequestT], handler: Callable[[RpcCall, RequestT], RpcResponse]
 ) -> Rpc[RequestT]:
     return Rpc(f"{SERVICE}/{method}", request_type, handler, check=check_unknown_fields)

@@ -3,8 +3,6 @@
 A flame graph can have a million numbers, and a list of series can have a million labels.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Converts querier requests into a :class:`Selection`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Querier methods that return merged stacks: flame graphs, trees, DOT graphs, pprof profiles and diffs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ingest.api.connect.responses import FlameGraphBody, FlameGraphDiffBody, PprofBody, PprofFieldBody
@@ -13,7 +11,7 @@ from ingest.api.rpc.method import RpcCall, RpcResponse
 from ingest.api.sources import gap_sentence
 from ingest.profiles.exports.dot import dot_graph
 from ingest.profiles.reasons import ConnectCode
-from ingest.querier.types import QueryResult, Selection, T
+from ingest.querier.types import QueryResult, Selection
 from ingest.wiring import processes
 
 _FLAME_GRAPH = (querier_pb2.PROFILE_FORMAT_UNSPECIFIED, querier_pb2.PROFILE_FORMAT_FLAMEGRAPH)
@@ -69,7 +67,7 @@ def diff(call: RpcCall, request: querier_pb2.DiffRequest) -> RpcResponse:
     return RpcResponse(FlameGraphDiffBody(result.value), result.sources, profiles_header(result))
 
 
-def profiles_header(result: QueryResult[T]) -> tuple[tuple[str, str], ...]:
+def profiles_header[T](result: QueryResult[T]) -> tuple[tuple[str, str], ...]:
     """Return the header that reports how many profiles were merged."""
     return (("Phlare-Profiles", str(result.profiles)),)
 

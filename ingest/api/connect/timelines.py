@@ -6,8 +6,6 @@ are not fetched, because a tenant may have millions of them.
 A timeline may have one point after the end of the range, so that no row is lost when times are rounded to steps.
 """
 
-from __future__ import annotations
-
 import math
 import uuid
 from collections.abc import Sequence

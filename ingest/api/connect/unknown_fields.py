@@ -5,8 +5,6 @@ because the client would take unfiltered values for filtered ones. An unknown re
 which makes clients try another format.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ By default these clients also send traces, metrics and telemetry, and poll for c
 success response and are discarded, because clients retry after errors.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import time

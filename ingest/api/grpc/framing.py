@@ -3,8 +3,6 @@
 The lowest flag bit marks a compressed message. In gRPC-Web, the highest bit marks a frame of trailers in text form.
 """
 
-from __future__ import annotations
-
 import struct
 
 from ingest.profiles.budget import allow_body

@@ -1,7 +1,5 @@
 """grpc.health.v1.Health/Check: reports whether this process can accept pushes, like ``/ready`` over HTTP."""
 
-from __future__ import annotations
-
 from google.protobuf.message import DecodeError
 
 from ingest.api.proto import health_pb2

@@ -15,8 +15,6 @@ admitted together with the process's HTTP queries, and have their own threads.
 Messages compressed with deflate are rejected, because that format cannot be recognised from its content.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time
@@ -24,11 +22,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import unquote
 
 import grpc
 from django.db import close_old_connections
+from google.protobuf.message import Message
 
 from ingest.access.types import Scope
 from ingest.api.access.queues import origin_of
@@ -38,7 +37,7 @@ from ingest.api.grpc.health import HEALTH_PATH, check_health
 from ingest.api.metrics import observe_request
 from ingest.api.rpc.codec import Codec
 from ingest.api.rpc.errors import ConnectError, invalid, rejection_error
-from ingest.api.rpc.method import IncomingCall, RequestT, Rpc, as_connect_error, perform
+from ingest.api.rpc.method import IncomingCall, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
 from ingest.profiles.budget import RequestBudget, check_response
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
@@ -62,7 +61,7 @@ _MAX_PENDING_BYTES = 256 << 20
 
 #: Returns why calls are currently rejected, or None.
 WhyClosed = Callable[[], Rejection | None]
-_Context: TypeAlias = grpc.aio.ServicerContext
+type _Context = grpc.aio.ServicerContext
 _Metadata = list[tuple[str, str]]
 
 
@@ -151,7 +150,7 @@ class GrpcServer:
     async def _check_health(self, context: _Context) -> bytes:
         return check_health(await self._receive(context))
 
-    async def _call(self, rpc: Rpc[RequestT], context: _Context) -> bytes:
+    async def _call[RequestT: Message](self, rpc: Rpc[RequestT], context: _Context) -> bytes:
         """Return the response to a call. Raises ConnectError."""
         started = time.perf_counter()
         http_status = HTTP_STATUS[ConnectCode.CANCELED]
@@ -167,7 +166,9 @@ class GrpcServer:
         finally:
             observe_request("POST", "/" + rpc.path, http_status, time.perf_counter() - started, rpc.scope)
 
-    async def _dispatch(self, rpc: Rpc[RequestT], message: bytes, context: _Context) -> tuple[bytes, _Metadata]:
+    async def _dispatch[RequestT: Message](
+        self, rpc: Rpc[RequestT], message: bytes, context: _Context
+    ) -> tuple[bytes, _Metadata]:
         is_push = rpc.scope is Scope.PUSH
         if self._pending_bytes[is_push] > _MAX_PENDING_BYTES:
             raise rejection_error(
@@ -189,7 +190,7 @@ class GrpcServer:
         finally:
             self._pending_bytes[is_push] -= len(message)
 
-    async def _read(self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
+    async def _read[RequestT: Message](self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
         """Wait for a query's turn and its result. The library cancels this task if the client leaves or times out."""
         query = self._admission.open(origin_of(incoming.request.META, "/" + rpc.path, rpc.needs_tenant))
         result: Future[tuple[bytes, _Metadata]] = Future()
@@ -216,7 +217,9 @@ class GrpcServer:
             self._admission.stop(query, QueryOutcome.ABANDONED)
             raise
 
-    def _run_admitted(self, query: Query, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
+    def _run_admitted[RequestT: Message](
+        self, query: Query, rpc: Rpc[RequestT], incoming: IncomingCall
+    ) -> tuple[bytes, _Metadata]:
         """Run a query that has left its queue, or raise the ConnectError that says why it must not run."""
         if query.may_run:
             try:
@@ -228,7 +231,7 @@ class GrpcServer:
             raise rejection_error(self._admission.rejection())
         raise ConnectError(ConnectCode.CANCELED, CANCELLED_MESSAGE)
 
-    def _perform(self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
+    def _perform[RequestT: Message](self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
         if self._why_closed is not None and (why := self._why_closed()) is not None:
             raise rejection_error(why)
         # Close stale database connections before and after the call, as Django does for a request.

@@ -1,7 +1,5 @@
 """gRPC status codes, error messages and trailers."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote
 

@@ -5,8 +5,6 @@ types, the request and response bodies are base64-encoded. Native gRPC needs HTT
 native clients get an error that names the gRPC port.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re
@@ -15,13 +13,14 @@ from dataclasses import dataclass
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
+from google.protobuf.message import Message
 
 from ingest.api.grpc import status
 from ingest.api.grpc.framing import PREFIX_BYTES, TRAILERS, frame, only_message
 from ingest.api.http.body import content_length, read_body
 from ingest.api.rpc.codec import Codec, encode
 from ingest.api.rpc.errors import ConnectError
-from ingest.api.rpc.method import IncomingCall, RequestT, Rpc, as_connect_error, perform
+from ingest.api.rpc.method import IncomingCall, Rpc, as_connect_error, perform
 from ingest.api.sources import source_headers
 from ingest.profiles.budget import MAX_ITEMS, too_many_items
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
@@ -59,7 +58,7 @@ def is_grpc(content_type: str) -> bool:
     return _GRPC.fullmatch(content_type.partition(";")[0].strip().lower()) is not None
 
 
-def handle_grpc_web(
+def handle_grpc_web[RequestT: Message](
     rpc: Rpc[RequestT], request: HttpRequest, kind: WebType, started: float
 ) -> tuple[HttpResponse, int]:
     """Handle a gRPC-Web request. Return the response and the HTTP status to record in metrics."""
@@ -95,7 +94,7 @@ def _response(
     return HttpResponse(body, content_type=kind.content_type, headers=dict(headers))
 
 
-def _call(
+def _call[RequestT: Message](
     rpc: Rpc[RequestT], request: HttpRequest, kind: WebType, started: float
 ) -> tuple[bytes, list[tuple[str, str]]]:
     environ = request.META

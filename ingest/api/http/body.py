@@ -5,8 +5,6 @@ length, Django sees no ``CONTENT_LENGTH`` and returns an empty body. Such a push
 nothing was stored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from io import BufferedIOBase

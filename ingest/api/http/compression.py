@@ -5,8 +5,6 @@ to 18 ms at level 1. zlib takes four times as long at level 1, and ten times as 
 compressed sizes differ by only a few percent. Django's GZipMiddleware is not used, because it cannot use ISA-L.
 """
 
-from __future__ import annotations
-
 from django.http import HttpResponse
 from isal import isal_zlib
 

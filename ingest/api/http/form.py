@@ -3,8 +3,6 @@
 Django's parser is not used, because it spools to disk and corrupts binary fields.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from multipart import MultipartError, PushMultipartParser, parse_options_header

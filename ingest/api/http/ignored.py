@@ -1,7 +1,5 @@
 """The response header that names the ignored fields or parameters of a request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """JSON responses. Uses msgspec, because the standard library is seven times slower on a large flame graph."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -3,10 +3,8 @@
 DRF's ``{"detail": ...}`` format is never used: Connect clients treat it as a server error and retry up to ten times.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import Any, TypeVar
+from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import RequestDataTooBig, TooManyFieldsSent, TooManyFilesSent
@@ -26,8 +24,6 @@ _HTTP_STATUS = {Reason.BODY_TOO_LARGE: 413}
 #: Default value of the ``Retry-After`` header.
 RETRY_AFTER_SECONDS = 2
 
-T = TypeVar("T")
-
 
 class RequestRejectedError(Exception):
     """Raised by a view to respond with a rejection."""
@@ -37,7 +33,7 @@ class RequestRejectedError(Exception):
         self.rejection = rejection
 
 
-def raise_if_rejected(result: T | Rejection) -> T:
+def raise_if_rejected[T](result: T | Rejection) -> T:
     """Return the result of a step of a view. Raises RequestRejectedError if it is a rejection."""
     if isinstance(result, Rejection):
         raise RequestRejectedError(result)

@@ -5,8 +5,6 @@ status that old agents understand. An invalid file is 422 here, whereas the push
 503, as on the other endpoints, so that agents retry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

@@ -6,8 +6,6 @@ The endpoint is more lenient than Pyroscope's: it accepts long lines, and it acc
 send sample types that contain a dash. Pyroscope rejects these types; here the dash is replaced with an underscore.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from urllib.parse import parse_qsl

@@ -4,14 +4,12 @@ Parsing is more lenient than in the REST API, because callers may not know the s
 Errors suggest what to write instead.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from difflib import get_close_matches
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 from urllib.parse import urlencode
 
 import msgspec
@@ -28,8 +26,6 @@ from ingest.wiring import processes
 from phlareweb.common.profiles.call_types import COUNT_NAMES, MAIN_COUNTS
 from phlareweb.common.profiles.profile_type import ProfileType
 from phlareweb.common.text.units import counted, no_time, parse_time_ns, quantity
-
-T = TypeVar("T")
 
 #: Maximum number of names suggested in an error.
 _SIMILAR: Final = 8
@@ -112,7 +108,7 @@ class Caller:
         return f"{self.origin}/{page}" + (f"?{urlencode(given)}" if given else "")
 
 
-def complete(result: QueryResult[T]) -> T:
+def complete[T](result: QueryResult[T]) -> T:
     """Return the value of a query result. Raises UnavailableError if the result is partial."""
     check_complete(result.sources)
     return result.value

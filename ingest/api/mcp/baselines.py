@@ -1,7 +1,5 @@
 """Resolves ``service`` and ``base``, which mean the same in every tool that has a baseline."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The ``cost_per_call`` tool: the CPU time, wait time and number of queries per request or task."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """The ``compare`` tool: what got slower between two releases or time ranges, and whether the change is significant."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """The tools ``what_is_wrong``, ``list_endpoints`` and ``endpoint_lines``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Annotated, Final

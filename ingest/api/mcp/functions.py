@@ -1,7 +1,5 @@
 """Tools that inspect profiles: top functions, a function's callers and callees, and its source lines."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from msgspec import Meta

@@ -1,7 +1,5 @@
 """The ``function_history`` tool: how a function's cost changed over time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
@@ -101,7 +99,7 @@ def _typed_rollup_selection(selection: Selection, wanted: str) -> Selection:
     """
     try:
         return typed_selection(selection, wanted)
-    except (ToolError, QueryRejectedError):
+    except ToolError, QueryRejectedError:
         whole = parse_profile_type(wanted or _CPU)
         if isinstance(whole, Rejection):
             raise

@@ -10,8 +10,6 @@ and costs 42 MB of memory and 3 s of CPU time per web process. This module costs
 installs a second package named ``multipart``. The tests use the SDK's client.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -74,7 +72,7 @@ def reply_to(body: bytes, headers: Mapping[str, str], toolbox: Toolbox) -> McpRe
 def _message(body: bytes) -> dict[str, Any]:
     try:
         message = msgspec.json.decode(body)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         raise _ProtocolError(PARSE_ERROR, "The body is not JSON.") from None
     is_message = isinstance(message, dict) and message.get("jsonrpc") == "2.0"
     if not is_message or not ("method" in message or "result" in message or "error" in message):

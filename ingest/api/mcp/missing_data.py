@@ -1,7 +1,5 @@
 """The ``why_no_data`` tool: reports rejected pushes, the data that is stored, and limits that are reached."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """The tools ``running_calls``, ``process_deaths``, ``script_runs`` and ``call_outcomes``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Final
 

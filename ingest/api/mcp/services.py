@@ -1,7 +1,5 @@
 """The ``list_services`` tool: lists services, their profile types, and the labels that are useful for comparisons."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Annotated, Final
 

@@ -3,8 +3,6 @@
 The size is limited because text uses up a model's context window and costs money.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

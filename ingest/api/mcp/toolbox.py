@@ -1,7 +1,5 @@
 """The list of MCP tools, with descriptions and schemas that a model can use without other documentation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """The endpoint for coding agents: the Model Context Protocol over HTTP, with JSON responses."""
 
-from __future__ import annotations
-
 import time
 
 from django.conf import settings

@@ -6,8 +6,6 @@ anything fails on the server side, the whole export gets a retryable error. On t
 stored are deduplicated.
 """
 
-from __future__ import annotations
-
 from ingest.api.connect.pusher import push_error
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
 from ingest.api.push_handler import PushOrigin, reject_unread, store, store_samples

@@ -4,8 +4,6 @@ OTLP/JSON is protobuf's JSON mapping, except that trace, span and profile ids ar
 names follow the current revision; the singular ``line`` and ``sample`` of OTLP 1.8 are accepted too.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from itertools import product
@@ -115,5 +113,5 @@ def _rewrite_identifiers(link: dict[str, Any]) -> None:
         if isinstance(value, str):
             try:
                 link[name] = base64.b64encode(binascii.unhexlify(value)).decode()
-            except (binascii.Error, ValueError):
+            except binascii.Error, ValueError:
                 raise invalid(f"{name} must be hexadecimal.") from None

@@ -1,7 +1,5 @@
 """The OTLP gRPC services for profiles and metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from google.protobuf.message import Message

@@ -5,8 +5,6 @@ temporary failures are 503 with ``Retry-After``. As in Pyroscope, a successful p
 request was JSON. See https://opentelemetry.io/docs/specs/otlp/#otlphttp.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

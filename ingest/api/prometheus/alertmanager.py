@@ -1,7 +1,5 @@
 """Mimir's Alertmanager endpoints: a tenant's configuration, and a proxy to the API of its Alertmanager process."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 from urllib.parse import urlencode
 from uuid import UUID

@@ -1,7 +1,5 @@
 """The cardinality APIs of Prometheus and Mimir: series counts by metric, label and value."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """PromQL endpoints: instant and range queries, exemplars, formatting and parsing."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack
 from typing import Any

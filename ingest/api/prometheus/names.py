@@ -1,7 +1,5 @@
 """Prometheus' metadata endpoints: series, label names and values, metric metadata and build information."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

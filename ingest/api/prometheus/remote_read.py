@@ -1,7 +1,5 @@
 """``POST /prometheus/api/v1/read``: Prometheus remote read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ can be configured to retry after a 429. After any other error, Prometheus drops 
 of the response, so error messages are a single line.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import NamedTuple

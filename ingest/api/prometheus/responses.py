@@ -1,7 +1,5 @@
 """Responses in the JSON format of the Prometheus HTTP API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from itertools import compress, pairwise

@@ -1,7 +1,5 @@
 """Prometheus' rules and alerts API, and Mimir's ruler configuration API."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Any

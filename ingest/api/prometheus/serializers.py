@@ -1,7 +1,5 @@
 """Serializers that describe the Prometheus API's responses in the OpenAPI schema."""
 
-from __future__ import annotations
-
 from drf_spectacular.utils import PolymorphicProxySerializer
 from rest_framework import serializers
 

@@ -1,7 +1,5 @@
 """Base view for ``/prometheus/api/v1``, with Prometheus' parameter handling and error format."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """REST endpoints for access control: the caller's identity, API tokens and the audit log."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Serializers for the access control endpoints."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from rest_framework import serializers

@@ -1,7 +1,5 @@
 """REST endpoint for the active alerts, grouped by rule."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

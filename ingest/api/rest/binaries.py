@@ -1,7 +1,5 @@
 """REST endpoint that lists a tenant's native binaries and the state of their debug information."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from django.http import HttpResponse

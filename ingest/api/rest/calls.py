@@ -1,7 +1,5 @@
 """Cost per call over REST."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpResponse

@@ -1,7 +1,5 @@
 """REST endpoint for the checks of one service, and for what they have not reported."""
 
-from __future__ import annotations
-
 from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework import serializers

@@ -1,7 +1,5 @@
 """REST endpoint that compares two selections with a significance test."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpResponse

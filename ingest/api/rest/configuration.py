@@ -1,7 +1,5 @@
 """The web process's configuration as YAML: effective values, overrides and defaults."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 

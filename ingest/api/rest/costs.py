@@ -1,7 +1,5 @@
 """REST endpoint for the CPU cost of libraries and functions across all services."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any, Final
 

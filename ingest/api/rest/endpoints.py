@@ -1,7 +1,5 @@
 """The figures of the service and endpoint pages over REST."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Serializers for the export, top functions and diff endpoints."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from rest_framework import serializers

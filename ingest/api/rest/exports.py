@@ -4,8 +4,6 @@ Files are served as sandboxed attachments, because function names are untrusted 
 data.
 """
 
-from __future__ import annotations
-
 import gzip
 from dataclasses import asdict, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Serializer fields whose validation errors describe the expected input."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

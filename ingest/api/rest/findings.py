@@ -1,7 +1,5 @@
 """REST endpoint for the findings on the home page."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpResponse

@@ -1,7 +1,5 @@
 """REST endpoints for the source locations of functions and their values per line."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
 

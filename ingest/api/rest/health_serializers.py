@@ -1,7 +1,5 @@
 """Serializers for the health status."""
 
-from __future__ import annotations
-
 from rest_framework import serializers
 
 from ingest.operations.health_status import HealthState

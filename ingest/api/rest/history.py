@@ -1,7 +1,5 @@
 """The history of a function over REST."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpResponse

@@ -1,7 +1,5 @@
 """REST endpoints of the push inbox, which records the outcomes of a tenant's recent pushes."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Serializers for the push inbox."""
 
-from __future__ import annotations
-
 from rest_framework import serializers
 
 from ingest.api.rest.fields import CountField, WordsField

@@ -1,7 +1,5 @@
 """REST endpoint for the history of incidents."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

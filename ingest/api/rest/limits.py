@@ -1,7 +1,5 @@
 """Limits of a tenant, and their current usage."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Final
 

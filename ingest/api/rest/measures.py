@@ -1,7 +1,5 @@
 """The fields of response schemas that are derived from the table of measures."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from rest_framework import serializers

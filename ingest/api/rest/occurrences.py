@@ -1,7 +1,5 @@
 """Services and releases that run a function, over REST."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpResponse

@@ -1,7 +1,5 @@
 """The statuses of calls, the attempts at servers and the tasks of queues over REST."""
 
-from __future__ import annotations
-
 from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework import serializers

@@ -1,7 +1,5 @@
 """Resource usage of each service, over REST."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpResponse

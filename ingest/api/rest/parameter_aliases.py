@@ -2,8 +2,6 @@
 for labels.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ingest.profiles.formats.app_name import parse_app_name

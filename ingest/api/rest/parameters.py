@@ -1,7 +1,5 @@
 """Maps query parameters to serializer fields, and tracks which parameters were never read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Any

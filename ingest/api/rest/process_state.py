@@ -1,7 +1,5 @@
 """Running calls, deaths of processes and runs of scripts over REST."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

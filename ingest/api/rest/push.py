@@ -1,7 +1,5 @@
 """The REST push endpoint, convenient with curl: one profile per request, with labels in the query string."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any

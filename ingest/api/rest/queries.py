@@ -1,7 +1,5 @@
 """REST query endpoints for scripts and the UI. They use the same querier as the RPCs."""
 
-from __future__ import annotations
-
 import gzip
 import uuid
 from bisect import bisect_right

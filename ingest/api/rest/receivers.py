@@ -1,7 +1,5 @@
 """REST endpoints that list, add, delete and test notification receivers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

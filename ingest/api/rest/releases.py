@@ -1,7 +1,5 @@
 """The releases of services over REST."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from django.http import HttpResponse

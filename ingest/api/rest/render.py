@@ -4,8 +4,6 @@ Used by older UIs, scripts and Grafana's Profiles Drilldown. Parameters and resp
 an invalid format, aggregation or node limit is replaced by its default. A header names such parameters.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Downloads of reports and comparisons, as self-contained HTML without scripts or as Markdown."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import cache

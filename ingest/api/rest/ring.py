@@ -3,8 +3,6 @@
 While access control is on, only staff users may read these endpoints. Actions always require an administrator.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

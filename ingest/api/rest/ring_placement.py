@@ -1,9 +1,7 @@
 """Placement of series on the ring, for staff: a tenant's shard, and the owners of one series."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
-from typing import Any, TypeVar
+from typing import Any
 
 from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
@@ -21,8 +19,6 @@ from ingest.profiles.labels.series_parser import parse_series
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.tenant import validate_tenant
 from ingest.wiring import processes
-
-T = TypeVar("T")
 
 _ERRORS = {400: ErrorResponse, 503: ErrorResponse}
 
@@ -76,7 +72,7 @@ def _tenant(query: dict[str, Any]) -> str:
     return _raise_if_rejected(validate_tenant(query["tenant"]))
 
 
-def _raise_if_rejected(found: T | Rejection) -> T:
+def _raise_if_rejected[T](found: T | Rejection) -> T:
     if isinstance(found, Rejection):
         raise RequestRejectedError(found)
     return found

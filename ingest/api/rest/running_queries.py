@@ -1,7 +1,5 @@
 """REST endpoints that list the running and queued queries, and cancel one. They require an administrator."""
 
-from __future__ import annotations
-
 import uuid
 from dataclasses import asdict
 

@@ -1,7 +1,5 @@
 """OpenAPI schema parts shared by all REST views: security schemes and error responses."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Serializers for the parameters and responses of the REST API."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

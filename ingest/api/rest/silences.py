@@ -1,7 +1,5 @@
 """REST endpoints that create and expire silences."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """REST endpoints for the health of the installation and its components."""
 
-from __future__ import annotations
-
 from django.http import HttpResponse
 from drf_spectacular.utils import extend_schema
 from rest_framework import serializers

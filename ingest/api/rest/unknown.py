@@ -1,7 +1,5 @@
 """A JSON 404 for unknown paths under the API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpResponse

@@ -1,7 +1,5 @@
 """Endpoints for profile files in any supported format: ``upload`` stores them, ``inspect`` only renders them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

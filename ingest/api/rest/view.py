@@ -1,7 +1,5 @@
 """The base class of the REST views, which return both results and errors as JSON."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
@@ -162,5 +160,5 @@ def query_context(request: HttpRequest) -> AbstractContextManager[None]:
     """Return a context that enables cancellation and progress reports if the request has a ``Phlare-Query-Id``."""
     try:
         return running_query(UUID(request.META["HTTP_PHLARE_QUERY_ID"]))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return nullcontext()

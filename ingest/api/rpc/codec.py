@@ -1,11 +1,9 @@
 """The two codecs of the Connect protocol: binary protobuf and canonical protobuf JSON."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 from google.protobuf import json_format
@@ -14,8 +12,6 @@ from google.protobuf.message import DecodeError, Message
 
 from ingest.api.rpc.errors import invalid, rejection_error
 from ingest.profiles.budget import MAX_ITEMS, check_json_values, too_many_items
-
-MessageT = TypeVar("MessageT", bound=Message)
 
 #: Maximum nesting of JSON messages. The deepest request has four levels.
 _MAX_JSON_DEPTH = 32
@@ -45,7 +41,9 @@ def codec_of(content_type: str) -> Codec | None:
     return None if charset.startswith("charset=") and charset not in ("charset=utf-8", "charset=utf8") else Codec.JSON
 
 
-def decode(codec: Codec, body: bytes, message_type: type[MessageT], max_items: int = MAX_ITEMS) -> MessageT:
+def decode[MessageT: Message](
+    codec: Codec, body: bytes, message_type: type[MessageT], max_items: int = MAX_ITEMS
+) -> MessageT:
     """Decode a request. Raises ``invalid_argument`` if it is malformed or has a list longer than ``max_items``.
 
     With the binary codec, an empty body is a valid empty message. With JSON, an empty body is an error, because an

@@ -4,8 +4,6 @@ If an error body is not in Connect's JSON format, the Go client infers the error
 maps 400 to ``internal``, and agents retry that code up to ten times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

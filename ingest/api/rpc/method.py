@@ -1,12 +1,10 @@
 """RPC method definitions, and their transport-independent execution."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from google.protobuf.message import Message
 
@@ -25,8 +23,6 @@ logger = logging.getLogger(__name__)
 
 #: Largest body of a query; the longest selector is a few kilobytes.
 QUERY_BODY_BYTES = 1 << 20
-
-RequestT = TypeVar("RequestT", bound=Message)
 
 
 class RpcCall(NamedTuple):
@@ -59,7 +55,7 @@ class RpcResponse(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Rpc(Generic[RequestT]):
+class Rpc[RequestT: Message]:
     """One method of a service."""
 
     path: str  #: without the leading slash, as ``package.Service/Method``
@@ -88,7 +84,7 @@ class IncomingCall(NamedTuple):
     deadline: float = float("inf")  #: on the ``perf_counter`` clock
 
 
-def perform(rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
+def perform[RequestT: Message](rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
     """Execute a call. Callers convert its exceptions with :func:`as_connect_error`.
 
     A query is cancelled when its deadline passes. For a push, the deadline is checked only once, before the work

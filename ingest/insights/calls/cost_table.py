@@ -1,7 +1,5 @@
 """Sums time series of calls into one row per route or task."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ recorded, but only some of its calls are. A gap in the counts is therefore exclu
 All arrays have one entry per step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The cost-per-call table can skip individual time steps of individual processes, 
 flame graph's selector and time range are therefore narrowed until they match exactly the samples of the counted calls.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator

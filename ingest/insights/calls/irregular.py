@@ -4,8 +4,6 @@ Only these are read one by one. All others are summed by the sources, so that th
 how many processes have come and gone.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import replace

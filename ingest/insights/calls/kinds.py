@@ -1,7 +1,5 @@
 """Kinds of call. The duration of a stream or a health check is not a latency that users experience."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from functools import lru_cache

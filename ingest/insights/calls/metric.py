@@ -1,7 +1,5 @@
 """Reads call counts from a counter metric, for services whose profiler does not count calls."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol

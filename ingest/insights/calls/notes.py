@@ -1,7 +1,5 @@
 """Builds the notices shown to users when call counts are missing or are estimated from a metric."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Selects the work outside calls: samples that belong to no route or task, such as those of a consumer's thread."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ A cost per call is correct only if the cost and the count cover the same process
 therefore marks the steps that meet this condition.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

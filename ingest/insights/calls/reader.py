@@ -4,12 +4,10 @@ Call counts come from the ``calls`` profiles. For time series, they may also com
 has configured.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 
@@ -65,8 +63,6 @@ _BUCKETS: Final = (BUCKET_CALLS, BUCKET_DURATION)
 _BACKLOG_TYPES: Final = {WALL_TIME: BACKLOG_WALL, OUTGOING_ERRORS: BACKLOG_ERRORS} | {
     info.profile_type: info.backlog_type for info in MEASURE_TABLE.values()
 }
-
-K = TypeVar("K")
 
 
 class CallReader:
@@ -126,7 +122,7 @@ class CallReader:
 
         return log.result(summaries_of(measures, totals, histograms_of(buckets[0], buckets[1], group_of), group_of))
 
-    def histograms(self, sel: Selection, key_of: Callable[[Labels], K]) -> QueryResult[dict[K, DurationHistogram]]:
+    def histograms[K](self, sel: Selection, key_of: Callable[[Labels], K]) -> QueryResult[dict[K, DurationHistogram]]:
         """Return the durations of a selection's calls. ``key_of`` gets the ``HANDLER_LABELS`` of some calls."""
         log = QueryLog()
         calls, sums = log.value(totals_by_type(self._querier, sel, _BUCKETS, _length_ms(sel), HANDLER_LABELS, True))

@@ -1,7 +1,5 @@
 """Says whether a line's time rests on too few samples to be relied on."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

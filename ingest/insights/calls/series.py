@@ -1,7 +1,5 @@
 """Calls and their costs over time, by process and handler."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

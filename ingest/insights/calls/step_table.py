@@ -1,7 +1,5 @@
 """Totals as a dense table, with a row for each label group and leaf, and a column for each step."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -68,4 +66,4 @@ def _sharing_labels(keys: Sequence[RowKey]) -> Iterator[RowKey]:
     """Yield equal keys that need a fraction of the memory. In a decoded reply, each label is a separate object."""
     shared: dict[tuple[str, str], tuple[str, str]] = {}
     for labels, leaf in keys:
-        yield tuple(map(shared.setdefault, labels, labels)), leaf
+        yield tuple(map(shared.setdefault, labels, labels, strict=True)), leaf

@@ -1,7 +1,5 @@
 """Reads totals in steps that suit the range, and finds the part of a range that has profiles."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Sums calls by service, release, handler and time, for tables and charts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple

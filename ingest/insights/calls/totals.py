@@ -1,7 +1,5 @@
 """The measures of calls as arrays."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 

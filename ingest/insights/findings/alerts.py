@@ -1,7 +1,5 @@
 """Findings about firing alerts: one per rule."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Decides whether stalls are an incident: an event loop that serves requests is blocked far more than before."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from typing import Final

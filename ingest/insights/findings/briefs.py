@@ -1,7 +1,5 @@
 """The short forms in which the home page's rows show a change and its cause."""
 
-from __future__ import annotations
-
 import math
 
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange

@@ -1,7 +1,5 @@
 """Reads the series in which rises are looked for: each handler's recent minutes, and the hours before them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The cause of a trouble. A detector fills it in, and grouping and wording read the same fields."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 import msgspec

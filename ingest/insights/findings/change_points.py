@@ -5,8 +5,6 @@ at the step from which the scores add up to the most, and counts if that sum is 
 tails than any model, so a :class:`RisePattern` limits what a single step or a short burst can contribute.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -82,7 +80,7 @@ def true_runs(mask: Mask) -> list[slice]:
     """Return the runs of consecutive true values."""
     padded = np.concatenate(([False], mask, [False]))
     edges = np.flatnonzero(padded[1:] != padded[:-1]).tolist()
-    return list(map(slice, edges[::2], edges[1::2]))
+    return list(map(slice, edges[::2], edges[1::2], strict=False))
 
 
 def may_have_risen(steps: StepTotals, size: RiseSize) -> bool:

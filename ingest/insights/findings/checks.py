@@ -1,7 +1,5 @@
 """The table of checks. CONTRIBUTING.md has the recipe for a new one."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Findings that need no profile queries: server health and rejected pushes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Findings about processes that died."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Findings about services that crash again and again, or have stopped serving."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

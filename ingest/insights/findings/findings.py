@@ -1,7 +1,5 @@
 """Defines a finding, which is a message about a problem together with a chart, a start time and a link to details."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 from urllib.parse import urlencode

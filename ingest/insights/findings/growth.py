@@ -8,8 +8,6 @@ In isolation, the end of any curve looks like a straight line. A rise therefore 
 the rise began, or if the window is the whole series.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Attributes a change to one host, pod or region, by its own growth. A host that was always slow explains nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

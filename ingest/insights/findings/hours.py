@@ -1,7 +1,5 @@
 """Hourly totals of a tenant's profiles."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The kinds of findings and symptoms, with every table that must cover them."""
 
-from __future__ import annotations
-
 from enum import IntEnum, StrEnum
 from typing import Final, NamedTuple
 

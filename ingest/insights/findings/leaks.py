@@ -5,8 +5,6 @@ pod or the session ID. Otherwise the only sign of a restart is a drop in memory,
 cause.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

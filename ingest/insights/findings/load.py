@@ -1,7 +1,5 @@
 """Detects services that use more CPU than is usual for the hour of the week."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import product
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reads the memory usage of a service's processes, and builds findings about their leaks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial

@@ -1,7 +1,5 @@
 """Warns when the memory of a cgroup grows so fast that it will soon reach its limit."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final, NamedTuple
 

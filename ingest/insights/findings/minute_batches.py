@@ -1,7 +1,5 @@
 """Reads the recent minutes for the check for rises: many services with one query, and only what has changed."""
 
-from __future__ import annotations
-
 from operator import itemgetter
 from typing import Final
 

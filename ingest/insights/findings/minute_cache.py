@@ -6,8 +6,6 @@ upload raises the total of its minute, and retention lowers it. Everything from 
 again. A deletion could offset a late upload, so it invalidates all minutes.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import replace

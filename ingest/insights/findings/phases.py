@@ -1,7 +1,5 @@
 """Splits a rise into phases, so that an outage is not averaged with the mild hour before or after it."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from ingest.insights.findings.series import StepTotals

@@ -1,7 +1,5 @@
 """The check for slower releases of a service, and for their rollbacks."""
 
-from __future__ import annotations
-
 from ingest.insights.findings.releases import ReleaseAssessment, judge_releases
 from ingest.insights.findings.rises import Rises
 from ingest.insights.findings.rollbacks import judge_rollbacks, replacing, withdraw

@@ -4,8 +4,6 @@ A change in load alone causes no finding (see :mod:`ingest.insights.releases.ana
 not reported.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Finds the release, the line and the host behind a rise. Each measure is explained by its own stacks."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Turns rises into findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Follows one measure of one handler from check to check: a rise begins, ends and may return. It reads no profiles."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field

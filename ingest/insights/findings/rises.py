@@ -1,7 +1,5 @@
 """Checks a service for routes and tasks that got slower, began to fail, or wait longer in their queue."""
 
-from __future__ import annotations
-
 import dataclasses
 import zlib
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Reports recent rollbacks. A rollback's finding replaces the finding about the withdrawn release."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Findings about worker pools in which every worker is busy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 

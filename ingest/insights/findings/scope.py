@@ -1,10 +1,8 @@
 """What a check is given, and what it returns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -31,8 +29,6 @@ from ingest.querier.types import Selection
 from phlareweb.common.profiles.process_state import RESIDENT
 from phlareweb.common.profiles.profile_type import ProfileType
 from phlareweb.common.time_units import MS_PER_SECOND
-
-S = TypeVar("S")
 
 #: The profiles of one upload go to different ingesters, so the newest upload may be incomplete.
 _SETTLED_MS: Final = 3 * MS_PER_SECOND
@@ -139,7 +135,7 @@ class CheckScope:
         return Selection((self.tenant,), self.matchers, None, end_ms - length_ms, end_ms)
 
 
-class CheckResult(msgspec.Struct, Generic[S], frozen=True, omit_defaults=True):
+class CheckResult[S](msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of a run, which the next run gets. A check goes on for as long as it has findings or a state."""
 
     findings: tuple[Finding, ...] = ()

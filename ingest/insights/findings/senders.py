@@ -1,7 +1,5 @@
 """Detects services that sent profiles every hour and then stopped. Regular downtime is not reported."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """A measure over time, and the statistical models of its usual level."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field

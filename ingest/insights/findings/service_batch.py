@@ -4,19 +4,15 @@ A query has a fixed cost in every head and block that it opens. With a query for
 would be most of a check.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, make_matcher
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError
-
-T = TypeVar("T")
 
 #: The services of one query. More would save little, and a run that reaches the end of its slice wastes up to a batch.
 BATCH_SERVICES: Final = 50
@@ -35,7 +31,7 @@ class ServiceBatch:
     #: What the run has read. All its batches share this, and it must not outlive the run.
     results: dict[Hashable, Any] = field(default_factory=dict)
 
-    def read(
+    def read[T](
         self, query: Hashable, sel: Selection, read: Callable[[Selection], Iterable[T]], service_of: Callable[[T], str]
     ) -> list[T]:
         """Return the items of ``read(sel)``. Raises QueryRejectedError and UnavailableError.
@@ -53,7 +49,7 @@ class ServiceBatch:
         own = ahead.get(self.service)
         return list(read(sel)) if own is None else own
 
-    def read_shared(self, query: Hashable, read: Callable[[], T]) -> T:
+    def read_shared[T](self, query: Hashable, read: Callable[[], T]) -> T:
         """Return a result that is the same for all services. The run reads it once."""
         if query not in self.results:
             self.results[query] = read()
@@ -66,7 +62,7 @@ def without_services(sel: Selection) -> Selection:
     return replace(sel, matchers=tuple(matcher for matcher in sel.matchers if matcher.name != LABEL_SERVICE_NAME))
 
 
-def _read_batch(
+def _read_batch[T](
     services: Sequence[str], sel: Selection, read: Callable[[Selection], Iterable[T]], service_of: Callable[[T], str]
 ) -> dict[str, list[T]]:
     """Return each service's items, or nothing if they cannot be read together."""
@@ -77,6 +73,6 @@ def _read_batch(
     try:
         for item in read(replace(sel, matchers=(any_service, *sel.matchers))):
             by_service[service_of(item)].append(item)
-    except (QueryRejectedError, UnavailableError):
+    except QueryRejectedError, UnavailableError:
         return {}
     return by_service

@@ -5,8 +5,6 @@ So a rise that is severe as observed counts after a minute, and one within the s
 ``BORDERLINE_MS``, when most bursts are over. Minutes are too coarse for this, so the steps here are single uploads.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ The shape of a leak is flat at first, and then rises in proportion to the time o
 *bounded*: a step, a ramp that ends in a plateau, and an exponential approach to a limit.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

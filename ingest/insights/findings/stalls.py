@@ -1,7 +1,5 @@
 """Detects services whose event loop is repeatedly blocked, and identifies the responsible route and source line."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,11 +1,9 @@
 """The stored results of a tenant's checks: one row per check and subject."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -13,7 +11,7 @@ from ingest.insights.findings.checks import CHARTS, RELEASES, RISES, SERVICES, C
 from ingest.insights.findings.findings import Finding, Sparkline
 from ingest.insights.findings.release_check import Assessments
 from ingest.insights.findings.rise_findings import rise_findings, with_rises
-from ingest.insights.findings.scope import CheckResult, S
+from ingest.insights.findings.scope import CheckResult
 
 
 class CheckKey(NamedTuple):
@@ -24,7 +22,7 @@ class CheckKey(NamedTuple):
     is_staging: bool = False  #: covers only the series with ``phlare_notify=never``
 
 
-class CheckRow(msgspec.Struct, Generic[S], frozen=True, omit_defaults=True):
+class CheckRow[S](msgspec.Struct, frozen=True, omit_defaults=True):
     """The last run of a check. Times are Unix milliseconds."""
 
     key: CheckKey

@@ -1,7 +1,5 @@
 """Findings about calls that have run far longer than their route or task ever needs."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

@@ -4,8 +4,6 @@ A detector finds a change, and then yields the rules that apply to it, the cheap
 change, and its sentence is shown to the user who asks why there was no message.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
 from enum import Enum, unique

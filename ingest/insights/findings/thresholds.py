@@ -1,7 +1,5 @@
 """The thresholds of findings, each with its unit and reason. ``docs/reference/findings.md`` has the main ones."""
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The check for unusual load and silent services. It reads hourly totals, so one run covers all services."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs a check for the subjects that are due, so that checks are cheap and fair, and their delay is bounded."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass

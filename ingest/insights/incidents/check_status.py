@@ -1,7 +1,5 @@
 """Answers "Why did I get no message?" for one service. Its page, the API and ``phlare checks`` share this."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 

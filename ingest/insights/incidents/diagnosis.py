@@ -1,7 +1,5 @@
 """Reads what a troubled handler waits for, and how much of its service it occupies."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """An incident quotes routes, lines and statements, so it must not outlive the profiles that they come from."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

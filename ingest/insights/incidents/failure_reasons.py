@@ -4,8 +4,6 @@ Grouping also joins failures on weak evidence, such as the class of their except
 nothing about the others, so each reason must be named.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from ingest.insights.incidents.symptoms import Symptom

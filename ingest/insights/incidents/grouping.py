@@ -4,8 +4,6 @@ Each symptom gets at most one cause, so the groups are trees, and a caller that 
 them. Every link needs evidence. Similar start times are necessary, but never sufficient.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """An incident: the symptoms of one cause, and what has been announced of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Looks for proof of a recovery. A finding also disappears when its calls stop, or when it expires."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind, CallKinds
@@ -34,7 +32,7 @@ def has_recovered(reader: ProcessStateReader, kinds: CallKinds, tenant: str, now
         sel = Selection((tenant,), tuple(matchers[1:]), None, since_ms - _SHORTFALL_LAG_MS, now_ms)
         try:
             return succeeds_again(read_counts(reader, kinds, sel, MS_PER_MINUTE, ALL_TYPES), symptom.shortfall)
-        except (QueryRejectedError, UnavailableError):
+        except QueryRejectedError, UnavailableError:
             return False
     if symptom.kind is SymptomKind.OVERDUE:
         since_ms = symptom.episode_ms
@@ -48,7 +46,7 @@ def has_recovered(reader: ProcessStateReader, kinds: CallKinds, tenant: str, now
         sel = Selection((tenant,), tuple(matchers), None, start_ms, now_ms)
         try:
             _, tables = reader.totals(sel, types, (), now_ms - start_ms + 1, by_leaf=False)
-        except (QueryRejectedError, UnavailableError):
+        except QueryRejectedError, UnavailableError:
             return False
         calls, failures, *measured = (int(table.total.sum()) for table in tables)
         if calls:

@@ -4,8 +4,6 @@ They would otherwise go on quoting routes and exceptions: a finding lasts until 
 the affected services start afresh instead, so whatever the remaining profiles still show is found again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A server is blamed only for its own new errors, or if it has stopped responding 
 statements do not implicate it, so two of them stay two incidents. Neither do timeouts while it serves other callers.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """A symptom is one kind of trouble of one route, task or service. A finding may describe several."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from typing import Final

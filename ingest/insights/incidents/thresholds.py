@@ -1,7 +1,5 @@
 """When symptoms belong together, and when an incident notifies."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from phlareweb.common.time_units import MS_PER_DAY, MS_PER_MINUTE

@@ -1,7 +1,5 @@
 """Follows incidents from check to check: they open, notify, may get worse, end, may reopen, and close."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final

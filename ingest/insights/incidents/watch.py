@@ -1,7 +1,5 @@
 """The step from a tenant's findings to its incidents, which runs at every tick."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final

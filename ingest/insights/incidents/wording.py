@@ -1,7 +1,5 @@
 """The sentences and links of an incident, for chat messages, pages, ``phlare`` and MCP."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime

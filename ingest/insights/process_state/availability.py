@@ -1,7 +1,5 @@
 """Decides from a service's calls, crashes and heartbeats whether it is down. Runs no queries."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads the deaths of processes: their causes, and what the processes were doing."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

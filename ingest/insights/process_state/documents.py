@@ -1,7 +1,5 @@
 """The running calls, deaths and runs of a selection as JSON documents, for the REST API, ``phlare`` and MCP."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 
@@ -57,7 +55,7 @@ def schedule_documents(reader: ProcessStateReader, sel: Selection) -> list[Docum
     of_runs = replace(sel, matchers=(*sel.matchers, Matcher(LABEL_CALL_KIND, "=", CallKind.RUN.value)))
     try:
         jobs = read_job_runs(ProcessStateReader(reader.querier), of_runs)
-    except (QueryRejectedError, UnavailableError):  # trouble with older data must not hide the runs of the range
+    except QueryRejectedError, UnavailableError:  # trouble with older data must not hide the runs of the range
         return []
     documents: list[Document] = [
         {

@@ -1,7 +1,5 @@
 """Reads the past durations of the handlers whose running calls are old enough to be stuck."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections import Counter, defaultdict

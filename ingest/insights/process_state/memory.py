@@ -1,7 +1,5 @@
 """Reads memory as extremes of single processes and cgroups. The sums and averages of gauges hide what kills them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple

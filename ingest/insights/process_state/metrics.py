@@ -1,7 +1,5 @@
 """Computes the PromQL metrics of running calls, stuck calls and deaths."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace

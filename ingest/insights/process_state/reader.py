@@ -1,11 +1,9 @@
 """The queries from which the readers of this package are built."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from ingest.alerting.rules.alerts import NEVER_NOTIFY
 from ingest.insights.calls.steps import totals_by_type
@@ -21,13 +19,11 @@ from phlareweb.common.profiles.process_state import RESIDENT
 from phlareweb.common.profiles.profile_type import ProfileType
 from phlareweb.common.time_units import MS_PER_MINUTE
 
-T = TypeVar("T")
-
 
 class ResultCheck(Protocol):
     """Returns the value of a result, after recording or rejecting a partial one."""
 
-    def __call__(self, result: QueryResult[T], /) -> T: ...
+    def __call__[T](self, result: QueryResult[T], /) -> T: ...
 
 
 class TotalRow(NamedTuple):

@@ -1,7 +1,5 @@
 """Summarizes the calls that are running at one time, by route or task, and reads where the oldest are."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

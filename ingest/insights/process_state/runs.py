@@ -1,7 +1,5 @@
 """Reads the runs of scripts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Learns the schedule of a script or a periodic task from its runs."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import Counter, defaultdict
@@ -10,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import pairwise
 from statistics import median_low
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.profiles.calls import LABEL_TASK
@@ -18,8 +16,6 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.types import QueryRejectedError, Selection
 from phlareweb.common.profiles.call_types import CALL_DURATION, CALLS
 from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
-
-T = TypeVar("T")
 
 #: Enough for four runs of a weekly job, and the two that it then misses.
 HISTORY_MS: Final = 36 * MS_PER_DAY
@@ -155,7 +151,7 @@ def _is_followed(schedule: JobSchedule, runs: Sequence[JobRun]) -> bool:
     return punctual >= _MIN_PUNCTUAL * len(judged) and chance <= _MAX_CHANCE
 
 
-def read_weeks(reader: ProcessStateReader, sel: Selection, read: Callable[[Selection], T]) -> T:
+def read_weeks[T](reader: ProcessStateReader, sel: Selection, read: Callable[[Selection], T]) -> T:
     """Read as much of ``HISTORY_MS`` before a selection's end as the tenant's limits allow, from a whole hour."""
     hour_ms = sel.end_ms - sel.end_ms % MS_PER_HOUR
     lengths_ms = HISTORY_MS, 29 * MS_PER_DAY, 13 * MS_PER_DAY, 6 * MS_PER_DAY, 23 * MS_PER_HOUR, MS_PER_HOUR

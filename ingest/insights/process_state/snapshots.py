@@ -4,8 +4,6 @@ A process without running calls sends no snapshot, but it does send its resident
 snapshot is current until the process's next upload of either type, or until that upload is overdue.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

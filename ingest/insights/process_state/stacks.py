@@ -1,7 +1,5 @@
 """Lists the few stacks of a snapshot, each with its line of application code."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Decides from a handler's finished calls at which age a running call is stuck. Runs no queries."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

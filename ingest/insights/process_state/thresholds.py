@@ -1,7 +1,5 @@
 """The definitions of a stuck call, of a service that is down, and of saturated workers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 #: No younger call is stuck. Long polls commonly time out after up to 60 s, and may never have done so before.

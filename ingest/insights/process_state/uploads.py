@@ -1,7 +1,5 @@
 """Tells whether the silence of a service is its own, or is shared by others and so may be this server's fault."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads how busy the workers of a service are. A worker is a process or a thread that runs one call at a time."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field

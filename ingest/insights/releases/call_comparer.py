@@ -1,7 +1,5 @@
 """Reads what the comparison of routes and tasks needs. Instances and stacks are read only if something changed."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -125,7 +123,7 @@ class CallComparer:
         left, right = self._sides
         proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         if proposal.comparison.changes and max(side.instances for side in self._counted) > 1:
-            left, right = map(self._with_instances, self._sides, self._selections, self._counted)
+            left, right = map(self._with_instances, self._sides, self._selections, self._counted, strict=True)
             proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         self._outside_service = proposal.outside_service
         proposal = self._with_killed_calls(self._with_runs(proposal))
@@ -388,7 +386,7 @@ class CallComparer:
         return [side.without_profiler() for side in stacks] if measure is Measure.CPU else stacks
 
     def _states(self, handler: Handler) -> Sequence[StateTimes]:
-        return list(map(state_times, *self._profiles(handler, THREAD_STATES)))
+        return list(map(state_times, *self._profiles(handler, THREAD_STATES), strict=True))
 
     def _profiles(self, handler: Handler, kind: ProfileType | None) -> tuple[list[StackProfile], list[float]]:
         """Return a handler's profile of one type and its number of calls, at least 1, for both sides."""

@@ -4,8 +4,6 @@ The result is either a table with the changes since the previous release, or the
 divided to show values per call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Gives the verdict on a release. Pages, reports, notifications, MCP and ``phlare compare`` all get it from here."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

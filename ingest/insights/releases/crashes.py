@@ -1,7 +1,5 @@
 """Recognizes a release that only crashed. It has no calls to compare, and must not pass for that reason."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind

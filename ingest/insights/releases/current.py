@@ -3,8 +3,6 @@
 The home page and the Services page both call :func:`current_releases`, so that they agree.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Detects releases: new values of a version label that follow an earlier value."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Compares two selections by the shares of their functions, and memory in use also by process."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

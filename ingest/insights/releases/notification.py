@@ -1,7 +1,5 @@
 """Sends a notification about each new release, once there are enough profiles to judge it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 

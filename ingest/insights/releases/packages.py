@@ -1,7 +1,5 @@
 """Reads the versions of the packages that two selections imported."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache, cached_property
 from typing import Final, NamedTuple

@@ -7,8 +7,6 @@ Single weights are not stored. They are taken to be equal within a *cell*, which
 into cells, the one with the higher bound is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Determines whether a release was withdrawn, and whether the release is itself a rollback."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ The worker's check stores a verdict whenever it compares a release. If that is m
 an upgrade, a deletion or late profiles, the first reader stores one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final, Protocol

@@ -1,7 +1,5 @@
 """Builds a standalone document, or a report section, from a comparison."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ingest.insights.findings.findings import difference, explore

@@ -4,8 +4,6 @@ All formats are rendered from this model. Charts are SVG with percentage widths,
 script and fit both phones and paper. There is no PDF library, because every browser can print.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

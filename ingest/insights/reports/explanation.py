@@ -1,7 +1,5 @@
 """Adds explanatory details to a comparison: the source lines that caused the change, and a flame graph of each side."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple

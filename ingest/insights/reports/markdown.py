@@ -2,8 +2,6 @@
 not shown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 from urllib.parse import quote

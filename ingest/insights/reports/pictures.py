@@ -1,7 +1,5 @@
 """Layout of static, responsive charts and flame graphs. Horizontal positions are percentages; heights are pixels."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Computes the data of a report: each service's usage in a period, what changed, and in which release."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Builds the document of a report: a summary, a section per change, then the cost breakdown."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Sends a report for each tenant every Monday. The report covers all the tenant's services in the previous week."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Protocol

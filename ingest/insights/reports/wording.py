@@ -1,7 +1,5 @@
 """Formats numbers, times, names and links for reports."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
@@ -103,5 +101,5 @@ def format_time(time_ms: int, form: str = "%a %Y-%m-%d %H:%M", zone: tzinfo = UT
     """Format a timestamp in ``zone``. A timestamp outside the calendar's range is returned as a number."""
     try:
         return datetime.fromtimestamp(time_ms / 1000, zone).strftime(form)
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return str(time_ms)

@@ -3,8 +3,6 @@
 Rates are averages over that period, so that a service that has just started does not seem idle.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Baselines that are not a release: an earlier time, or the other hosts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

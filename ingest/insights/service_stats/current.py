@@ -1,7 +1,5 @@
 """Finds the release that each service runs at the end of a range."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 

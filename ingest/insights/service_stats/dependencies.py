@@ -1,7 +1,5 @@
 """What a service calls, and what calls it. All figures are measured by the caller."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ client can write that header, so an equal name only makes a service a candidate:
 A client can also guess the rate of the calls. It can neither know their timing, nor hide the service's real name.
 """
 
-from __future__ import annotations
-
 import math
 from binascii import crc32
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """A service's endpoints and an endpoint's lines as JSON documents, with the figures of their pages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads the routes and tasks of a service beside its baseline."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads the costs that the tables of lines show."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The rows of stored profiles: their source text, their callers, and where they grew."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 from typing import Final

@@ -4,8 +4,6 @@ A process that has exited looks alive until its next profile is overdue. Adding 
 the figure after each deploy, so only processes that are known to have run at the same time are summed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """How calls and attempts have ended, and which tasks were sent. Pages, the API, ``phlare`` and MCP share this."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds the one host, pod or region that accounts for a slowdown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads the CPU time that a service uses outside its routes and tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, NamedTuple
 

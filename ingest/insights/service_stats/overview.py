@@ -1,7 +1,5 @@
 """Resource usage of each service compared with the preceding period, for ``/api/v1/overview``."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Sums a table's costs by all lines of application code on their stacks: for inclusive times, and for handlers."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby, pairwise

@@ -1,7 +1,5 @@
 """The main figures of all services: those of the last few minutes, and their course over a range."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace

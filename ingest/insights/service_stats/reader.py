@@ -1,7 +1,5 @@
 """Runs the queries of one page, and records the sources of their results."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Resolves a service, its release and a baseline into selections, for pages, the API, ``phlare`` and MCP."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

@@ -3,8 +3,6 @@
 Pages, reports, the API, commands and MCP tools all get these figures from :func:`read_services`, so that they agree.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace

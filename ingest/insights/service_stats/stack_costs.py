@@ -1,7 +1,5 @@
 """Sums a profile's stacks by their innermost line of application code and their leaf."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads how much a service's event loops stalled, and finds the route and line that blocked them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace

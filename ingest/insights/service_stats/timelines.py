@@ -1,7 +1,5 @@
 """Reads the time series of a service's or an endpoint's charts."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

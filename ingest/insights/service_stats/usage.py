@@ -1,7 +1,5 @@
 """Divides the CPU usage of services into the steps of a period and the one before it, for reports and the overview."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The exception that backup and restore operations raise."""
 
-from __future__ import annotations
-
 
 class BackupError(Exception):
     """A backup or a restore was refused or failed. The message names the cause and what to do."""

@@ -9,8 +9,6 @@ The top-level copies give the folder the layout of a data directory. A backup wi
 layout.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator, Sequence

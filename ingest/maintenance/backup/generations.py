@@ -4,8 +4,6 @@ The folder contains the database, the keys, the settings and an index of the buc
 under a temporary name and renamed when it is complete. It never changes afterwards.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -48,7 +46,7 @@ def read_generations(backup: Path) -> list[Generation]:
     for path in _folders(backup):
         try:
             generation = msgspec.json.decode((path / _INDEX_FILE).read_bytes(), type=Generation)
-        except (FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
+        except FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError:
             continue
         if generation.path(backup) == path:
             found.append(generation)

@@ -1,7 +1,5 @@
 """``backup.json``: marks a folder as the backup of one installation, and summarizes its last complete run."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass
 from pathlib import Path

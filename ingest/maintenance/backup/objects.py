@@ -6,8 +6,6 @@ a generation still needs the old copy, that copy is moved to ``retired/`` rather
 stays complete, even if a run is interrupted.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections import defaultdict
@@ -17,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from ingest.maintenance.backup.checksums import checksum, matches, verify_block
 from ingest.operations.identity import JOURNAL_FOLDER
@@ -27,9 +25,6 @@ from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.check_parquet import verify_parquet
 from ingest.storage.files.errors import ObjectNotFoundError
 from ingest.storage.sums.manifest import is_sum_block
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 MIRROR_FOLDER: Final = "bucket"
 _RETIRED_FOLDER: Final = "retired"
@@ -184,7 +179,7 @@ class MirrorUpdate:
                 for file in BlockMeta.from_json((draft / META_FILE).read_bytes(), draft.name).files:
                     self._bucket.download(f"{folder}/{file.path}", draft / file.path)
                 checksums = verify_block(draft)
-            except (ObjectNotFoundError, BlockDamagedError):
+            except ObjectNotFoundError, BlockDamagedError:
                 if existing:
                     return existing
                 raise
@@ -265,7 +260,7 @@ def upload_objects(files: Mapping[str, Path], bucket: Bucket, progress: Progress
         _run(lambda key: bucket.put(key, files[key]), keys, progress)
 
 
-def _run(work: Callable[[Item], Result], items: Sequence[Item], progress: Progress) -> list[Result]:
+def _run[Item, Result](work: Callable[[Item], Result], items: Sequence[Item], progress: Progress) -> list[Result]:
     """Call ``work`` for each item in a thread pool, and return the results in the order of the items.
 
     After an error, the remaining items are not started.

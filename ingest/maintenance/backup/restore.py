@@ -1,7 +1,5 @@
 """Restores a backup. Everything is verified before anything is changed, and an interrupted restore can be repeated."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager

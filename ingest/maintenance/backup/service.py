@@ -3,8 +3,6 @@
 Expired generations are removed only after the new generation is complete and flushed to disk.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

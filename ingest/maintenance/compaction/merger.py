@@ -1,7 +1,5 @@
 """Runs the merge step of a compaction job with the storage engine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path

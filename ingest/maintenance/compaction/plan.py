@@ -36,8 +36,6 @@ Overlapping blocks with gauges are compacted together whatever their sizes, beca
 profiles.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

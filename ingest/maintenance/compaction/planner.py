@@ -5,8 +5,6 @@ If a redundant job is stored anyway, the worker drops the job when it finds that
 replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ingest.maintenance.compaction.plan import PlanLimits, plan_jobs, plan_rewrites

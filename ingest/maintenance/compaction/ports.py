@@ -1,7 +1,5 @@
 """The interfaces through which compaction uses the database and the block merger."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

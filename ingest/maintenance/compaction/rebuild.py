@@ -6,8 +6,6 @@ into one block. A block is also rewritten if its roll-up has only estimated weig
 unchanged if retention has already deleted its block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final

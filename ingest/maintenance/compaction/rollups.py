@@ -6,8 +6,6 @@ the roll-up. So the visible roll-ups count every compacted profile exactly once,
 never need a backfill.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol

@@ -5,8 +5,6 @@ sources, so a job can be killed at any point. Outputs that a killed job had alre
 retention deletes them.
 """
 
-from __future__ import annotations
-
 import shutil
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence

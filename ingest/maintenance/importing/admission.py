@@ -1,7 +1,5 @@
 """Filters imported samples by the tenant's limits, retention periods and deletions."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Any, Final
@@ -54,7 +52,7 @@ class SampleAdmission:
         """
         counts = np.diff(series.offsets)
         labels = list(map(self._with_extra_labels, series.labels))
-        is_valid = np.array(list(map(self._is_valid, labels, counts.tolist())), np.bool_)
+        is_valid = np.array(list(map(self._is_valid, labels, counts.tolist(), strict=True)), np.bool_)
         mask = np.repeat(is_valid, counts)
         reach_ns = self._policy.limits.reject_newer_than_ns
         newest_ms = (self._policy.now_ns + reach_ns) // NS_PER_MS if reach_ns else _LAST_MS

@@ -1,7 +1,5 @@
 """Finds the import sources at a path: a file, a block, or a folder of blocks."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Imports an OpenMetrics text file in which every sample has a timestamp."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache

@@ -9,8 +9,6 @@ merged by the compaction code, which bounds memory use. This package has its own
 library reads that format.
 """
 
-from __future__ import annotations
-
 import hashlib
 import tempfile
 from collections.abc import Callable
@@ -63,7 +61,7 @@ class Importer:
         """Return the receipt of an earlier import of the same source under the same policy, or None."""
         try:
             return msgspec.json.decode(self.bucket.get(self._receipt_key(self._name(source))), type=Receipt)
-        except (ObjectNotFoundError, msgspec.DecodeError):
+        except ObjectNotFoundError, msgspec.DecodeError:
             return None
 
     def run(self, source: ImportSource, advance: Callable[[float], object]) -> Receipt:

@@ -1,7 +1,5 @@
 """The interface that every import format implements."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol

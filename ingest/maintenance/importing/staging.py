@@ -1,7 +1,5 @@
 """Sorts samples into blocks in bounded memory: sorted runs are written to disk and merged by the compaction code."""
 
-from __future__ import annotations
-
 import shutil
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Imports a TSDB block written by Prometheus, Mimir or Thanos."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final

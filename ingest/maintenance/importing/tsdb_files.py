@@ -4,8 +4,6 @@ All data is verified against its checksum before use. Files are memory-mapped fo
 does not grow with file size.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

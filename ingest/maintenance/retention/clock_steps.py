@@ -1,7 +1,5 @@
 """Detects steps of the wall clock, so that a step does not count as time that a block has waited."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -30,8 +30,6 @@ been KEPT. Queries see only KEPT blocks. All code that deletes blocks goes throu
   upload is found and deleted, and a catalogue rebuild does not list it beside its sources.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum

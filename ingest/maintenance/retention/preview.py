@@ -1,7 +1,5 @@
 """Previews the effect of a retention period on a tenant's blocks, as totals and as messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, tzinfo

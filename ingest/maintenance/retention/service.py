@@ -6,8 +6,6 @@ corresponding action is taken. A transition applies only if the block is unchang
 are safe. In case of doubt, a block is retained.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Writes the next version of a day's sum blocks: the previous version without its stale hours, plus the new hours."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass

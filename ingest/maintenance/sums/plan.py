@@ -1,7 +1,5 @@
 """Decides which hours of a day to sum, and which sums to remove. Pure functions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

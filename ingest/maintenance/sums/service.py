@@ -5,8 +5,6 @@ left unfinished, so a worker can be killed at any point. No race can make a resu
 query reads the profiles and marks the day as suspect, and the day is verified.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

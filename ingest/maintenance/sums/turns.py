@@ -1,7 +1,5 @@
 """An update of sums needs as much memory as a compaction job, so within a process they take turns."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

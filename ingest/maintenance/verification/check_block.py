@@ -1,7 +1,5 @@
 """Verifies a block by reading all of it once, one row group at a time."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Verifies sums and roll-ups, and has workers compute the damaged ones again."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Problems of stored blocks, and their remedies."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum

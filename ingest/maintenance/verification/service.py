@@ -4,8 +4,6 @@ Uploads, compaction and retention continue meanwhile, so each suspected problem 
 only if it persists. Memory use is one id per block, plus one row group.
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

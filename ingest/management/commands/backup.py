@@ -1,7 +1,5 @@
 """``phlareweb backup``: copies all stored data to a folder."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from contextlib import suppress
 from datetime import UTC, datetime

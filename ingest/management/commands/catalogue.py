@@ -1,7 +1,5 @@
 """``phlareweb catalogue``: lists the block catalogue, rebuilds it from the bucket, or quarantines a block."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from typing import Any
 

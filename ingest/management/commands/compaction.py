@@ -1,7 +1,5 @@
 """``phlareweb compaction``: lists compaction jobs, runs them now, or retries failed jobs."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from typing import Any
 

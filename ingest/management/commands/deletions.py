@@ -1,7 +1,5 @@
 """``phlareweb deletions``: delete profiles by selector and time."""
 
-from __future__ import annotations
-
 import time
 from argparse import ArgumentParser
 from typing import Any

@@ -1,7 +1,5 @@
 """``phlareweb demo``: fills a running server with an hour of recorded profiles from a small shop."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

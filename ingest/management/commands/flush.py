@@ -1,7 +1,5 @@
 """``phlareweb flush``: makes every ingester upload all its data, regardless of age."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``phlareweb import_metrics``: imports metrics of any age from Prometheus or Mimir blocks, or from a file."""
 
-from __future__ import annotations
-
 import re
 from argparse import ArgumentParser, ArgumentTypeError
 from collections import Counter

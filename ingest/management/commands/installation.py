@@ -1,7 +1,5 @@
 """``phlareweb installation``: show whether the database and the bucket belong together, and resolve a mismatch."""
 
-from __future__ import annotations
-
 import shlex
 from argparse import ArgumentParser
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """``phlareweb phlare``: runs the ``phlare`` CLI without installing it."""
 
-from __future__ import annotations
-
 from django.core.management.base import BaseCommand
 
 from phlareweb.cli.main import cli

@@ -1,7 +1,5 @@
 """``phlareweb queues``: lists the ingesters' queues, and reroutes or purges the queue of a removed ingester."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from typing import Any
 
@@ -79,7 +77,7 @@ class Command(CommandWithExamples):
         columns = len(rows[0]) - (len(everywhere) == 1)
         widths = [max(len(row[column]) for row in rows) for column in range(columns)]
         for row in rows:
-            self.stdout.write("  ".join(map(str.ljust, row, widths)).rstrip())
+            self.stdout.write("  ".join(map(str.ljust, row, widths, strict=False)).rstrip())
         if problems:
             raise CommandError(" ".join(problems))
 

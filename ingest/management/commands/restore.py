@@ -1,7 +1,5 @@
 """``phlareweb restore``: restore a backup, or only its database, into an installation that is not running."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from contextlib import suppress
 from datetime import UTC, datetime

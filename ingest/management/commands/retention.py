@@ -1,7 +1,5 @@
 """``phlareweb retention``: previews what retention will delete, with the current or a different period."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from collections.abc import Mapping
 from dataclasses import replace

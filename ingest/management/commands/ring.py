@@ -4,8 +4,6 @@ The actions are the same as in the REST API and on the ring page, and are audite
 probe every few seconds and must start quickly, so each subcommand imports its dependencies lazily.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from argparse import ArgumentParser

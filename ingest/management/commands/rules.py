@@ -1,7 +1,5 @@
 """``phlareweb rules``: loads Prometheus rule files, shows and deletes a tenant's rules, and tests receivers."""
 
-from __future__ import annotations
-
 import io
 import sys
 from argparse import ArgumentParser

@@ -1,7 +1,5 @@
 """``phlareweb tenant``: shows and changes tenant settings, and removes tenants."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from dataclasses import replace
 from typing import Any

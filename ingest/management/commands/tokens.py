@@ -1,7 +1,5 @@
 """``phlareweb tokens``: manages the API tokens of tenants."""
 
-from __future__ import annotations
-
 import time
 from argparse import ArgumentParser
 from datetime import UTC, datetime

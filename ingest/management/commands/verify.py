@@ -1,7 +1,5 @@
 """``phlareweb verify``: checks the integrity of all stored data."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 from itertools import chain
 from typing import Any

@@ -5,8 +5,6 @@ server may have equal resources, but two readings still reveal them: they count 
 be readings of one counter. After a restart, the intervals do not overlap. The first sender keeps the series.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

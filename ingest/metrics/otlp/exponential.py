@@ -1,7 +1,5 @@
 """Converts OpenTelemetry's ``ExponentialHistogramDataPoint`` messages to native histograms."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -3,8 +3,6 @@
 https://opentelemetry.io/docs/specs/otel/compatibility/prometheus_and_openmetrics/
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

@@ -5,8 +5,6 @@ separated by 0xff: the metric kind, the name, ``job``, ``instance``, one extra l
 attributes.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import heapq

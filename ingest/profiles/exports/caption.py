@@ -1,7 +1,5 @@
 """The caption of an export: profile type, query and time range."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -38,5 +36,5 @@ def _time(time_ms: int) -> str:
     """Format a timestamp as a UTC date, or as a number if it is out of range."""
     try:
         return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return f"{time_ms} ms"

@@ -5,8 +5,6 @@ become spaces, and surrounding whitespace is stripped. An empty name becomes ``[
 Stacks that are equal after these changes are merged. All other names are written unchanged.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from itertools import pairwise

@@ -5,8 +5,6 @@ and towards an arrow's weight. When functions are omitted because of the limit, 
 visible caller and callee.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

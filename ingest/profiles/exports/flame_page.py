@@ -1,7 +1,5 @@
 """Exports a flame graph as a self-contained HTML file with zoom, search and tooltips."""
 
-from __future__ import annotations
-
 from ingest.profiles.exports.caption import Caption
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from phlareweb.common.flame_page.colours import colour

@@ -4,8 +4,6 @@ As in the web UI and in Grafana, the root is at the top and a frame's self value
 frames, whose horizontal positions are therefore percentages.
 """
 
-from __future__ import annotations
-
 import re
 
 from ingest.profiles.exports.caption import Caption

@@ -5,8 +5,6 @@ The keys are those of pkg/og/structs/flamebearer. ``levels`` has four numbers pe
 per node, as in :class:`~ingest.profiles.flamegraph.diff.FlameGraphDiff`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from ingest.profiles.flamegraph.diff import FlameGraphDiff

@@ -1,7 +1,5 @@
 """The registry of export formats. docs/reference/exports.md describes what each format preserves."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

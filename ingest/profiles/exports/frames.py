@@ -1,7 +1,5 @@
 """The geometry of a flame graph's frames."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

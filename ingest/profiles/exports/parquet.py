@@ -14,8 +14,6 @@ The file's key-value metadata has ``phlare.export`` (the layout version, "1"), `
 ``phlare.query``, ``phlare.start_ms`` and ``phlare.end_ms`` (Unix milliseconds, the end is exclusive).
 """
 
-from __future__ import annotations
-
 import io
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Exports a profile for https://www.speedscope.app, as one sampled profile with weights."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Kernels that expand a tree into a flat list of stacks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

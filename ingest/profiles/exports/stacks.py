@@ -4,8 +4,6 @@ These formats do not share common prefixes, so a profile of a few megabytes coul
 therefore computed first, and its memory is reserved. Exports above a limit are rejected.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

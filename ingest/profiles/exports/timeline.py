@@ -1,7 +1,5 @@
 """Builds timelines in the format of Pyroscope's legacy UI: one number per step, with zeros for gaps."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

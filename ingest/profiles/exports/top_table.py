@@ -1,7 +1,5 @@
 """The table of top functions: CSV for a single profile, and rows for a diff of two profiles."""
 
-from __future__ import annotations
-
 import csv
 import io
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A tree has K *sides*, each with one row of values. A flame graph has one side, a
 each side's total: removed values are attributed to a node named ``other``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import pairwise
 

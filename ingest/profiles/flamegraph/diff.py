@@ -1,7 +1,5 @@
 """Builds the diff flame graph of two profiles: a single tree in which each node has values from both profiles."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

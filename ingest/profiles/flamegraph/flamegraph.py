@@ -4,8 +4,6 @@ Any profile is accepted as input. Its nodes are first merged by function name if
 preserved: truncated values are attributed to a node named ``other``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

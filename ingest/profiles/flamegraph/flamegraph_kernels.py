@@ -4,8 +4,6 @@ Children are passed as ``child_offsets`` (int64[N+1]) into ``children`` (uint32[
 :func:`children_by_rank`. Traversals use explicit stacks, because a tree may be as deep as it has nodes.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

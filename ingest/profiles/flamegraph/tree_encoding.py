@@ -15,8 +15,6 @@ Nodes are in pre-order, starting with the root, whose name is empty. An empty tr
 has no version field.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.profiles.flamegraph.cut_tree import cut_profile

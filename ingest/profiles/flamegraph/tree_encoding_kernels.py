@@ -1,7 +1,5 @@
 """Kernel that writes the binary tree; its layout is in :mod:`ingest.profiles.flamegraph.tree_encoding`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

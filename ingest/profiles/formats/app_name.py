@@ -5,8 +5,6 @@ contain an equals sign, but no comma or closing brace. Text after the closing br
 without a closing brace.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Times are in microseconds. Header comments give the mode: wall time, CPU time, m
 three numbers per line: time, an idle flag and the memory delta.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

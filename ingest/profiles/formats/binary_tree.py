@@ -8,10 +8,7 @@ The first node is the root and has an empty name. In a *tree*, a node is one fra
 a *trie*, a node's name is any substring of a folded stack; joining the names from the root down gives the stack.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TypeVar
 
 from ingest.profiles.formats.errors import malformed, too_large
 from ingest.profiles.formats.stack_tree import ROOT, StackTree
@@ -25,8 +22,6 @@ _MAX_OPEN = 1 << 16
 #: Budget for concatenating names, per byte of the profile size limit. A small input could otherwise cause long names to
 #: be copied many times.
 _JOINED_BYTES_PER_BYTE = 16
-
-Open = TypeVar("Open")
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +123,7 @@ def read_trie(data: bytes, tree: StackTree, factor: int, limits: Limits) -> None
     reader.finish()
 
 
-def _open(open_nodes: list[Open], entry: Open) -> None:
+def _open[Open](open_nodes: list[Open], entry: Open) -> None:
     """Push a node that still has unread children."""
     if len(open_nodes) >= _MAX_OPEN:
         raise malformed(f"nodes are nested more than {_MAX_OPEN} levels deep")

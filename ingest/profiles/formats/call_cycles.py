@@ -17,8 +17,6 @@ steps:
 Dividing time proportionally among callers, as outside cycles, would lose the time of the functions in a cycle.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Iterator

@@ -10,8 +10,6 @@ then take precedence over the times recorded for its edges. Time that no callee 
 child, and time that no caller accounts for starts a new stack.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Converts files of collapsed stacks, as written by the FlameGraph scripts and compatible profilers."""
 
-from __future__ import annotations
-
 import re
 
 from ingest.profiles.formats.converted import ConvertedProfile

@@ -1,7 +1,5 @@
 """Converts the body of an ``/ingest`` request, in any supported format, to profiles with series labels."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

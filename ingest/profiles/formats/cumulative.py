@@ -5,8 +5,6 @@ of the process, so each upload would count them again. With it, Go subtracts two
 only its change. Delta profiles of godeltaprof look like the first kind, so their sender must declare them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

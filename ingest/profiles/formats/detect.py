@@ -2,11 +2,8 @@
 or missing.
 """
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
-from typing import TypeVar
 
 import msgspec
 
@@ -21,8 +18,6 @@ from ingest.profiles.formats.text import SNIFF_BYTES, is_text, reject_wide_text
 from ingest.profiles.formats.unsupported import RECORD_PYTHON_STACKS, describe
 from ingest.profiles.pprof.decode import decode_pprof
 from ingest.profiles.reasons import Rejection
-
-Shape = TypeVar("Shape")
 
 
 class FileFormat(StrEnum):
@@ -196,10 +191,10 @@ def _detect_gecko(meta: bytes) -> FileFormat:
     )
 
 
-def _decode_shape(data: bytes, shape: type[Shape]) -> Shape:
+def _decode_shape[Shape](data: bytes, shape: type[Shape]) -> Shape:
     try:
         return msgspec.json.decode(data, type=shape)
-    except (msgspec.ValidationError, RecursionError):
+    except msgspec.ValidationError, RecursionError:
         raise _unknown() from None
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise _unknown(f"the file looks like JSON, but {fault_of(data, error)}, so ") from None

@@ -1,7 +1,5 @@
 """Conversion errors. Converters raise them internally; their public entry points return a ``Rejection`` instead."""
 
-from __future__ import annotations
-
 from ingest.profiles.reasons import Reason, Rejection
 
 

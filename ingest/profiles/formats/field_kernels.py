@@ -3,8 +3,6 @@
 The wire format rules are those of :mod:`ingest.profiles.pprof.varint_kernels`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

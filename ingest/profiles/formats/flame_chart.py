@@ -1,7 +1,5 @@
 """Builds the flame chart of a file: each thread's calls as bars on a time axis."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@
 into ``names``. A node's parent is the enclosing node of the level above. Diffs (format ``double``) are rejected.
 """
 
-from __future__ import annotations
-
 import msgspec
 import numpy as np
 

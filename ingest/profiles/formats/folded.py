@@ -5,8 +5,6 @@ verbatim. As in the FlameGraph scripts, the parser ignores trailing semicolons, 
 before the count.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterator

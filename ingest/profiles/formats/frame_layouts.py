@@ -6,14 +6,11 @@ profiler. Other layouts look similar but mean something else: perf writes Node f
 are split only if all frames with such a suffix have the same layout, and at least one frame names a source file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
-from typing import TypeAlias
 
 #: Function, file and line. An empty file and line 0 mean unknown.
-Place: TypeAlias = tuple[str, str, int]
+type Place = tuple[str, str, int]
 
 _PY_SPY = re.compile(r"(.+) \((?:([^()]+?):([0-9]{1,9})|([^() ]+\.[A-Za-z0-9]+))\)")
 _COLONS = re.compile(r"(.+):([^:]+):([0-9]{1,9})")

@@ -15,12 +15,9 @@ the profile is rejected with a message that names the version.
 Each sample represents one sampling interval, multiplied by its weight.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from itertools import accumulate
-from typing import TypeVar
 
 import msgspec
 
@@ -35,8 +32,6 @@ from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason
 from phlareweb.common.time_units import NS_PER_MS
-
-Item = TypeVar("Item")
 
 #: The newest version that is known to work.
 NEWEST_VERSION = 76
@@ -288,13 +283,13 @@ def _frames(names: _Names, tree: StackTree) -> list[int]:
     ]
 
 
-def _pairs(first: list[Item], second: list[int | None], what: str) -> list[tuple[Item, int | None]]:
+def _pairs[Item](first: list[Item], second: list[int | None], what: str) -> list[tuple[Item, int | None]]:
     if len(first) != len(second):
         raise malformed(f"the columns of a table of {what} differ in length")
     return list(zip(first, second, strict=True))
 
 
-def _at(table: Sequence[Item], index: int, what: str) -> Item:
+def _at[Item](table: Sequence[Item], index: int, what: str) -> Item:
     if not 0 <= index < len(table):
         raise malformed(f"the {what} index {index} is out of range: there are {len(table)} entries in its table")
     return table[index]

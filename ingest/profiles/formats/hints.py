@@ -1,7 +1,5 @@
 """Hints with which a user supplies information that an uploaded file may lack."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ingest.profiles.formats.kinds import Meaning, meaning_in_units, time_meaning_of

@@ -1,7 +1,5 @@
 """Converts an uploaded file in any supported format to profiles, detecting the format if necessary."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass

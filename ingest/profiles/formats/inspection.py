@@ -1,7 +1,5 @@
 """Previews a file as flame graphs without storing it. Conversion and validation are the same as for a push."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, replace
 

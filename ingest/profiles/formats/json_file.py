@@ -1,15 +1,10 @@
 """Typed decoding of untrusted JSON, with errors that name the field."""
 
-from __future__ import annotations
-
 import re
-from typing import TypeVar
 
 import msgspec
 
 from ingest.profiles.formats.errors import malformed
-
-Shape = TypeVar("Shape")
 
 _SHOWN_CHARS = 200
 #: Matches a surrogate pair, an escaped backslash, or (in group 1) a lone surrogate, which is invalid.
@@ -18,7 +13,7 @@ _ESCAPES = re.compile(
 )
 
 
-def decode_json(data: bytes, shape: type[Shape]) -> Shape:
+def decode_json[Shape](data: bytes, shape: type[Shape]) -> Shape:
     """Decode ``data`` as the type ``shape``.
 
     Raises ConversionError if the JSON is invalid, is nested too deeply or does not match the type.

@@ -4,8 +4,6 @@ The table is Pyroscope's (pkg/og/convert, pkg/ingester/pyroscope): ``checkout.wa
 ``checkout``. A name without a dot denotes a CPU profile.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from ingest.profiles.formats.errors import ConversionError

@@ -13,8 +13,6 @@ top bit of the type byte marks a value that can be referenced later::
 ``marshal.loads`` is not safe on untrusted input. Code objects, sets and all other types are rejected.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 
@@ -57,7 +55,7 @@ class MarshalReader:
         """
         try:
             (value,) = self._values(1, 0)
-        except (IndexError, struct.error):
+        except IndexError, struct.error:
             raise self._damage_error("the file is cut off") from None
         if value is _END:
             raise self._damage_error("a value is missing")

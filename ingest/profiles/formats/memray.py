@@ -9,8 +9,6 @@ events with a call chain (leaf first) and a byte count. memray's native capture 
 them requires memray.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Columnar protobuf parsing: reads the fields of thousands of messages with a few vectorized operations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

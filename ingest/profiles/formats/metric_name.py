@@ -3,8 +3,6 @@
 The rules are those that Pyroscope applies to uploads, so that a profile gets the same type at every endpoint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ingest.profiles.formats.errors import malformed

@@ -1,7 +1,5 @@
 """Parses the query parameters of an ``/ingest`` request, and determines the format of its body."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum

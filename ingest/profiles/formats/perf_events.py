@@ -4,8 +4,6 @@ An event is written as ``cycles``, with modifiers as ``cycles:u``, or with its P
 processors report the same event from two PMUs; both are stored under one name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -15,8 +15,6 @@ target frequency, which is the default for hardware events. If all periods are e
 shares.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections import defaultdict

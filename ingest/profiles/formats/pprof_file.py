@@ -4,8 +4,6 @@ Times are converted to nanoseconds, and ``drop_frames`` and ``keep_frames`` are 
 they take the distributor's fast path, and queries depend on their existing profile types.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import replace

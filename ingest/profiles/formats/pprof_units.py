@@ -4,8 +4,6 @@ The unit is part of a profile type. A file in another time unit is stored under 
 the push protocol give it, and the one in nanoseconds, which pages and reports read.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

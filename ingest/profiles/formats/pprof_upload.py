@@ -5,8 +5,6 @@ name is prepended to each function name, because function names alone are ambigu
 function ids 0, dashes in sample types) are fixed for every endpoint in :mod:`ingest.profiles.validate`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

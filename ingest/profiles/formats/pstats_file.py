@@ -7,8 +7,6 @@ stacks: they are estimated by :mod:`ingest.profiles.formats.call_tree`, and the 
 ``stacks="estimated"``.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Any

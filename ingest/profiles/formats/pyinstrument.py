@@ -4,8 +4,6 @@ A frame is ``function NUL file NUL line``, followed by attributes that each star
 the executing line. The time between two samples is attributed to the stack of the earlier sample.
 """
 
-from __future__ import annotations
-
 from functools import cache, partial
 
 import msgspec

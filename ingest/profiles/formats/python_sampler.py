@@ -6,8 +6,6 @@ previous stack of the same thread. JSONL has only the self and cumulative sample
 callers.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ they were stored separately, they would share a series and timestamp, and identi
 duplicates.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """A table of stacks whose frames are given by name. The converters of all text formats produce such a table."""
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Sequence
 from itertools import chain

@@ -5,8 +5,6 @@ enforced while the tree is built. A deep stack loses its middle when it is read 
 the depth limit, so that the distributor counts it as truncated, as for any pprof profile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
 

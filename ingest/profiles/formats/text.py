@@ -5,8 +5,6 @@ Text is UTF-8, unless a byte order mark (BOM) says that it is UTF-16. In a profi
 rules and other settings, an invalid byte is an error.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 from typing import NamedTuple

@@ -4,8 +4,6 @@ If a file has several different prefixes, each prefix becomes a root frame. If a
 prefix is dropped.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterator

@@ -11,8 +11,6 @@ A sample lasts until the next sample of its thread.
 The format is described at https://docs.google.com/document/d/1CvAClvFfyA5R-PhYUmn5OOQtYMH4h6I0nSsKchNAySU.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 from bisect import bisect_left

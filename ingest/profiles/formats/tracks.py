@@ -1,7 +1,5 @@
 """Per-thread timelines of stacks, which converters optionally record for flame charts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from statistics import median_low

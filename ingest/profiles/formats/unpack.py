@@ -1,7 +1,5 @@
 """Decompresses gzip, zstd and LZ4 uploads. The codec is detected by its magic number."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Recognizes unsupported file formats, so that the error can say what the file is and how to convert it."""
 
-from __future__ import annotations
-
 import re
 
 from ingest.profiles.formats.text import SNIFF_BYTES

@@ -9,8 +9,6 @@ is the 64-bit key of a series within a store. The *row labels* are the labels of
 stored as a separate series.
 """
 
-from __future__ import annotations
-
 import string
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Parses the id of a :class:`ProfileType`."""
 
-from __future__ import annotations
-
 from ingest.profiles.reasons import Reason, Rejection
 from phlareweb.common.profiles.profile_type import SEPARATOR, ProfileType
 

@@ -10,8 +10,6 @@ Rules come from the operator, but labels are untrusted. Values that rules produc
 :data:`MAX_VALUE_CHARS`, far above the label limits, and RE2 matches in linear time.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

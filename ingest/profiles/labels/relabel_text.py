@@ -3,8 +3,6 @@
 Every error message names the invalid rule.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import lru_cache

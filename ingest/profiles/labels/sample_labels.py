@@ -4,8 +4,6 @@ A profile's samples are divided into *groups*, one per label set. Queries treat 
 whose labels are those of the series and of the label set together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 from typing import Final, NamedTuple

@@ -12,8 +12,6 @@ limited, and RE2 matches in linear time. Errors are returned as rejections that 
 expected.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Sequence

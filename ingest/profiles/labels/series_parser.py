@@ -1,7 +1,5 @@
 """Parses one series written in selector syntax: ``process_cpu{service_name="web", pod="web-1"}``."""
 
-from __future__ import annotations
-
 from ingest.profiles.labels.labels import ROW_LABELS, sort_labels, validate_labels, without_directives
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.limits import Limits

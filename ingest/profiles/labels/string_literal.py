@@ -1,7 +1,5 @@
 """String literals of selectors and PromQL: double or single quotes with Go's escape sequences, or raw backticks."""
 
-from __future__ import annotations
-
 import re
 
 QUOTES = ('"', "'", "`")

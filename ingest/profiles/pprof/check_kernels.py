@@ -4,8 +4,6 @@ It checks one rule at a time in a fixed order (see :mod:`ingest.profiles.validat
 errors is always rejected with the same error.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.jit.decorators import checked_kernel

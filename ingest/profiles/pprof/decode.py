@@ -1,7 +1,5 @@
 """Decodes pprof bytes into columns. Only the wire format is validated here."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

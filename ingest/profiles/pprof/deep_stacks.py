@@ -4,8 +4,6 @@ The middle of such a stack, which is nearly always a recursion, becomes one fram
 remains with the function that used it, and the total with the entry point.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

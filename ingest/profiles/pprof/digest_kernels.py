@@ -7,8 +7,6 @@ interning within a profile, and their sum over the samples identifies the profil
 a crafted collision would only affect the sender's own profile.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

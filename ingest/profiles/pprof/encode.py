@@ -1,7 +1,5 @@
 """Encodes columns as an uncompressed pprof message, for query results, clients and tests."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.profiles.pprof import encode_kernels as kernels

@@ -4,8 +4,6 @@ A message is prefixed by its length, so each length is computed first with :func
 buffer for the worst case; these kernels do no bounds checks.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

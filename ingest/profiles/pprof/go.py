@@ -17,8 +17,6 @@ with different root frames. The result depends only on the content of the stacks
 The repair differs from Pyroscope's only where Pyroscope's result would depend on the order of the samples.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -5,8 +5,6 @@ root frames of truncated stacks from other stacks of the same profile. The rules
 :mod:`ingest.profiles.pprof.go`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

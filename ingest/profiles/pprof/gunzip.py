@@ -1,7 +1,5 @@
 """Decompresses gzip within the limits of :mod:`ingest.profiles.decompression`."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Any, cast
 

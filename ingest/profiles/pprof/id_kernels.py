@@ -4,8 +4,6 @@ They modify the tables of a :class:`~ingest.profiles.pprof.decode.DecodedProfile
 as described in :mod:`ingest.profiles.pprof.normalize_kernels`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

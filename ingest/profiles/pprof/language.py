@@ -4,8 +4,6 @@ The agent names are Pyroscope's. The guess counts strings with language-specific
 language with the most matches wins, so neither a few foreign files nor the order of strings affects the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from itertools import accumulate

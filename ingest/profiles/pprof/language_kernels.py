@@ -1,7 +1,5 @@
 """The kernel that guesses the language of a profile from its strings."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.jit.decorators import kernel

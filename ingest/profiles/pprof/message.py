@@ -5,8 +5,6 @@ of ids: record ``i`` of a table gets the id ``i + 1``. The content is not valida
 goes through the same validation as any pushed pprof.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -19,8 +19,6 @@ These deviations from Pyroscope lose no data:
   unit. A sample type without a unit gets the unit ``count``.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ this order on the tables of one :class:`~ingest.profiles.pprof.decode.DecodedPro
 ``seed`` is random per process, to prevent hash flooding. It affects only the layout of hash tables, not the results.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Small edits to an encoded pprof message that leave its other bytes unchanged."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import numpy as np

@@ -1,7 +1,5 @@
 """A kernel that copies a protobuf message without one of its fields."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.jit.decorators import checked_kernel

@@ -5,8 +5,6 @@ Pyroscope's source view reads the repository from the build id of a mapping. If 
 the keys ``repository``, ``git_ref``, ``build_id`` and ``root_path``. The labels are not removed.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Kernels that detect and repair invalid UTF-8, such as Latin-1 names, split characters and raw bytes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

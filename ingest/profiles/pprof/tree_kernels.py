@@ -5,8 +5,6 @@ if they have the same names, file and start line. Two locations are equal if the
 lines.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

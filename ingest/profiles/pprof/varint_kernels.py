@@ -4,8 +4,6 @@ Each function does its own bounds checks. The functions run for every field, so 
 possible: calls with several results are not inlined. A negative result is a negated status code.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -13,8 +13,6 @@ wire type, varints over 64 bits and lengths that exceed the enclosing message ar
 The input is untrusted, so all accesses are bounds-checked.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The acks that an ingester sends for pushes. Shared by distributors and ingesters."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum

@@ -3,8 +3,6 @@
 ``widths`` are the lengths of all columns in order, see :class:`~ingest.profiles.record.record_columns.Counts`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -3,8 +3,6 @@
 Every push of a series has the same strings, so the result is cached.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from itertools import pairwise
 

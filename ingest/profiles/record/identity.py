@@ -4,8 +4,6 @@ A profile has the same id if it is sent twice, delivered twice or stored by seve
 deduplicated everywhere: in heads, WALs, blocks and query results.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Collection, Iterator
 from hashlib import blake2b

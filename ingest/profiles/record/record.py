@@ -19,14 +19,12 @@ Decoded records can be trusted: every offset and index is checked, any corruptio
 sizes are checked before anything is allocated. ``docs/record.md`` has the full layout.
 """
 
-from __future__ import annotations
-
 import itertools
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -450,10 +448,7 @@ def _sample_columns(groups: Sequence[ProfileGroup]) -> SampleColumns:
     )
 
 
-_Column = TypeVar("_Column", I64, U64, U32)
-
-
-def _concatenate(arrays: list[_Column], empty: _Column) -> _Column:
+def _concatenate[Column: (I64, U64, U32)](arrays: list[Column], empty: Column) -> Column:
     """Concatenate arrays. The common case of a single array needs no copy."""
     if len(arrays) == 1:
         return arrays[0]

@@ -9,8 +9,6 @@ Within a block, columns that index the same table are adjacent, so that one comp
 ``docs/record.md`` lists every column.
 """
 
-from __future__ import annotations
-
 import struct
 import sys
 from collections.abc import Iterable, Iterator, Sequence
@@ -112,7 +110,7 @@ class Counts(NamedTuple):
     @property
     def body_bytes(self) -> int:
         """Size of the body before compression."""
-        return _FIXED_BYTES + int(sum(map(mul, self, _COUNT_BYTES)))
+        return _FIXED_BYTES + int(sum(map(mul, self, _COUNT_BYTES, strict=False)))
 
 
 def _size_bytes(counts: Counts) -> int:
@@ -284,7 +282,7 @@ def check_counts(counts: Counts) -> int:
 def _slices(widths: Sequence[int]) -> list[slice]:
     """Return the slice of each column in a block, given their lengths."""
     ends = list(accumulate(widths))
-    return list(map(slice, [0, *ends], ends))
+    return list(map(slice, [0, *ends], ends, strict=False))
 
 
 def cut(raw: bytes, lengths: Iterable[int]) -> Iterator[bytes]:

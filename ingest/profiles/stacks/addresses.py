@@ -1,7 +1,5 @@
 """Code addresses in binaries, and the frames they resolve to."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

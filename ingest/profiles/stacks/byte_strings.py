@@ -1,7 +1,5 @@
 """Byte strings stored as columns, and interning of repeated strings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Any, Final, overload

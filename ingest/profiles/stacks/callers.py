@@ -5,8 +5,6 @@ innermost frame. The callers therefore add up to the function's total. The calle
 the total, and this self value is the same as in the table of top functions.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -16,8 +16,6 @@ Every producer must maintain these invariants, and every consumer may rely on th
   dtypes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import NamedTuple

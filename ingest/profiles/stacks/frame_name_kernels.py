@@ -1,7 +1,5 @@
 """Kernels that name unsymbolized frames after their binary and their address within the binary."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

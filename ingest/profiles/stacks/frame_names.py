@@ -1,7 +1,5 @@
 """Generates names for unsymbolized frames, so that they are counted and drawn like any other frame."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

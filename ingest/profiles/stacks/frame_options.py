@@ -4,8 +4,6 @@ These operations need a profile that still has its source locations. Once functi
 ``run`` function cannot be distinguished from the program's ``run`` function.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from enum import StrEnum

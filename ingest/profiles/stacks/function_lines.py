@@ -1,10 +1,7 @@
 """Values of a function by source line."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -14,8 +11,6 @@ from ingest.profiles.stacks.frame_names import with_named_frames
 from ingest.profiles.stacks.line_kernels import at_or_below, sum_by_line
 from ingest.profiles.stacks.projection_kernels import node_totals
 from ingest.profiles.stacks.symbols import writable
-
-Key = TypeVar("Key", bound=Hashable)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +48,7 @@ class FunctionFrames:
         self.functions: list[int] = symbols.line_function[self._lines].tolist()  #: per frame, an index into `symbols`
         self.line_numbers: list[int] = np.maximum(symbols.line_number[self._lines], 0).tolist()  #: per frame
 
-    def sums(self, keys: Sequence[Key]) -> dict[Key, tuple[int, int]]:
+    def sums[Key: Hashable](self, keys: Sequence[Key]) -> dict[Key, tuple[int, int]]:
         """Return the self and total value of each key. ``keys`` has one key per frame.
 
         Keys with a zero total are omitted. A stack counts once towards a key's total, even if the stack is recursive.

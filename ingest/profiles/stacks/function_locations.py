@@ -1,7 +1,5 @@
 """Finds the source file and line of functions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

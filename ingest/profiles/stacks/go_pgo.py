@@ -4,8 +4,6 @@ The compiler only uses caller-callee pairs, so a few frames per stack are enough
 collapse into a few.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

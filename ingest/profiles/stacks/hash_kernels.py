@@ -8,8 +8,6 @@ The hash multiplies two 64-bit words to 128 bits and folds the halves, like wyha
 flooding. Hashes never leave the process.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

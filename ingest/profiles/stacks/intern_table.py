@@ -1,7 +1,5 @@
 """A growable table in which kernels intern rows by content."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The kernel that scales and rounds the values of a tree without accumulating rounding errors."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.jit.decorators import kernel

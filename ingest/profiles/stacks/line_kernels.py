@@ -1,7 +1,5 @@
 """Kernels that find a function in a stack tree and sum its values by source line."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

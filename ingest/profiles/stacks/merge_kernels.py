@@ -4,8 +4,6 @@
 slots, its offsets (if any), its rows and its payload.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Builds a profile from a tree whose nodes have only function names, without files, lines or addresses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

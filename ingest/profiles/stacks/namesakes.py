@@ -1,7 +1,5 @@
 """Tells apart functions that have the same name in different files."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import replace
 

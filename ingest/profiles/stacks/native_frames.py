@@ -10,8 +10,6 @@ A final ``a`` marks a link-time address, and ``o`` a file offset. The address an
 used; converting between the two forms requires the binary.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 An ingester can merge symbols in this layout directly, without first creating an array for each column.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ingest.profiles.stacks.columns import U8, U32, U64, Symbols

@@ -1,7 +1,5 @@
 """The kernel that truncates stacks to the frames nearest their leaves."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -5,8 +5,6 @@ single line that has no line number. Names, functions and locations are in the s
 also its name index. Merging such profiles preserves this form.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise

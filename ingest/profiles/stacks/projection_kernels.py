@@ -4,8 +4,6 @@ Parents precede their children (``parent[i] < i``), so totals take one backward 
 is recursive, so depth is not a problem.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

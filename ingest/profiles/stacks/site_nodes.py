@@ -1,7 +1,5 @@
 """Attributes each stack to its innermost line of application code, because developers can change that line."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

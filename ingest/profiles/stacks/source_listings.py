@@ -6,8 +6,6 @@ with the text of the version that they were taken from. Samples of an unknown ve
 text, provided that their line numbers fit it.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Finds the stacks that a query selects by call site and by frame filter."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

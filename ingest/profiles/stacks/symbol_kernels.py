@@ -9,8 +9,6 @@ kernel returns the number of source rows. ``counts`` (int64[7], indexed by the c
 each column.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -5,8 +5,6 @@ lock is needed, for three reasons. A published row never changes. A table grows 
 which leaves the old arrays intact. The counts that readers see are replaced as one tuple when a merge is complete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import chain

@@ -1,7 +1,5 @@
 """Reads profiles of the type ``THREAD_STATES``, whose leaf is a thread's state, called from its innermost frame."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 

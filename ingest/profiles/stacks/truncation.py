@@ -4,8 +4,6 @@ This module is for profiles that still have their locations. Profiles that are m
 :func:`ingest.profiles.flamegraph.flamegraph.build_flamegraph`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

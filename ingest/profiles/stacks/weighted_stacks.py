@@ -1,7 +1,5 @@
 """Sums some stacks of a profile by the library functions below their application code, and by the callers above it."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable

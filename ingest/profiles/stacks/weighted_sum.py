@@ -1,7 +1,5 @@
 """Weighted sums of profiles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 from typing import Final

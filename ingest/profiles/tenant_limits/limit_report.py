@@ -1,7 +1,5 @@
 """Describes the limits of one tenant for the API, the CLI and the web pages."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

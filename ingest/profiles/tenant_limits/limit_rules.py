@@ -3,8 +3,6 @@
 The checks run when a limit is set, on the effective limits: the defaults with the tenant's overrides applied.
 """
 
-from __future__ import annotations
-
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.retention_rules import parse_retention_rules

@@ -4,8 +4,6 @@ Environment variables, the tenant table's columns, the admin form, the CLI and t
 table. To add a limit, add a field to ``Limits`` and a row to this table. Do not list a limit that is not enforced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum

@@ -1,7 +1,5 @@
 """The block writer's kernels, which sort samples into file order and number their span ids."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.jit.decorators import kernel

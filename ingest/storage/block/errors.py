@@ -1,7 +1,5 @@
 """Errors raised while reading a block."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Opens the Parquet files of a block, and checks them against ``meta.json``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The ``labels`` column of a block's series or label sets, decoded per row group as queries need it."""
 
-from __future__ import annotations
-
 import sys
 from bisect import bisect_right
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Builds the columns and the file in which a block stores sample labels."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Converts between Arrow's lists and ids, and the flat arrays that kernels use."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

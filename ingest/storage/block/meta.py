@@ -3,8 +3,6 @@
 The layout is documented in ``ingest/storage/docs/block.md``.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Annotated, Any, Final
 

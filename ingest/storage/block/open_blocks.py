@@ -1,7 +1,5 @@
 """A per-process cache of open blocks, bounded by memory and shared fairly between tenants."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from ingest.scheduling.fair_cache import FairCache

@@ -1,7 +1,5 @@
 """Reads a block directory, to serve queries for data that is no longer in a head."""
 
-from __future__ import annotations
-
 import functools
 import threading
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """A per-block cache of query results."""
 
-from __future__ import annotations
-
 import threading
 
 from cachetools import LRUCache

@@ -4,8 +4,6 @@ The footer of ``profiles.parquet`` has the series and time bounds of each row gr
 rows occupy only a few row groups, and a query for that service reads only those row groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads ``profiles.parquet`` one row group at a time, for scanning blocks that are larger than memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache

@@ -1,20 +1,16 @@
 """A per-process cache of decoded samples. Decoding a row group takes much longer than summing its samples."""
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
 
 from ingest.storage.block.row_groups import RowGroupSamples
 from ingest.storage.parts.sample_groups import SampleGroups
-
-_Entry = TypeVar("_Entry", RowGroupSamples, SampleGroups)
 
 #: Approximate memory overhead of one entry.
 _ENTRY_BYTES = 1000
@@ -47,7 +43,9 @@ class SampleCache:
             for key in [key for key in self._groups if key[0] == block]:
                 self.memory_bytes -= _size_bytes(self._groups.pop(key))
 
-    def _entry(self, key: tuple[str, int, type[_Entry]], read: Callable[[], _Entry], types: dict[str, type]) -> _Entry:
+    def _entry[Entry: (RowGroupSamples, SampleGroups)](
+        self, key: tuple[str, int, type[Entry]], read: Callable[[], Entry], types: dict[str, type]
+    ) -> Entry:
         with self._lock:
             if (cached := self._groups.get(key)) is not None:
                 self._groups.move_to_end(key)

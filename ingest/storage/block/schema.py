@@ -4,8 +4,6 @@
 any Parquet reader can open a block.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import pyarrow as pa

@@ -1,7 +1,5 @@
 """A block's series in columnar form. A query by service and profile type decodes no labels."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Lists the series of a block in the bucket. Only the small files with labels are downloaded."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

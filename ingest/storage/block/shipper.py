@@ -5,8 +5,6 @@ files. A crash may leave data files without metadata, which readers ignore. Thes
 can resume without uploading the same bytes again.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

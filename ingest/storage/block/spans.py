@@ -4,8 +4,6 @@ Ids are random, so they cannot be compressed, and they are most of a traced prof
 distinct ids of each profile. The rows of the profile's sample types share it, and their samples index into it.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import numpy as np

@@ -4,8 +4,6 @@ A month-long query for a service reads these totals instead of millions of sampl
 ``stacks.parquet``. They are stored only for services and types that have far fewer stacks than samples.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ In a compacted block, services share no symbols. The stacks table is split only 
 refers to a row before the split. The locations and functions tables are split at the corresponding points.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property

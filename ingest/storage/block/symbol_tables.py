@@ -1,7 +1,5 @@
 """Converts between symbols and the four Parquet symbol tables of a block."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Atomically writes the content of a head, or the output of a compaction, as a block directory."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

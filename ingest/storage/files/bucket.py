@@ -4,8 +4,6 @@ Writing an object is atomic. Objects are immutable: if a caller writes the same 
 Writes are therefore idempotent, and readers never see two versions of an object.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
@@ -219,7 +217,7 @@ class LocalBucket:
             try:
                 self._make_folders(folder)
                 return tempfile.mkstemp(prefix=".", suffix=TMP_SUFFIX, dir=folder)
-            except (FileNotFoundError, FileExistsError):
+            except FileNotFoundError, FileExistsError:
                 attempts_left -= 1
                 if not attempts_left:
                     raise

@@ -1,7 +1,5 @@
 """Verifies a Parquet file by its own checksums."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pyarrow as pa

@@ -16,8 +16,6 @@
 Corruption in the WAL does not raise: it is reported as a value, and reading continues.
 """
 
-from __future__ import annotations
-
 
 class StorageError(Exception):
     """Base class of the storage engine's errors."""

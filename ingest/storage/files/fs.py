@@ -4,8 +4,6 @@ A file or directory gets its final name only after its content is on disk, so a 
 implies complete content. Tests inject disk failures through ``Files``; production code passes ``DISK``.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -2,8 +2,6 @@
 the object.
 """
 
-from __future__ import annotations
-
 import io
 import os
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Closes folders to other users. Their files contain profiles, password hashes and secrets."""
 
-from __future__ import annotations
-
 import stat
 from contextlib import suppress
 from pathlib import Path

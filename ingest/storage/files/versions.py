@@ -1,7 +1,5 @@
 """Keeps a release away from data that only later releases can read."""
 
-from __future__ import annotations
-
 import re
 
 from ingest.storage.files.errors import NewerFormatError

@@ -5,8 +5,6 @@ without a lock. This is safe because existing rows never change, the table grows
 never move.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -4,8 +4,6 @@ Row metadata is read without copying. Samples are copied for only a few rows at 
 once would double the head's memory use.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The head: one tenant's profiles that are not in a block yet. A profile can be queried as soon as it is appended."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The row table is int64[COLUMNS, capacity] with one matrix row per column, so eac
 takes one argument instead of ten. Unsigned ids are stored as their bit patterns.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

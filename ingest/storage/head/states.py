@@ -3,8 +3,6 @@
 A head is readable in every state except EVICTED. It may be evicted only once queries can see its block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """An immutable snapshot of a head, for readers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

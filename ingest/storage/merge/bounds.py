@@ -1,7 +1,5 @@
 """Memory limits for compaction, and the check that rejects oversized blocks before they are read."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

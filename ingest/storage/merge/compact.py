@@ -1,7 +1,5 @@
 """Compacts one tenant's profile blocks into deduplicated blocks that each cover an hour or a day."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -9,8 +9,6 @@ The job reads only the row ids of the other compacted block. The alternative, re
 too much work for one job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final

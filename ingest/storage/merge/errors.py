@@ -1,7 +1,5 @@
 """Compaction errors, in addition to BlockDamagedError and OSError."""
 
-from __future__ import annotations
-
 from ingest.storage.files.errors import StorageError
 
 

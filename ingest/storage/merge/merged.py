@@ -1,7 +1,5 @@
 """Presents the content of a compaction output to the block writer. Rows are in memory; samples are read on demand."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import replace

@@ -8,8 +8,6 @@ The rest of the sender's row remains, even if it has no samples left. Queries an
 uncompacted replicas by that row.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 The range of services and the range of time that an output block covers are together called a *piece*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Compacts one tenant's metrics blocks into deduplicated blocks that each cover an hour or a day."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain

@@ -5,8 +5,6 @@ referenced table, initially zero. Service s marks a row as seen by writing s + 1
 services.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.jit.decorators import kernel

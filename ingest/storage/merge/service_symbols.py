@@ -1,7 +1,5 @@
 """Builds symbols in which each service has its own contiguous range of stacks, locations and functions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

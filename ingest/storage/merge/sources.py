@@ -1,7 +1,5 @@
 """The source blocks of a compaction, and a common numbering of their series."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -123,7 +121,7 @@ class _DistinctSeries:
             labels = labels_of(series)
             if fingerprint(labels) != fingerprints[series]:
                 raise BlockDamagedError(block.part_id, schema.SERIES, f"series {series} has a wrong fingerprint")
-            self.labels.append(tuple(map(self._pairs.setdefault, labels, labels)))
+            self.labels.append(tuple(map(self._pairs.setdefault, labels, labels, strict=True)))
         self.fingerprints = np.concatenate((self.fingerprints, fingerprints[new]))
         return positions(self.fingerprints, fingerprints)
 

@@ -4,8 +4,6 @@ Each file has one row per series, sorted by metric, job and labels. So the bound
 contains, and the series of one job are adjacent. ``ingest/storage/docs/block.md`` describes the columns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The series of a metrics block, loaded per row group and cached for later queries."""
 
-from __future__ import annotations
-
 import sys
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence, Set

@@ -1,7 +1,5 @@
 """Converts samples to and from Parquet columns, with one row per series. See ``ingest/storage/docs/block.md``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -6,8 +6,6 @@ series.
 Each exemplar therefore costs as much as a series, so the number of exemplars per minute is limited.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 A sample can be queried as soon as it is appended.
 """
 
-from __future__ import annotations
-
 import threading
 from array import array
 from collections.abc import Iterator, Sequence
@@ -189,7 +187,7 @@ class SampleHead:
         joined = [*recent[:stays], _concatenate(recent[stays:])]
         with self._lock:
             # Store the result only if no other thread has replaced these batches in the meantime.
-            if len(self._recent) >= len(recent) and all(map(is_, self._recent, recent)):
+            if len(self._recent) >= len(recent) and all(map(is_, self._recent, recent, strict=False)):
                 self._recent[: len(recent)] = joined
         return joined
 

@@ -3,8 +3,6 @@
 A reader that needs only one range can skip most row groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -12,8 +12,6 @@ An ingester rejects a payload with an unknown magic or version, and the sender r
 during a rolling upgrade.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from dataclasses import dataclass, replace

@@ -7,16 +7,13 @@ Samples are floats or native histograms. The two kinds are sent and stored separ
 histograms add no cost for floats.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import Any, Final, Generic
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
-from typing_extensions import TypeVar
 
 from ingest.metrics.histograms import HEAD_WEIGHT, Histograms, offsets_of
 from ingest.profiles.stacks.columns import I64, Labels
@@ -24,8 +21,6 @@ from ingest.storage.metrics.union import F64, Run, in_windows, union
 from ingest.storage.parts.deletions import Deletion, deleted_series
 
 Flags = NDArray[np.bool_]
-#: The values of samples.
-V = TypeVar("V", F64, Histograms, default=F64)
 
 #: Name of the hidden series whose labels contain metric metadata. They are stored and queried like other series.
 METADATA: Final = "__metadata__"
@@ -47,7 +42,7 @@ def labels_of(identity: bytes) -> Labels:
 
 
 @dataclass(frozen=True, slots=True)
-class Samples(Generic[V]):
+class Samples[V: (F64, Histograms) = F64]:
     """Samples of several series. The samples of series i are at ``offsets[i]`` to ``offsets[i + 1]``."""
 
     series: Sequence[bytes]  #: the identity of each series
@@ -222,7 +217,7 @@ def merged_by_kind(parts: Iterable[Samples[Any]]) -> list[Samples[Any]]:
     return [floats, merged_histograms(histograms)] if histograms else [floats]
 
 
-def undeleted(samples: Samples[V], deletions: Sequence[Deletion]) -> Samples[V]:
+def undeleted[V: (F64, Histograms)](samples: Samples[V], deletions: Sequence[Deletion]) -> Samples[V]:
     """Return the samples that no deletion covers."""
     found = deleted_series(deletions, [labels_of(series) for series in samples.series]) if deletions else ()
     if not found:

@@ -1,7 +1,5 @@
 """Lists the series of a metrics block in the bucket."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -37,4 +35,4 @@ def listed_metrics(bucket: Bucket, prefix: str, ulid: str) -> Iterator[ListedSer
                 found.times_ms[places] * NS_PER_MS for places in (found.offsets[:-1], found.offsets[1:] - 1)
             )
             columns = (found.counts.tolist(), firsts.tolist(), lasts.tolist())
-            yield from map(ListedSeries, map(labels_of, found.series), *columns)
+            yield from map(ListedSeries, map(labels_of, found.series), *columns, strict=False)

@@ -1,7 +1,5 @@
 """Merges and deduplicates samples of the same series from several sources."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Kernels that merge and deduplicate the samples of several sources."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The whole content of a head or block in columnar form, as compaction produces it and the block writer consumes it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

@@ -9,8 +9,6 @@ A recursive function, or a library with several frames on a stack, is therefore 
 callers of a function or library add up to its total.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final

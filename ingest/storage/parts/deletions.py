@@ -1,7 +1,5 @@
 """Deletions of profiles and samples. Reads skip the data immediately, and compaction removes it permanently."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Kernels that sum the samples of profiles by function."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

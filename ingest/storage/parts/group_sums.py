@@ -3,8 +3,6 @@
 This gives the same sums as :mod:`ingest.storage.parts.split_rows`, without building a row for every sample group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 

@@ -1,9 +1,7 @@
 """Group-by for integer columns. Keys in a small range are grouped with a lookup table, which needs no sort."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -11,7 +9,6 @@ from numpy.typing import NDArray
 from ingest.profiles.stacks.columns import I64, U64
 
 Integers = NDArray[np.integer[Any]]
-_Key = TypeVar("_Key", bound=np.integer[Any])
 
 #: A lookup table is faster than a sort while it has at most this many slots per key.
 _SLOTS_PER_KEY: Final = 8
@@ -35,7 +32,7 @@ def distinct(keys: Integers) -> tuple[I64, I64]:
     return present, numbers[keys]
 
 
-def union(*columns: NDArray[_Key]) -> NDArray[_Key]:
+def union[Key: np.integer[Any]](*columns: NDArray[Key]) -> NDArray[Key]:
     """Return the distinct keys of all columns in ascending order. ``np.unique`` hashes, which is far slower."""
     keys = np.concatenate(columns)
     keys.sort()

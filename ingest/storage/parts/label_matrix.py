@@ -1,7 +1,5 @@
 """Label sets as a matrix of codes, so that they can be combined, grouped and written without an object for each."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Selectors and label listings for parts whose samples have labels of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Final

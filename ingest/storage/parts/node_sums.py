@@ -1,7 +1,5 @@
 """Sums of sample values by stack node."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

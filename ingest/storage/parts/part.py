@@ -8,8 +8,6 @@ labels. A row contains only non-zero samples. A query reads a part in three step
 Between the steps, the planner can compare parts with :func:`series_digests` and drop duplicate rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Protocol

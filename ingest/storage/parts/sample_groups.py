@@ -1,7 +1,5 @@
 """How the samples of rows are divided by sample labels. See :mod:`ingest.profiles.labels.sample_labels`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ at ``offset[i]``. Two masks select the samples that count: ``mask`` (bool[n], pe
 node). An empty mask selects everything. Samples outside the rows may contain any value.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -5,8 +5,6 @@ series. Each label pair has a posting list of the series with that pair, so an `
 matchers are evaluated once per distinct value of the label, or once per remaining series if that is cheaper.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from abc import ABC, abstractmethod

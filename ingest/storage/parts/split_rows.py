@@ -1,7 +1,5 @@
 """Presents each sample group of some rows as a row of its own, so that every operation can use sample labels."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final

@@ -1,12 +1,9 @@
 """Sums by label group, time step and leaf function: the table from which calls and costs per route are computed."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import count
-from typing import TypeVar
 
 import numpy as np
 
@@ -16,8 +13,6 @@ from ingest.storage.parts.function_sums import merged_by_name
 from ingest.storage.parts.grouping import distinct, group_rows, sum_by
 from ingest.storage.parts.sample_kernels import cell_totals
 from ingest.storage.parts.sample_sums import SampleSource
-
-Key = TypeVar("Key", str, Labels)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +64,7 @@ class Totals:
         return cls(groups, leaves, *sum_by((group, step, leaf), total))
 
 
-def _unify_dictionaries(columns: Sequence[tuple[Sequence[Key], I64]]) -> tuple[list[Key], I64]:
+def _unify_dictionaries[Key: (str, Labels)](columns: Sequence[tuple[Sequence[Key], I64]]) -> tuple[list[Key], I64]:
     """Concatenate dictionary-encoded columns, and give them one sorted dictionary."""
     # Hashing and comparing label sets is most of the work. Each is hashed once, and the sort finds the given runs.
     numbers = defaultdict[Key, int](count().__next__)

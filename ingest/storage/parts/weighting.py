@@ -1,7 +1,5 @@
 """Time-weighting of a part's rows, for gauge profiles. See :mod:`ingest.profiles.gauges`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

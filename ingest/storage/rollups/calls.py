@@ -3,8 +3,6 @@
 Every total is stored twice: by route or task, and for the whole service. A list of all services reads only the latter.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager

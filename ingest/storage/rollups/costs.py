@@ -4,8 +4,6 @@ The file contains precomputed lists of libraries and functions, followed by one 
 sorted by library.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads the flame graphs of a roll-up: first their keys, then the selected trees."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -5,8 +5,6 @@ nodes are summed into an ``other`` node under their caller, so totals stay exact
 partial sums are written early: readers add up rows with the same key, as they do across blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field

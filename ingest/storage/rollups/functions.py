@@ -8,8 +8,6 @@ Rows are sorted by function name, so a search over a year reads only a small par
 filter, because the filter would be one more object to fetch per block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -9,8 +9,6 @@ divided by the mean hold of its cell. The stored values are therefore on the sca
 profiles, as expected by readers that ignore the weights.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

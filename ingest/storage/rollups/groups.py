@@ -1,7 +1,5 @@
 """Groups series for a roll-up by service, profile type and the retained labels."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, NamedTuple
 

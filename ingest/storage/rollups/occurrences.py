@@ -1,7 +1,5 @@
 """Searches function roll-ups for the services, releases and hours in which a function ran."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final

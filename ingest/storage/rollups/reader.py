@@ -1,7 +1,5 @@
 """Reads the hourly sums of one function, or the profile totals, from a function roll-up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The Parquet schemas of the roll-up files. See ``docs/rollup.md``."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import pyarrow as pa

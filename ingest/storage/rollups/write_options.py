@@ -1,7 +1,5 @@
 """Options for writing the files of a roll-up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes all files of a block's roll-up."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Computes the rows of sum blocks from compacted blocks. All functions raise BlockDamagedError."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

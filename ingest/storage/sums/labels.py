@@ -1,7 +1,5 @@
 """Chooses the labels that sums retain. A query that names any other label reads the profiles."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Final
 

@@ -5,8 +5,6 @@ its *window*. Nothing has to invalidate them: a late profile, a deletion, a comp
 set. Hours and days are numbered from 1970, in UTC.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reads a sum block. Its rows are sums, and every operation that is linear in the profiles works on them unchanged."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ingest.storage.block.reader import Block

@@ -6,8 +6,6 @@ checkpoint plus the segments after N always contain all data. A crash can only l
 removes.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterable, Iterator
@@ -77,7 +75,7 @@ def write_checkpoint(
         writer.close()
         fsync_dir(temporary, files)
         rename_durably(temporary, final, files)
-    except (WalError, OSError):
+    except WalError, OSError:
         shutil.rmtree(temporary, ignore_errors=True)
         raise
 

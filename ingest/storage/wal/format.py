@@ -3,8 +3,6 @@
 This module does no I/O. Payloads are opaque; only the head interprets them.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ Memory use is at most one read window plus one record, regardless of segment siz
 memory-mapped: a bad sector in a mapping kills the process with SIGBUS, while a failed read can be reported and skipped.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

@@ -9,8 +9,6 @@ fsync would succeed without writing anything (the PostgreSQL "fsyncgate" of 2018
 the next append starts a new segment, and all unsynced records count as lost.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress

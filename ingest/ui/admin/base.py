@@ -1,7 +1,5 @@
 """Base classes for the admin pages, and helpers that identify the acting user and confirm actions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -3,8 +3,6 @@
 The admin pages import this module lazily, because its imports take tens of megabytes.
 """
 
-from __future__ import annotations
-
 from ingest.api.rest.limits import used_now
 from ingest.wiring.tenants import get_limits
 

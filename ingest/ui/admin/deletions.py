@@ -1,7 +1,5 @@
 """Admin pages to list and create profile deletions."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

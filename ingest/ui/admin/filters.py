@@ -1,7 +1,5 @@
 """List filters for the admin. The tenant filter is a text field because there can be thousands of tenants."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 from typing import Any

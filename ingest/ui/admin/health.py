@@ -1,7 +1,5 @@
 """The health status label in the admin header. It is imported lazily, and only by web processes."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest
 
 from ingest.application.health_status import get_health_watch

@@ -1,7 +1,5 @@
 """A form field for a tenant limit, such as ``64MiB``, ``90s`` or ``30``. An empty value means the default."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import forms

@@ -1,7 +1,5 @@
 """Formats a tenant's limits for the admin: default, override, effective value, usage and history."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime

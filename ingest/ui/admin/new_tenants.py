@@ -1,7 +1,5 @@
 """Asks for confirmation before an admin form creates a tenant, since an unknown tenant id may be a typo."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from django.conf import settings

@@ -3,8 +3,6 @@
 This module is imported lazily, and only by web processes. Sections that the user may not view are not queried.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from dataclasses import dataclass

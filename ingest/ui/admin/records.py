@@ -1,7 +1,5 @@
 """Read-only admin pages: blocks, audit log, and settings history."""
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.urls import reverse
 from django.utils.html import format_html

@@ -1,7 +1,5 @@
 """Preview of a retention period: which blocks of a tenant it would delete, and when."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The relabelling rule tester, which shows the effect of each rule on a series that the user enters."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Admin pages for rule groups, which are edited as Prometheus rule YAML."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import forms

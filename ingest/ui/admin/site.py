@@ -1,7 +1,5 @@
 """The admin site, with an overview as its index page."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.contrib import messages

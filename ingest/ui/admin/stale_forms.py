@@ -4,8 +4,6 @@ A form submits all its fields, so saving an outdated one would silently undo ano
 carries a digest of every stored value that it showed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlencode

@@ -1,7 +1,5 @@
 """The admin pages for tenants: limits, the settings history, a relabelling rule tester and a retention preview."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Times in the admin, in the user's time zone. The form fields accept the same formats as queries."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 from typing import Any

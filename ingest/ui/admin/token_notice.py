@@ -1,7 +1,5 @@
 """Lists the tokens whose owner loses a right through a change in the admin."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """The admin pages for creating, renaming and revoking API tokens."""
 
-from __future__ import annotations
-
 import secrets
 from datetime import UTC, datetime
 from typing import Any

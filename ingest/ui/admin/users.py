@@ -1,7 +1,5 @@
 """Users, memberships and groups in the admin. Every change is in the audit log."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.contrib.auth.admin import GroupAdmin, UserAdmin

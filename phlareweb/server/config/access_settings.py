@@ -1,7 +1,5 @@
 """Derives from the settings under which names the server is known, and whether other machines can reach it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from urllib.parse import urlsplit
 

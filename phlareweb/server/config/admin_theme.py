@@ -1,7 +1,5 @@
 """The django-unfold configuration of the admin: colours, sidebar and scripts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.http import HttpRequest

@@ -1,7 +1,5 @@
 """Checks the settings of a bucket in Azure Blob Storage."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 from phlareweb.server.config.env import Problem, ProblemId

@@ -1,7 +1,5 @@
 """Django system checks for the configuration."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from typing import Any

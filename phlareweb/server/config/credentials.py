@@ -1,7 +1,5 @@
 """Reads the signing key and the operator's tokens, and never uses a deployment template's placeholder."""
 
-from __future__ import annotations
-
 import secrets
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Protects the folders that the settings name. They may have existed before, or hold files of a laxer umask."""
 
-from __future__ import annotations
-
 from django.conf import settings
 
 from ingest.storage.files.private_folders import close_folder

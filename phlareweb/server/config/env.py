@@ -1,7 +1,5 @@
 """Extends :mod:`phlareweb.common.variables` with the types that the server needs, such as sizes and durations."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from phlareweb.common.text.token_text import clean_token, header_problem

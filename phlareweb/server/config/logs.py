@@ -5,8 +5,6 @@ the values bound in :mod:`structlog.contextvars` (tenant, push_id). This module 
 server's parent process can use it too.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, MutableMapping, Sequence

@@ -1,7 +1,5 @@
 """The settings that distribute the ingesters' push queues over several Redis servers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

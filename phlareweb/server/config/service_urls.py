@@ -1,7 +1,5 @@
 """Validates the URLs of external services, and converts them into client library settings."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Callable

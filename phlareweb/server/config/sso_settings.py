@@ -1,7 +1,5 @@
 """Reads the single sign-on settings from the environment."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_network

@@ -1,7 +1,5 @@
 """Reads the default tenant limits from ``PHLARE_LIMIT_*`` variables."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

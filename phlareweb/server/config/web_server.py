@@ -1,7 +1,5 @@
 """The web server's connection settings. The parent process also reads them, so this module has few imports."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from phlareweb.server.config.env import Environment

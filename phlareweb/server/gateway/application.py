@@ -17,8 +17,6 @@ still waiting. A read waits for its turn in :mod:`ingest.querier.admission`, and
 This module can be imported only after Django is set up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Generator
@@ -75,7 +73,7 @@ class _AdmissionWait:
         self._admission = admission
         self._query = query
 
-    def __await__(self) -> Generator[_AdmissionWait, None, None]:
+    def __await__(self) -> Generator[_AdmissionWait]:
         yield self
 
     def add_done_callback(self, resume: Callable[[], None], context: object = None) -> None:

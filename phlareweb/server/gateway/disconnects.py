@@ -4,8 +4,6 @@ Watching a request costs a task in Granian and two thread switches, so only the 
 periodic check are watched.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The WSGI environment of a request."""
 
-from __future__ import annotations
-
 import sys
 from functools import lru_cache
 from typing import Any, Final

@@ -10,8 +10,6 @@ As a consequence, a request coroutine must be thread-safe. It may only await Gra
 This loop depends on how Granian schedules callbacks, so run ``test_request_budget.py`` after upgrading Granian.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """Receives request bodies without occupying a thread, subject to a deadline and to limits on memory and disk use."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import threading

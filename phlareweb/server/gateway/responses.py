@@ -1,7 +1,5 @@
 """Calls the WSGI application, and hands its response or one of the gateway's own errors to the web server."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, NoReturn

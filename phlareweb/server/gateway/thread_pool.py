@@ -1,7 +1,5 @@
 """The request threads of a web process."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Generator
@@ -27,7 +25,7 @@ class ThreadPool:
         self._idle: list[SimpleQueue[Task]] = []  #: the inbox of each idle thread
         self._backlog: deque[Task] = deque()
 
-    def __await__(self) -> Generator[ThreadPool, None, None]:
+    def __await__(self) -> Generator[ThreadPool]:
         yield self
 
     def add_done_callback(self, task: Task, context: object = None) -> None:

@@ -4,8 +4,6 @@ SQLite needs space even to open its database. Without the reserve, neither ``up`
 retention period could run on a full disk.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

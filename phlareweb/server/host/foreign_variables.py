@@ -3,8 +3,6 @@
 docs/reference/configuration.md lists them. When a pin in requirements.txt changes, search the library for ``environ``.
 """
 
-from __future__ import annotations
-
 import pkgutil
 import re
 import sys

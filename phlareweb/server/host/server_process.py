@@ -3,8 +3,6 @@
 Entry points import it first, before the libraries whose environment variables it sets or removes.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib import import_module

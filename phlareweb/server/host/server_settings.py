@@ -4,8 +4,6 @@ The file is ``run/settings.env`` in the data directory, and can be sourced by a 
 only its owner can read it.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import tempfile
@@ -46,7 +44,7 @@ def unset_in(shell: Mapping[str, str], data_dir: Path) -> dict[str, str]:
     """
     try:
         text = os.fsdecode((data_dir / FILE_NAME).read_bytes())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     recorded = dict(word.split("=", 1) for word in shlex.split(text))
     given = {name.removesuffix(_FILE_SUFFIX) for name in shell}

@@ -4,8 +4,6 @@ Only the units get the files in ``/etc/phlareweb``. A command without them would
 succeed on that.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import re

@@ -1,7 +1,5 @@
 """The text of ``phlareweb --help``: our commands by task. Django's own help would list its development commands."""
 
-from __future__ import annotations
-
 COMMANDS = {
     "Get started": {
         "up": "Start the server on this machine",

@@ -1,7 +1,5 @@
 """Runs a management command with the data directory and settings of the appropriate server."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -4,8 +4,6 @@ Django records a migration that creates indexes in a second transaction. A kill 
 next run tries to create again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """A migration autodetector that ignores changes to display text."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db.migrations.autodetector import MigrationAutodetector

@@ -9,8 +9,6 @@ next one finds the new primary. And the server ends the transaction of a client 
 do not block the other processes.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from typing import Any

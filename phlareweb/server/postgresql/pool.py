@@ -7,8 +7,6 @@ psycopg's pool connects on background threads instead, so an unreachable server 
 cause. Threads return their connection before they wait for ingesters.
 """
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections import deque

@@ -4,8 +4,6 @@ PgBouncer rejects these timeouts as connection parameters, and would pass a sess
 they are set with SET LOCAL, at the start of each transaction and before each statement outside one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ that is touched for the first time, the kernel kills the process with SIGBUS. He
 touched. This replaces a class of the pinned client that is not part of its documented API.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import Any, Final

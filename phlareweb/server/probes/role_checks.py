@@ -1,7 +1,5 @@
 """Starts a :mod:`phlareweb.server.probes.role_server` with the health checks of an ingester, worker or beat process."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -4,8 +4,6 @@ The probes of workers and beat check the main loop. ``celery inspect ping`` is n
 control, which is disabled, and starts an interpreter for each probe.
 """
 
-from __future__ import annotations
-
 import hmac
 import socket
 import socketserver

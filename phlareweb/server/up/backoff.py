@@ -1,7 +1,5 @@
 """The delay before a crashed process is restarted."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

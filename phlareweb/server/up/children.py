@@ -1,7 +1,5 @@
 """The supervisor's operating system layer, which manages child processes and their output."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import selectors

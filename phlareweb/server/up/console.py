@@ -1,7 +1,5 @@
 """Multiplexes the output of all processes onto one terminal, prefixing each line with its process name."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A normal exit frees every object. Freeing the code and kernels inherited from th
 triggers copy-on-write of the shared memory.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

@@ -1,8 +1,8 @@
-"""The fork server, which preloads shared code and forks the roles: ``python -m phlareweb.server.up.fork_server SOCKET``.
+"""The fork server, which preloads code and forks the roles: ``python -m phlareweb.server.up.fork_server SOCKET``.
 
 Loading the libraries and compiled kernels takes seconds of CPU time. The fork server does it once, and its forks share
-the memory. It loads the libraries immediately, and the site (:mod:`phlareweb.server.up.site`) once the supervisor has sent the
-shared environment variables.
+the memory. It loads the libraries immediately, and the site (:mod:`phlareweb.server.up.site`) once the supervisor has
+sent the shared environment variables.
 
 Each process is double-forked and reparented to the supervisor, which is a child subreaper. Exit codes, signals and the
 parent-death signal therefore work as for any other child, and the fork server can exit without affecting its forks.
@@ -11,8 +11,6 @@ The fork server has no threads, because threads do not survive a fork. Settings 
 again (10 ms). The fork server of ``multiprocessing`` is not used, because all its forks would be reported as exited
 when it exits.
 """
-
-from __future__ import annotations
 
 import gc
 import json
@@ -61,8 +59,8 @@ PRELOADED = (
     "ingest.querier.profile_metrics", "ingest.insights.releases.notification", "ingest.insights.releases.detection",
     "ingest.querier.service", "ingest.maintenance.retention.preview", "ingest.maintenance.retention.service",
     "ingest.alerting.rules.evaluation", "ingest.alerting.rules.payloads", "ingest.saved_items",
-    "phlareweb.agent.config", "phlareweb.server.config.checks", "phlareweb.server.config.logs", "phlareweb.server.web.static_files",
-    "ring.client", "ring.core.shard_report", "ring.lifecycler", "ring.status",
+    "phlareweb.agent.config", "phlareweb.server.config.checks", "phlareweb.server.config.logs",
+    "phlareweb.server.web.static_files", "ring.client", "ring.core.shard_report", "ring.lifecycler", "ring.status",
 )  # fmt: skip
 
 

@@ -1,7 +1,5 @@
 """The supervisor's client for :mod:`phlareweb.server.up.fork_server`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -217,7 +215,7 @@ class Forks:
         try:
             socket.send_fds(self._requests, [request.encode()], [writer])
             pid = int(self._receive())
-        except (OSError, ValueError):  # the fork server has exited and will be restarted
+        except OSError, ValueError:  # the fork server has exited and will be restarted
             os.close(reader)
             self._is_loaded = False
             return None

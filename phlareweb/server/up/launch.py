@@ -5,8 +5,6 @@ executes the command. A ``preexec_fn`` could do the same, but is not safe in a p
 imports the standard library.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

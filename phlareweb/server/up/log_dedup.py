@@ -2,8 +2,6 @@
 only counted.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 
@@ -12,7 +10,8 @@ WINDOW_SECONDS = 60.0
 #: Maximum number of distinct warnings tracked. Further ones are always shown.
 _MAX_SHAPES = 200
 _MAX_SUMMARY_CHARS = 160
-#: Matches a warning or error in the console format of :mod:`phlareweb.server.config.logs`. JSON logs are never deduplicated.
+#: Matches a warning or error in the console format of :mod:`phlareweb.server.config.logs`. JSON logs are never
+#: deduplicated.
 _WARNING = re.compile(rb"[\d:.]+ (?:WARNING|ERROR) +(.+)", re.DOTALL)
 _NUMBERS = re.compile(rb"\d+")
 

@@ -17,8 +17,6 @@ Invariants:
 * once shutdown has begun, no process is started.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field

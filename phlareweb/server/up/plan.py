@@ -1,7 +1,5 @@
 """Defines the processes that ``up`` runs: their commands, environments, probes, and start and stop order."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -5,8 +5,6 @@ each of eight processes would compile 1600 modules at every start. In that case 
 to the data directory, or else to the user's cache folder.
 """
 
-from __future__ import annotations
-
 import atexit
 import gc
 import importlib.util

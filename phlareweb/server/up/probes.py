@@ -1,7 +1,5 @@
 """Readiness probes for the servers that ``up`` starts."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading
@@ -61,7 +59,7 @@ def health_of(url: str) -> dict[str, Any] | None:
         with _opener.open(f"{url}/api/v1/health", timeout=WEB_SECONDS) as response:
             found: dict[str, Any] = json.load(response)
             return found
-    except (OSError, urllib.error.URLError, ValueError):
+    except OSError, urllib.error.URLError, ValueError:
         return None
 
 

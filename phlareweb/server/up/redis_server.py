@@ -1,7 +1,5 @@
 """Locates and configures the embedded Redis, which ``up`` runs if no external Redis is configured."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import platform

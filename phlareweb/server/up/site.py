@@ -3,8 +3,6 @@
 Each role has different environment variables, so each forked process reloads the settings.
 """
 
-from __future__ import annotations
-
 import os
 from importlib import import_module, reload
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Watches the project's source files for changes, and checks them for syntax errors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 

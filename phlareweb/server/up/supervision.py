@@ -4,8 +4,6 @@
 memory. The process keeps its id, its children and its lock on the data directory.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

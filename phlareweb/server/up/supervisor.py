@@ -1,6 +1,4 @@
-"""The supervisor's single-threaded event loop, which executes the instructions of :mod:`phlareweb.server.up.machine`."""
-
-from __future__ import annotations
+"""The supervisor's single-threaded event loop, which runs the instructions of :mod:`phlareweb.server.up.machine`."""
 
 import contextlib
 import signal

@@ -1,7 +1,5 @@
 """The calm view of ``up`` for a person at a terminal. A pipe or a service manager gets all lines instead."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

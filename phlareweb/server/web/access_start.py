@@ -1,7 +1,5 @@
 """Settles ``settings.ACCESS_ENABLED`` when a web process starts; see :mod:`ingest.access.access_control`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Support for serving the site under a URL prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

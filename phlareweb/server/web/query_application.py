@@ -4,8 +4,6 @@ The fast path bypasses Django's sessions, messages, static files, URL resolution
 cost as much as serving a query from the results cache.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

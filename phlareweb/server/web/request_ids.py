@@ -4,8 +4,6 @@ The ID appears in the ``X-Request-ID`` response header, on error pages, and in e
 ID set by a proxy is reused.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Callable

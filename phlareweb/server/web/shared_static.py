@@ -3,8 +3,6 @@
 Pages refer to files by content hash, and during an upgrade the browser's request may reach the other version.
 """
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Collection
 from pathlib import Path

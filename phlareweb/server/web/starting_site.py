@@ -5,8 +5,6 @@ would compile the kernel a second time, compete with the compiler for CPU, and t
 yet. Browsers get a progress page that reloads itself.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from functools import partial

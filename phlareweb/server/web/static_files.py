@@ -5,8 +5,6 @@ The command does nothing if no file has changed. ``up``, the container image and
 it. If the collected files are missing or stale, pages use the plain names and the original files are served.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """A server of the flame graph test page, and a page that must not log errors or contact other hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Names and stacks are copied, also without the Clipboard API, and a failed copy is not reported as a success."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

@@ -1,7 +1,5 @@
 """Bidirectional controls and invisible characters in a name are shown escaped, and copied unchanged."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

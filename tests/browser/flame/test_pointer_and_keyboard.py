@@ -1,7 +1,5 @@
 """The flame graph in Chromium: the visible effects of clicks, the menu, keys and the pointer."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

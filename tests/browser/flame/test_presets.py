@@ -1,7 +1,5 @@
 """A preset hides the runtime in a real profile of its language, and keeps the program's own frames."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page
 

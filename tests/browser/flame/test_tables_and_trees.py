@@ -1,7 +1,5 @@
 """The table of functions, the call tree and the sandwich beside a flame graph, in Chromium."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

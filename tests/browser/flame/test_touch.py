@@ -1,7 +1,5 @@
 """Touch input on a flame graph in Chromium: tap, long press, pinch and drag."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The site with access control on: two tenants, tokens and users, and an in-memory profile database."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections.abc import Iterator

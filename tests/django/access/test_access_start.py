@@ -1,7 +1,5 @@
 """Whether access control is on after any sequence of starts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from pathlib import Path

@@ -1,7 +1,5 @@
 """All members of a tenant can read its Alertmanager's status, but not the receiver URLs in its configuration."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ingest.models import AlertmanagerRecord

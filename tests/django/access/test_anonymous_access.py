@@ -1,7 +1,5 @@
 """Two tenants with real profiles. No response of any route reveals a tenant's data to an unauthorized caller."""
 
-from __future__ import annotations
-
 import json
 import re
 from urllib.parse import urlencode

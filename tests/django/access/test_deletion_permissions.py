@@ -1,7 +1,5 @@
 """Deletions by REST, by the command and in the admin: one implementation, for administrators of the tenant."""
 
-from __future__ import annotations
-
 import io
 import json
 import time

@@ -1,7 +1,5 @@
 """Every denied request is counted, but auditing is throttled so that a client cannot flood or flush the audit log."""
 
-from __future__ import annotations
-
 import base64
 import io
 import logging

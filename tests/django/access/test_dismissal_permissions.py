@@ -1,7 +1,5 @@
 """Members dismiss findings for themselves, and tenant administrators dismiss them for all members."""
 
-from __future__ import annotations
-
 from ingest.insights.findings.findings import Finding
 from ingest.insights.findings.kinds import FindingKind
 from tests.support.findings.stored_incidents import store_findings

@@ -1,7 +1,5 @@
 """An incident quotes code and statements, so only those who may query its tenant can read it."""
 
-from __future__ import annotations
-
 from tests.support.findings.stored_incidents import store_cascade
 from tests.support.site.access_site import Site
 from tests.support.site.routes import Persona

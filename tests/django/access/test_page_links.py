@@ -1,7 +1,5 @@
 """With access control on, the navigation bar links to no forbidden page, and the admin explains a repeated sign-in."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The push endpoint bypasses Django's middleware. It authenticates tokens from memory and never uses the database."""
 
-from __future__ import annotations
-
 import base64
 from io import BytesIO
 from typing import Any

@@ -1,7 +1,5 @@
 """Queries on the fast path, which bypasses most middleware, get the same responses as through the site."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 from typing import Any

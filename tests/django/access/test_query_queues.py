@@ -1,7 +1,5 @@
 """A request waits in the queue of the tenant that its credentials prove, so no client can fill another's queue."""
 
-from __future__ import annotations
-
 import pytest
 from django.contrib.sessions.models import Session
 

@@ -1,7 +1,5 @@
 """Receivers and silences that a tenant's admin manages through the API."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

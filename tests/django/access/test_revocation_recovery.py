@@ -1,7 +1,5 @@
 """An older copy of the database does not bring back access that was revoked since."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

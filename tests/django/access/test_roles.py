@@ -1,7 +1,5 @@
 """Session users: roles, the session's tenant, and forged requests."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

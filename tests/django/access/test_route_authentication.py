@@ -1,7 +1,5 @@
 """Every route of the site, requested by each kind of caller for the data of the tenant ``ours``."""
 
-from __future__ import annotations
-
 import pytest
 from django.http import HttpResponse
 

@@ -1,7 +1,5 @@
 """gRPC and the push endpoint have no middleware, so each method authenticates by itself, as its route row specifies."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Rules through Mimir's endpoints, the command and the admin. Each rule group is evaluated by one worker at a time."""
 
-from __future__ import annotations
-
 import io
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The sign-in page, Basic credentials, and throttling of password guessing."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """Accounts and permissions of users who are authenticated by a trusted proxy."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

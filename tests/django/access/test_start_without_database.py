@@ -1,7 +1,5 @@
 """While the database is unavailable, a process gets tokens and tenant settings from Redis, and never an older state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from typing import Any

@@ -2,8 +2,6 @@
 possible way. The second tenant is neither changed nor queried. New routes are covered automatically.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Three ways to make, list and revoke tokens, with one implementation."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """A token reads and administers only while its owner may, and goes on pushing."""
 
-from __future__ import annotations
-
 import importlib
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The token table: its contents, how processes detect changes, and its audit entries."""
 
-from __future__ import annotations
-
 import hashlib
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """The admin with rows in each of its lists, and one client for each kind of caller."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Bulk actions explain their effect, wait for confirmation, and write an audit entry per row."""
 
-from __future__ import annotations
-
 from html import unescape
 
 from ingest.models import ApiToken, AuditEntry, Tenant, TenantChange

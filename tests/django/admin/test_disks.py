@@ -1,7 +1,5 @@
 """The recorded free space of a disk becomes its forecast on the admin's overview."""
 
-from __future__ import annotations
-
 from ingest.adapters.catalogue.retention_preview import database_now_ns
 from ingest.adapters.cluster.disk_records import save_free_space
 from ingest.models import DiskRecord

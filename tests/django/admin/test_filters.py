@@ -1,7 +1,5 @@
 """Filters and searches of the admin's lists, checked by the rows that remain."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.access.types import AccessAction, Scope

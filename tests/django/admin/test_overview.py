@@ -1,7 +1,5 @@
 """The figures on the admin's overview page match the ring, the metrics and the database."""
 
-from __future__ import annotations
-
 import re
 
 from ingest.api.metrics import discarded_profiles, observe_discarded

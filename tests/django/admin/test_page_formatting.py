@@ -1,7 +1,5 @@
 """The admin rounds sizes, leaves ids unchanged, and says on each form when a change takes effect."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

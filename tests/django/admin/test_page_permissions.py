@@ -1,7 +1,5 @@
 """Every page of the admin as a superuser, as staff without a permission, as a member of a tenant, and anonymously."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The retention period in the admin: previewed without being saved, rejected when too short, and audited when saved."""
 
-from __future__ import annotations
-
 import re
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A tenant's relabelling rule tester shows each step and saves nothing."""
 
-from __future__ import annotations
-
 import re
 from html import unescape
 

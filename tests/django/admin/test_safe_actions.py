@@ -1,7 +1,5 @@
 """A form of the admin shows what it would lose first, overwrites nothing unseen, and acts once."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import timedelta

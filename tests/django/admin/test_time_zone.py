@@ -1,7 +1,5 @@
 """The admin shows and reads times in the user's time zone."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

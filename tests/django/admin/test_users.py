@@ -2,8 +2,6 @@
 audited.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """The endpoints with an in-memory database."""
 
-from __future__ import annotations
-
 from tests.support.site.api_site import site
 
 __all__ = ["site"]

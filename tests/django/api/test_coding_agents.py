@@ -1,7 +1,5 @@
 """Coding agents query the site over the Model Context Protocol. The official SDK's client validates the responses."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Any
 

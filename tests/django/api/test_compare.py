@@ -1,7 +1,5 @@
 """``/api/v1/compare`` says what got slower, why, and how sure that is."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.profiles.pprof import pprof

@@ -1,7 +1,5 @@
 """Administrators can read the configuration as YAML, always without secrets."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """The Connect unary protocol: content negotiation, and JSON client errors for all malformed requests."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import zlib

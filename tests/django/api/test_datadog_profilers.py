@@ -1,7 +1,5 @@
 """``/profiling/v1/input`` and ``/info``: Datadog's profilers treat this server as a Datadog agent."""
 
-from __future__ import annotations
-
 import pytest
 from django.http import HttpResponse
 

@@ -1,7 +1,5 @@
 """A merged profile can be exported in every format. Formats that can be pushed again preserve the stacks."""
 
-from __future__ import annotations
-
 import gc
 import gzip
 import io

@@ -2,8 +2,6 @@
 collected soon.
 """
 
-from __future__ import annotations
-
 import gc
 import weakref
 from collections.abc import Iterator

@@ -4,8 +4,6 @@
 worker has evaluated it; the profiles are real heads read by the real querier.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

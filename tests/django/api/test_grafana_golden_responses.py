@@ -5,8 +5,6 @@ as protobuf to the real querier, which reads real heads. The profile ids in the 
 :mod:`tests.support.storage.pushes`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

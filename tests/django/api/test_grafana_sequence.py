@@ -4,8 +4,6 @@ Both sides are encoded directly from the wire field numbers. The generated messa
 number in them cannot cancel itself out.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.profiles.pprof import pprof

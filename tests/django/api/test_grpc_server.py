@@ -1,7 +1,5 @@
 """gRPC with a real server and client has the same handlers, limits and errors as Connect."""
 
-from __future__ import annotations
-
 import gzip
 import socket
 import threading

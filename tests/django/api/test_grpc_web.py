@@ -1,7 +1,5 @@
 """gRPC-Web on the Connect URLs. Framing is validated, and every outcome is reported in trailers."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """Load balancers, programs, pages and terminals all get the same health status with the same text."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The push inbox at the endpoints and over REST: what is recorded for a push, and how it is queried."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """``/ingest``: every format reaches the distributor, success is exactly an empty 200, and errors have their status."""
 
-from __future__ import annotations
-
 import dataclasses
 import gzip
 import json

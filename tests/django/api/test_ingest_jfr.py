@@ -1,7 +1,5 @@
 """JFR recordings through ``/ingest``, raw and as the form of the agent, up to the rows that are stored."""
 
-from __future__ import annotations
-
 import gzip
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One grammar for user input: every input accepts the same values and rejects the same values."""
 
-from __future__ import annotations
-
 import datetime
 import io
 import json

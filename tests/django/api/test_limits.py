@@ -1,7 +1,5 @@
 """The calling tenant's limits: over REST, in the format of Pyroscope's tools, and on the metrics page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields
 

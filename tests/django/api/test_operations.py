@@ -1,7 +1,5 @@
 """Endpoints for operators and orchestrators, and the OpenAPI document."""
 
-from __future__ import annotations
-
 import re
 
 import jsonschema_rs

@@ -1,7 +1,5 @@
 """OpenTelemetry's profiles over HTTP and gRPC-Web: encodings, statuses, and error messages."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """OpenTelemetry's metrics over HTTP: the responses that an exporter gets."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Small services that pages call besides the querier."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.api.connect.page_services import UNIMPLEMENTED

@@ -1,7 +1,5 @@
 """The fast path to the push endpoint responds exactly as the slow path does."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The push endpoint: both codecs, every layer of gzip, and partly invalid requests."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

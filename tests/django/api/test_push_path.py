@@ -1,7 +1,5 @@
 """The number of function calls in a push: a cost that, unlike a timing, does not depend on the machine."""
 
-from __future__ import annotations
-
 import gzip
 import threading
 import time

@@ -1,7 +1,5 @@
 """The query endpoints: what Grafana and profilecli send, and what they read."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -3,8 +3,6 @@
 The real querier reads in-memory heads, so the rejections come from production code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A page cancels a query by its id. Other requests can read a query's progress."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.adapters.read_path import query_progress

@@ -1,7 +1,5 @@
 """Prometheus' remote write over HTTP: the responses that make a sender continue, drop a request, or retry."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

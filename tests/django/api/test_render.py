@@ -1,7 +1,5 @@
 """Pyroscope's HTTP API for reading, as Profiles Drilldown, older pages and scripts call it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Reports and comparisons have the same content as pages and as files, and names are escaped in every format."""
 
-from __future__ import annotations
-
 import html
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every route and every gRPC method is a push, a probe, or admitted as a read. Only pushes get the push threads."""
 
-from __future__ import annotations
-
 import dataclasses
 import threading
 import time

@@ -1,7 +1,5 @@
 """The REST routes: pushing with nothing but curl, reading back, and errors a person can act on."""
 
-from __future__ import annotations
-
 import gzip
 from urllib.parse import parse_qsl, urlencode
 

@@ -2,8 +2,6 @@
 instance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Three users at every administration endpoint: an administrator, an ordinary user and an anonymous caller."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from types import SimpleNamespace

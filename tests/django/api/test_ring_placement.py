@@ -1,7 +1,5 @@
 """A tenant's shard and the owners of a series over REST match the distributor's placement."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

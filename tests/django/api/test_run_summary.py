@@ -1,7 +1,5 @@
 """The summary of `phlare run` has the rows of `phlare lines`, for generated uploads of the profiler."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The list of running queries leaves out the brief requests of the pages that show it."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.application.running_queries import _load_of

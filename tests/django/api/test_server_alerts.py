@@ -1,7 +1,5 @@
 """The rules in deploy/prometheus load, use existing metrics, and each have a runbook section."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

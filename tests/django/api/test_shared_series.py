@@ -1,7 +1,5 @@
 """The Inbox reports processes that send gauges with the same labels, and no others."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Which tenant's data a request reads and writes."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

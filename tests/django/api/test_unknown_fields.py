@@ -1,7 +1,5 @@
 """Unknown fields of a query are ignored and named in a header, except for filters and result formats."""
 
-from __future__ import annotations
-
 import pytest
 from google.protobuf import json_format
 

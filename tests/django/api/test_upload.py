@@ -1,7 +1,5 @@
 """Files of any known format are stored by one endpoint and rendered by another."""
 
-from __future__ import annotations
-
 import dataclasses
 import gzip
 import json

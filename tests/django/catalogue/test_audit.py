@@ -1,7 +1,5 @@
 """One sweep of the audit finds every difference between the bucket and the catalogue, wherever its pages end."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable

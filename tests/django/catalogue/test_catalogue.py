@@ -1,7 +1,5 @@
 """Catalogue queries about a tenant's blocks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A deletion clears what the current findings and incidents quote from its profiles, and nothing else."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A tenant whose blocks cannot be read does not stop compaction and retention for the others."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Sums and roll-ups never change a result. If they are damaged, ``verify`` reports them and they are rebuilt."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

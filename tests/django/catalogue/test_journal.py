@@ -1,7 +1,5 @@
 """A recovery reads only what the database lost, and the bucket's markers follow changes, not time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

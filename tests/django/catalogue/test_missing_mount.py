@@ -1,7 +1,5 @@
 """A bucket whose volume disappears in the middle of an operation is not recreated on the disk below it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

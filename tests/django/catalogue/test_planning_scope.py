@@ -1,7 +1,5 @@
 """Routine planning examines a bounded number of days, and reaches every day in turn."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import msgspec

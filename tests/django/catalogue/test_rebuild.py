@@ -1,7 +1,5 @@
 """After ``catalogue rebuild`` the rows match the bucket, even if an ingester uploads concurrently."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Iterator

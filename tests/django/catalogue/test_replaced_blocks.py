@@ -1,7 +1,5 @@
 """Queries have to know which blocks compaction replaced, as ingesters may still hold them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """Neither a database nor a clock that goes back in time hides a profile, doubles one, or revives a deleted one."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Finishing an upgrade records the formats of this release."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.adapters.catalogue import storage_format

@@ -1,7 +1,5 @@
 """A catalogue and a bucket with three ingesters' blocks, a trivial merger, and jobs on a test clock."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

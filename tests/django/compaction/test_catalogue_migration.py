@@ -1,7 +1,5 @@
 """The migration preserves an earlier version's blocks, and processes of that version can still add blocks."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

@@ -2,8 +2,6 @@
 invalidates a job.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path

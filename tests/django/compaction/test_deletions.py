@@ -1,7 +1,5 @@
 """Deleted profiles leave the blocks through regular compactions and through rewrites of compacted blocks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path

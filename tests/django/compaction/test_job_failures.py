@@ -1,7 +1,5 @@
 """A compaction job may fail or be killed at any point."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

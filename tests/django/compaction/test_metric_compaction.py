@@ -1,7 +1,5 @@
 """Metric blocks are handled like profile blocks: compacted, rewritten after deletions, and retained by rules."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

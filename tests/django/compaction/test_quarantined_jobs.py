@@ -1,7 +1,5 @@
 """How an administrator sees jobs that failed too often."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``debuginfo.v1alpha1.DebuginfoService`` as agents call it, with the real database behind."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

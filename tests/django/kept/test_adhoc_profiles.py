@@ -1,7 +1,5 @@
 """adhocprofiles.v1.AdHocProfileService: only its own tenant can list, view and compare an uploaded file."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

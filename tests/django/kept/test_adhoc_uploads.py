@@ -1,7 +1,5 @@
 """Uploads are isolated per tenant, read back unchanged, and evicted by age, count and size."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from dataclasses import dataclass, field

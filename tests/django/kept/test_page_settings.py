@@ -1,7 +1,5 @@
 """Page settings are per tenant and bounded, and an older change never overwrites a newer change."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The fixture that every row of the table of rejection reasons runs in."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import pytest

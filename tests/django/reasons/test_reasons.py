@@ -3,8 +3,6 @@
 A reason without a row in the table fails here.
 """
 
-from __future__ import annotations
-
 import pytest
 from django.http import HttpResponse
 

@@ -1,7 +1,5 @@
 """The webhook gets each tenant's weekly report once, from the first worker. Only a failed delivery is repeated."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A catalogue and a bucket with blocks of given ages, and retention runs at given times."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.catalogue.retention import (

@@ -1,7 +1,5 @@
 """A step of the clock does not count as time that a block has waited for its deletion."""
 
-from __future__ import annotations
-
 from ingest.maintenance.retention.service import Retention
 from tests.support.catalogue.retention import DAY_NS, DELAY_NS, GRACE_NS, HELD_NS, Clocked, Scene, meta
 

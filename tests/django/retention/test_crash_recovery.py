@@ -1,7 +1,5 @@
 """A retention run may die at any bucket operation or before any state write. Later runs finish its work."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Metric blocks have their own catalogue, which a rebuild restores, and are deleted when they expire."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from pathlib import Path

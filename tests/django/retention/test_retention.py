@@ -1,7 +1,5 @@
 """Retention runs on the real catalogue: what is deleted and when, what stays, and what is never touched."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """From a tenant's retention rules to an empty folder in the bucket, with the real merge."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The cost of a retention run depends on the due work, not on the number of tenants."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """``phlareweb ring`` and the system checks of the ring, against a real Redis."""
 
-from __future__ import annotations
-
 import importlib.util
 import io
 import json

@@ -1,7 +1,5 @@
 """A flush is complete when enough ingesters have uploaded, however long that took."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

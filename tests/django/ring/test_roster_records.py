@@ -1,7 +1,5 @@
 """The copy of the roster in the database."""
 
-from __future__ import annotations
-
 from ingest.adapters.cluster.roster_records import OrmRosterArchive
 from ring.core.roster import NO_ROSTER, Roster, RosterMember
 

@@ -1,7 +1,5 @@
 """Real blocks in a bucket, compacted and deleted on a clock that tests control, and the history of their functions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

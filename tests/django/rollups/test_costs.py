@@ -1,7 +1,5 @@
 """Library and function costs are the same from profiles, blocks and roll-ups, over REST and on the page."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from html import unescape

@@ -1,7 +1,5 @@
 """Every reader of CPU time shows the same estimate, wherever the profiles are stored."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Flame graphs of long ranges come from roll-ups, match the profiles, and outlive the profiles."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from copy import copy

@@ -1,7 +1,5 @@
 """Memory in use is the same from profiles and from roll-ups, also after the profiles are deleted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Roll-ups reflect the compacted blocks, count each profile once, and outlive those blocks."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.adapters.catalogue.deletion_records import new_deletion, save_deletion

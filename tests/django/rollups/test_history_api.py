@@ -1,7 +1,5 @@
 """The history of a function over REST and for coding agents."""
 
-from __future__ import annotations
-
 from django.test import Client
 
 from ingest.api.mcp.arguments import Caller

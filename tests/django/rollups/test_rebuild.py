@@ -1,7 +1,5 @@
 """After the database was lost, ``catalogue rebuild`` restores the same function history."""
 
-from __future__ import annotations
-
 from ingest.adapters.catalogue.rollup_rebuild import rebuild_rollups
 from ingest.models import RollupRecord
 from tests.support.catalogue.rollups import Scene, profile

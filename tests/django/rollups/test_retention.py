@@ -1,7 +1,5 @@
 """A roll-up expires with its block, unless its tenant has a longer period for roll-ups. No upgrade shortens that."""
 
-from __future__ import annotations
-
 import importlib
 import random
 from datetime import timedelta

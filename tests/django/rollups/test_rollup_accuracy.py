@@ -1,7 +1,5 @@
 """Once retention has left only roll-ups, a result is exact or says that it is approximate."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A query that reads sums returns what it would return from the profiles, whatever has happened to them."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Migrations cover only the schema, not the texts of forms."""
 
-from __future__ import annotations
-
 from django.apps import apps
 from django.core.management import get_commands
 from django.db import models

@@ -1,7 +1,5 @@
 """``phlareweb tenant``."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """The admin's tenant form: human-readable values, their defaults, and the effective values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

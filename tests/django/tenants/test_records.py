@@ -1,7 +1,5 @@
 """Stored tenant settings: the rows, and the change history that processes poll."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """A tenant's relabelling rules are validated on save and apply from then on."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

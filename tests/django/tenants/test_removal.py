@@ -1,7 +1,5 @@
 """The edge cases of ``tenant remove``. tests/integration/s3/test_tenant_removal.py runs the whole command."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import permutations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``phlareweb rules load``."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

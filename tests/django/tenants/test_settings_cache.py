@@ -1,7 +1,5 @@
 """A process's settings cache after a change, during a database outage, and before the first load."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

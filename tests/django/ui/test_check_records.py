@@ -1,7 +1,5 @@
 """The stored rows of checks, with several workers and across an upgrade."""
 
-from __future__ import annotations
-
 import lzma
 from importlib import import_module
 from pathlib import Path

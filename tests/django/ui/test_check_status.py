@@ -1,7 +1,5 @@
 """The service's page, the REST API and ``phlare checks`` say why there was no message."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Text and marks have enough contrast in both themes, according to WCAG 2.2 (1.4.3 and 1.4.11)."""
 
-from __future__ import annotations
-
 import colorsys
 import math
 import re

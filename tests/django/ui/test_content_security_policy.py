@@ -1,7 +1,5 @@
 """The headers and shared layout of every page: no inline scripts or styles, and nothing from other origins."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

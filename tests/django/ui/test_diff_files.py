@@ -1,7 +1,5 @@
 """The upload page's logic for one or two files: tabs, pairing, and the service name under which a file is stored."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The browser's diff of two files has the same values on the same nodes as the server's diff of two queries."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """What the diff page compares: presets, splits and labels give the two queries that their names promise."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """The first page: findings without scripts, stable links, and dismissal."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Stored incidents: their messages, their pages and their expiry."""
 
-from __future__ import annotations
-
 import re
 import time
 from dataclasses import replace

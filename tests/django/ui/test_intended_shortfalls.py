@@ -1,7 +1,5 @@
 """One click says that missing work was retired, and ends its incident."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

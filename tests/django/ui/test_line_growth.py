@@ -1,7 +1,5 @@
 """An opened row of the endpoint page shows its callers, what grew below it, and the upgrade behind that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """How the line table names the parts of a call's time."""
 
-from __future__ import annotations
-
 from ingest.ui.figures import shown_duration
 from ingest.ui.line_table import LineTable
 from phlareweb.common.line_costs.costs import CostKind, StackCost

@@ -1,7 +1,5 @@
 """The check that every Django test applies to the pages' templates finds what Django would render as nothing."""
 
-from __future__ import annotations
-
 from types import MappingProxyType
 
 import pytest

@@ -1,7 +1,5 @@
 """The pages, the REST API, ``phlare`` and MCP give the same account of statuses, servers, queues and schedules."""
 
-from __future__ import annotations
-
 import json
 import re
 from html import unescape

@@ -1,7 +1,5 @@
 """All of a service's CPU time is on its page and in the API, whether or not the service also answers calls."""
 
-from __future__ import annotations
-
 import json
 import re
 from html import unescape

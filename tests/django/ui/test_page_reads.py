@@ -1,7 +1,5 @@
 """The SQL queries and fan-outs of a page do not depend on the number of services or routes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Runs ``tests/js`` in Node.js, if installed. Those tests compare the pages' modules with naive models."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The pages' script bundles stay within their size budgets, omit no module, and import in one direction."""
 
-from __future__ import annotations
-
 import gzip
 import re
 from functools import cache

@@ -1,7 +1,5 @@
 """The pages need no external scripts or styles, and report an empty or missing ring."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

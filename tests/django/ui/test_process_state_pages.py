@@ -1,7 +1,5 @@
 """The pages, the REST API, ``phlare`` and MCP give the same account of running calls, deaths, memory and runs."""
 
-from __future__ import annotations
-
 import random
 import re
 from html import unescape

@@ -1,7 +1,5 @@
 """A request id is generated or taken from a proxy, and appears in the response and in the log."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

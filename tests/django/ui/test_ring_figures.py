@@ -1,7 +1,5 @@
 """The ring page's circle geometry and other arithmetic, tested in Node.js if it is installed."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The home, service and endpoint pages show the figures of a known workload, and agree with each other."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The table of services is sorted and filtered without scripts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from datetime import datetime

@@ -2,8 +2,6 @@
 placeholder.
 """
 
-from __future__ import annotations
-
 import ast
 import itertools
 import re

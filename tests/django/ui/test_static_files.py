@@ -1,7 +1,5 @@
 """Collected static files have content-hashed names, and an outdated collection is not used."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import re

@@ -1,7 +1,5 @@
 """The status as a page, as JSON and as text, from the same document; the document contains no secrets."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

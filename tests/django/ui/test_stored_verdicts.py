@@ -1,7 +1,5 @@
 """A release is compared once, and its verdict goes with its profiles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

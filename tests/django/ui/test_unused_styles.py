@@ -1,7 +1,5 @@
 """Every class, element id and token in the style sheets is used by some page."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Converts page state to a query string and back, in Node.js if it is installed."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """``phlareweb verify`` finds problems in a bucket and its catalogue, says what to do, and changes nothing."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Iterator

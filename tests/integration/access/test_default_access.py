@@ -4,8 +4,6 @@ Every route of the site and every gRPC method is tried. ``ROWS`` is complete, be
 URL configuration.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -1,7 +1,5 @@
 """A cluster with access control: tokens created by command work within seconds, and stop working when revoked."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

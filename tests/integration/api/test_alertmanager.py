@@ -1,7 +1,5 @@
 """Requests from mimirtool and Grafana reach real Alertmanagers, and no alert resolves while its rule fires."""
 
-from __future__ import annotations
-
 import json
 import select
 import shutil

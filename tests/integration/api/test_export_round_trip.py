@@ -3,8 +3,6 @@
 Names that a format cannot represent are changed as docs/reference/exports.md describes, and no value is lost.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import time

@@ -1,7 +1,5 @@
 """The timeline, the flame graph and the lines of one function agree, also for a gauge."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Any

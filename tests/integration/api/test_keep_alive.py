@@ -1,7 +1,5 @@
 """How long the web server keeps an idle connection open."""
 
-from __future__ import annotations
-
 import http.client
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Native histograms in a block written by a real Prometheus are imported unchanged."""
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import replace

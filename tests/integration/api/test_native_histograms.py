@@ -1,7 +1,5 @@
 """A Prometheus that scrapes native histograms and remote-writes them returns the same results as this server."""
 
-from __future__ import annotations
-
 import json
 import math
 import time
@@ -52,7 +50,9 @@ def difference(one: Any, other: Any) -> str:
     if isinstance(one, dict) and isinstance(other, dict) and one.keys() == other.keys():
         return next((f"{key}: {found}" for key in one if (found := difference(one[key], other[key]))), "")
     if isinstance(one, list) and isinstance(other, list) and len(one) == len(other):
-        return next((f"{at}: {found}" for at, found in enumerate(map(difference, one, other)) if found), "")
+        return next(
+            (f"{at}: {found}" for at, found in enumerate(map(difference, one, other, strict=False)) if found), ""
+        )
     if one == other or (isinstance(one, str) and math.isclose(float(one), float(other), rel_tol=1e-9)):
         return ""
     return f"{str(one)[:300]} and not {str(other)[:300]}"

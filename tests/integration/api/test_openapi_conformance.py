@@ -3,8 +3,6 @@
 Schemathesis reads ``/api/v1/openapi.json`` and sends requests for a bounded time. Most are deliberately invalid.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The requests of Grafana's Prometheus data source return metrics derived from profiles, on a real server."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Mapping

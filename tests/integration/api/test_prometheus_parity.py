@@ -1,7 +1,5 @@
 """A Prometheus that stores its scrapes and remote-writes them returns the same results as this server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

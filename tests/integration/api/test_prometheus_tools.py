@@ -1,7 +1,5 @@
 """The non-query requests of Grafana, mimirtool and Prometheus' own UI, against a real server with stored metrics."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import time

@@ -1,7 +1,5 @@
 """Acknowledged samples can be queried with PromQL, whatever happens to the ingesters."""
 
-from __future__ import annotations
-
 import json
 import time
 from urllib.parse import urlencode

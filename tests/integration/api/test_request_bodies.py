@@ -3,8 +3,6 @@
 A chunked request has no length. Django under WSGI would see an empty body, and the empty push would succeed.
 """
 
-from __future__ import annotations
-
 import gzip
 import http.client
 import json
@@ -144,7 +142,7 @@ def test_a_chunked_body_above_the_limit_is_rejected_and_the_server_survives(port
             port, "POST", path, pieces, Content_Type="application/json", Transfer_Encoding="chunked"
         )
         rejected = (status, json.loads(response)["code"])
-    except (BrokenPipeError, ConnectionResetError):
+    except BrokenPipeError, ConnectionResetError:
         rejected = (
             rejection  # the server closed the connection before the body was sent, so there is no response to read
         )

@@ -3,8 +3,6 @@
 Costs are measured as CPU time and peak memory of the web process, which a crowded machine does not distort.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import http.client

@@ -1,7 +1,5 @@
 """A web server that is asked to stop during start-up exits by itself."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

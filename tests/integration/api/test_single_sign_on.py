@@ -1,7 +1,5 @@
 """Single sign-on behind the real nginx with the files of deploy/. A small server stands in for oauth2-proxy."""
 
-from __future__ import annotations
-
 import http.client
 import socket
 import ssl

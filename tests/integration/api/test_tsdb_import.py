@@ -1,7 +1,5 @@
 """The imported snapshot of a real Prometheus returns the same query results as that Prometheus."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

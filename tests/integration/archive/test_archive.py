@@ -1,7 +1,5 @@
 """``phlareweb.open`` reads an S3 bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The restored database has every profile exactly once, and the incidents.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

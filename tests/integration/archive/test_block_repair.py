@@ -3,8 +3,6 @@
 A damaged database and damaged blocks with replicas are tested in separate files in this folder.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A damaged block loses no data while its profiles have replicas, and one command quarantines it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -5,8 +5,6 @@ and the test applies the suggested remedy. The tests run each mishap as the firs
 ``PHLARE_CHAOS_LONG=1`` runs all pairs.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import shutil

@@ -2,8 +2,6 @@
 nor slower.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

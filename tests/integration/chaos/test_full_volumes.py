@@ -1,7 +1,5 @@
 """Another program fills a volume that the server writes to. Reads and health go on, and the advice works there."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import time

@@ -1,7 +1,5 @@
 """The bucket or the database accepts connections, but never responds. Pushes continue, and health names the service."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from urllib.parse import urlsplit
 

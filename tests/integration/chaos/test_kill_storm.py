@@ -3,8 +3,6 @@
 ``PHLARE_CHAOS_SEED`` repeats a run.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import threading

@@ -1,7 +1,5 @@
 """Redis is killed under load and restarts, either empty or with its persisted data."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

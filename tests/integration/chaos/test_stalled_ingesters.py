@@ -1,7 +1,5 @@
 """Faults that leave every ingester alive and sending heartbeats. Health must follow the outcomes."""
 
-from __future__ import annotations
-
 import json
 import math
 import threading

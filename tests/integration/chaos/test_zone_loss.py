@@ -1,7 +1,5 @@
 """Six ingesters in three zones. Clients are unaffected when one zone is suspended or repeatedly killed."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

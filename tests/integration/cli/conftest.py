@@ -1,7 +1,5 @@
 """One cluster for all commands."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

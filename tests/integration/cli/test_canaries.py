@@ -1,7 +1,5 @@
 """Secrets that are planted in everything a program receives appear in no upload and no saved profile."""
 
-from __future__ import annotations
-
 import gzip
 import shlex
 import subprocess

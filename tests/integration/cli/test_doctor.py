@@ -1,7 +1,5 @@
 """``phlare doctor`` against a healthy cluster, and against each fault of the cluster or its agents."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import subprocess

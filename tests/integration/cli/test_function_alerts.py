@@ -1,7 +1,5 @@
 """Rules on a function's share fire. A webhook gets the alerts of rules added in the admin, but not the demo's."""
 
-from __future__ import annotations
-
 import json
 from http.cookiejar import CookieJar
 from typing import Any

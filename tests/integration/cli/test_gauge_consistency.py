@@ -1,7 +1,5 @@
 """Two pods hold 150 MB together. Every API reports that value, for every range."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import time

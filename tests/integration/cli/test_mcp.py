@@ -1,7 +1,5 @@
 """A scripted client of the official MCP SDK finds the demo's slow function in few calls and few bytes."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

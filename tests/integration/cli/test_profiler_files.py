@@ -4,8 +4,6 @@ Each test has three cases. One is a file from the cases folder, with the value t
 other two are variants that would expose a reader overfitted to that file.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

@@ -1,7 +1,5 @@
 """``phlare push`` and ``phlare limits`` against a real cluster."""
 
-from __future__ import annotations
-
 import json
 import time
 from dataclasses import replace

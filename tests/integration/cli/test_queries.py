@@ -1,7 +1,5 @@
 """query, top, diff, types and export against the demo's profiles in a real cluster."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

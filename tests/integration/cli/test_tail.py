@@ -1,7 +1,5 @@
 """``phlare tail`` against a real cluster prints a line for each stored or rejected push."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

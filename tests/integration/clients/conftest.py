@@ -1,7 +1,5 @@
 """Which tests of this folder can run."""
 
-from __future__ import annotations
-
 import os
 
 #: profilecli is built from a Pyroscope checkout, not from a registry. ``make profilecli`` passes its path.

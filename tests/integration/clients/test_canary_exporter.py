@@ -4,8 +4,6 @@ The exporter runs next to Pyroscope and alerts when a probe fails. It cannot be 
 reproduced here. Each queries the five seconds that start exactly at the profiles' timestamp.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import time

@@ -1,7 +1,5 @@
 """Programs under Datadog's unmodified profilers, configured only with our URL."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

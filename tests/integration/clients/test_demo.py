@@ -1,7 +1,5 @@
 """The demo against a real cluster: everything that it reports as stored is queryable, and a second run adds nothing."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

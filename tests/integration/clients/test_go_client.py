@@ -4,8 +4,6 @@ The library uses Connect, gRPC-Web and gRPC. ``make profilecli`` runs profilecli
 registry.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import subprocess

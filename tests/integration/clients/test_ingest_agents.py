@@ -1,7 +1,5 @@
 """Programs under the unmodified agents that send to ``/ingest``, configured only with our URL."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

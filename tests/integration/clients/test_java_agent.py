@@ -1,7 +1,5 @@
 """A Java program under the unmodified pyroscope agent, which pushes JFR to ``/ingest``. Queries must show its work."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """The unmodified pyroscope agent for Java with ``format=otlp``, which sends what async-profiler writes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

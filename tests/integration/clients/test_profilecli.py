@@ -5,8 +5,6 @@ Some of its modules are not in the registries, so build it from a Pyroscope 2.2.
 sends the same requests through the same library.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A Python program under the real pyroscope-io. Queries must show its work."""
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the README's push and query commands verbatim, except for URLs and files."""
 
-from __future__ import annotations
-
 import gzip
 import http.server
 import re

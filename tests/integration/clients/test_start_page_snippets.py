@@ -3,8 +3,6 @@
 Each program has a unique function, which must appear in the flame graph of the service that all snippets name.
 """
 
-from __future__ import annotations
-
 import html
 import os
 import re

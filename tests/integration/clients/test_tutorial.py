@@ -4,8 +4,6 @@ The shared cluster stands in for the blocks that install the package and start a
 tests/integration/package covers those.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Scaling, a rolling restart and failovers to a stale Redis, under load. Every query is compared with a ledger."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

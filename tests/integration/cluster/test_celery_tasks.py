@@ -1,7 +1,5 @@
 """Celery's own tools see the ingesters and their writes, and broken connections stall no consumer."""
 
-from __future__ import annotations
-
 import json
 import random
 import socket

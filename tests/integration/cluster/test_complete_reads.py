@@ -1,7 +1,5 @@
 """After lost disks and changed replication, a query of profiles or metrics is complete, or it fails."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

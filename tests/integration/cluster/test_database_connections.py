@@ -1,7 +1,5 @@
 """Connections to a real PostgreSQL recover from a failover without a restart of the process."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import uuid

@@ -1,7 +1,5 @@
 """PostgreSQL fails over to a standby that is behind, while profiles are pushed, uploaded, compacted and deleted."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -2,8 +2,6 @@
 time is counted.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

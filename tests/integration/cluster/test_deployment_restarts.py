@@ -3,8 +3,6 @@
 It has PostgreSQL, Redis, S3, nginx, two versions of web, three ingesters, two workers and beat.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 import time

@@ -2,8 +2,6 @@
 reason. A stored push is not logged.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The bucket rejects one tenant's blocks. The others are still uploaded and backed up, and health names the tenant."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """An ingester that is suspended until the ring forgets it rejoins as a new member when it resumes."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -2,8 +2,6 @@
 by itself.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

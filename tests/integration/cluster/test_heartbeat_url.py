@@ -1,7 +1,5 @@
 """The heartbeat URL is requested only while pushes are stored, checks run and messages are delivered."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import pytest

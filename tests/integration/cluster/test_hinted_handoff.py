@@ -2,8 +2,6 @@
 messages are deduplicated.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import time

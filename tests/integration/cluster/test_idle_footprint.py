@@ -1,7 +1,5 @@
 """The footprint of an idle ``make up``: three ingesters, web, worker, scheduler and Redis."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

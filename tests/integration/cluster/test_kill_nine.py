@@ -4,8 +4,6 @@ once.
 ``PHLARE_CHAOS_ROUNDS`` sets the number of rounds (3 here, 20 by ``make chaos``); ``PHLARE_CHAOS_SEED`` repeats a run.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -1,7 +1,5 @@
 """A sender labels every sample with a request id, on real processes: more label sets than compaction allows series."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Each operation is repeated in equal windows. A leak grows in every window. A poo
 what a background thread happens to hold at one count is released by a later one.
 """
 
-from __future__ import annotations
-
 import itertools
 import operator
 import time

@@ -1,7 +1,5 @@
 """Limits change at run time. Every web process applies a change within seconds, and other tenants are unaffected."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import time
@@ -76,7 +74,7 @@ def all_respond(send: Callable[[], Response], status: int, reason: str = "") -> 
     def agree() -> bool:
         try:
             return all(send() == Response(status, reason) for _ in range(IN_A_ROW))
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
 
     wait_for(agree, 90, f"all answer {status} {reason}")

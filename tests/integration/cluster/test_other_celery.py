@@ -1,7 +1,5 @@
 """The server shares Redis and a shell with a team's own Celery application, and is started with its usual options."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

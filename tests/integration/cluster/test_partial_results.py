@@ -1,7 +1,5 @@
 """While sources with unreplicated data hang, a query fails in every protocol instead of returning an empty result."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

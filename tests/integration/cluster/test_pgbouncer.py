@@ -2,8 +2,6 @@
 pass there as they do on SQLite.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

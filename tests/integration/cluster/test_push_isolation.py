@@ -1,7 +1,5 @@
 """Pushes continue while thousands of agents keep their connections open, and while large files are read."""
 
-from __future__ import annotations
-
 import http.client
 import resource
 import socket

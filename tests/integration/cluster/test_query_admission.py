@@ -1,7 +1,5 @@
 """A real web process whose query threads are all taken, because the only worker hangs."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

@@ -1,7 +1,5 @@
 """Query fairness on a real cluster. One tenant gives the only worker more reads than it can finish during the test."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Redis at its memory limit, and messages that arrive too late. Clients are asked to retry, and nothing breaks."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """A cluster in which two zones each have their own queue Redis, and the third zone uses the main Redis."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

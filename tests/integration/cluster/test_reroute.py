@@ -1,7 +1,5 @@
 """A dead ingester's queued pushes are rerouted and count once, whichever process dies meanwhile."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

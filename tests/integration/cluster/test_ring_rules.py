@@ -1,7 +1,5 @@
 """The rules of the ring's states, on real processes: one ingester reaches each state in every way that leads to it."""
 
-from __future__ import annotations
-
 import itertools
 import signal
 import time

@@ -1,7 +1,5 @@
 """All ingesters are restarted one after the other under load, whether they stay in the ring meanwhile or leave it."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A worker that is stopped in the middle of evaluating rules does not delay any group."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """For each shipped alert: cause its fault on a real cluster, run its runbook commands, and check that it resolves."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

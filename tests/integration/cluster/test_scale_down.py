@@ -1,7 +1,5 @@
 """An operator removes an ingester from a loaded cluster over REST. No push is rejected, lost or duplicated."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

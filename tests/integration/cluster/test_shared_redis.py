@@ -2,8 +2,6 @@
 clusters stay isolated under every fault, and both follow a failover.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 ``SPOOL_JOBS=200`` runs the ledger at its full size.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

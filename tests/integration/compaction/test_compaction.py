@@ -3,8 +3,6 @@
 Deleted profiles disappear from queries at once, and neither replicas nor a WAL replay bring them back.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import time

@@ -1,7 +1,5 @@
 """Compaction from the scheduler's message to the block swap: the tasks, a real Redis between them, and the command."""
 
-from __future__ import annotations
-
 import base64
 import json
 import tempfile

@@ -1,7 +1,5 @@
 """The image of deploy/, built without a container engine."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Compose itself resolves the file. One Debian image stands in for those of PostgreSQL and Valkey.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """One container with one volume, as the ``docker run`` line and the single Kubernetes manifest start it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

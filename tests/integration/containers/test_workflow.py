@@ -1,7 +1,5 @@
 """The GitHub workflow's shell steps on the last commit, in a bare Debian root. Its actions are not run."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

@@ -1,7 +1,5 @@
 """Applies ``deviations.toml``, which lists what may differ from a recorded contract."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterable

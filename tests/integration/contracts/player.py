@@ -1,7 +1,5 @@
 """Runs the steps of a transcript against an installation: the current code, or a checkout of a release."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tarfile

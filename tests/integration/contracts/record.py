@@ -5,8 +5,6 @@ cluster then opens the archive, as the tests do, and its results become the tran
 in ``preceding``.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tarfile

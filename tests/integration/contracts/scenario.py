@@ -1,7 +1,5 @@
 """The steps that are recorded for a release. A change here affects only contracts that are recorded later."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any

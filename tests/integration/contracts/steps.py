@@ -1,7 +1,5 @@
 """Builds the steps of a transcript."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping

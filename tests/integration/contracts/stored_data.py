@@ -1,7 +1,5 @@
 """Fills the cluster of a release with data in every form in which data is stored."""
 
-from __future__ import annotations
-
 import gzip
 import threading
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ An interface maps each *subject*, such as a command, to *facts*, such as an opti
 facts, except that an existing subject may not get a new fact that begins with ``requires``.
 """
 
-from __future__ import annotations
-
 import argparse
 import inspect
 import json
@@ -78,7 +76,7 @@ def _python() -> Subjects:
     for name in PUBLIC_NAMES:
         try:
             found = pkgutil.resolve_name(name)
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             continue
         if inspect.isfunction(found) or (inspect.isclass(found) and found.__name__ not in _RECEIVED):
             yield f"python {name}", signature_facts(found)

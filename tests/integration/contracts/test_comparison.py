@@ -1,7 +1,5 @@
 """Which changes count as a break of a contract."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

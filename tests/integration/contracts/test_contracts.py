@@ -3,8 +3,6 @@
 ``deviations.toml`` lists what may differ.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The cluster begins with the data that the release has recorded. A web process of
 throughout, while the ingesters and the worker are replaced one at a time.
 """
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

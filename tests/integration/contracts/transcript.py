@@ -1,7 +1,5 @@
 """Requests and commands with their recorded results, and the comparison of results."""
 
-from __future__ import annotations
-
 import lzma
 import math
 from collections.abc import Iterator

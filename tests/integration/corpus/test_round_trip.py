@@ -4,8 +4,6 @@ An independent reader gives the expected contents (``expected.json`` next to the
 sealing, after sealing, after the upload, and after a restart without the ingesters' local data.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """One fleet of hosts for many scenarios, because starting a fleet takes longer than most scenarios."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

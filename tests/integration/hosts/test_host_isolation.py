@@ -1,7 +1,5 @@
 """The simulated network behaves as documented and leaves nothing behind."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -2,8 +2,6 @@
 push is lost or duplicated, and the ingester catches up by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

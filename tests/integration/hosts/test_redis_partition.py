@@ -2,8 +2,6 @@
 retry delay. No acknowledged push is lost or duplicated.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

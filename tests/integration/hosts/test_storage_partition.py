@@ -2,8 +2,6 @@
 catch up later.
 """
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -1,7 +1,5 @@
 """The push inbox's hourly counts for a day, in a real Redis: summed, bounded, and deleted with their tenant."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

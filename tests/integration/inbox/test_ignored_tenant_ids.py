@@ -1,7 +1,5 @@
 """The tenant ids that pushes name while multi-tenancy is off, in a real Redis."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.adapters.write_path.ignored_tenant_ids import RedisIgnoredTenantIds

@@ -1,7 +1,5 @@
 """On a real cluster, pushes through both endpoints soon appear in the inbox, with their reasons, and in the metrics."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The push inbox in a real Redis is bounded, sums the counts of several processes, and never delays a push."""
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
 from random import Random

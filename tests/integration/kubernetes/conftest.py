@@ -1,7 +1,5 @@
 """These tests need ``etcd``, ``kube-apiserver`` and ``kubectl`` on the PATH: ``make kubernetes`` runs them."""
 
-from __future__ import annotations
-
 import os
 
 collect_ignore_glob = [] if os.environ.get("PHLARE_KUBERNETES") else ["test_*.py"]

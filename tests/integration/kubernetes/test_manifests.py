@@ -1,7 +1,5 @@
 """deploy/kubernetes on a real API server on loopback. There are no nodes or controllers, so no pod runs."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

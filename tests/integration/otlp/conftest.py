@@ -1,7 +1,5 @@
 """One cluster with gRPC for the senders of this folder, each of which uses its own tenant."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

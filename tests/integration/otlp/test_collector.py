@@ -3,8 +3,6 @@
 They take minutes to build: ``make collector`` runs these tests. The other tests use recordings of their requests.
 """
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """OTLP senders never share a series: they are told apart by their resources, or else the second is rejected."""
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -1,7 +1,5 @@
 """A recording of OpenTelemetry's eBPF profiler, over HTTP and gRPC: every sum matches a naive reader."""
 
-from __future__ import annotations
-
 import gzip
 from collections import Counter
 from pathlib import Path

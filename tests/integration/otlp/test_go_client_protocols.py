@@ -3,8 +3,6 @@
 profilecli and Grafana are built with this library.
 """
 
-from __future__ import annotations
-
 import subprocess
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """gRPC against real web processes: pushes, queries, a client on the wrong port, and a shutdown during a call."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

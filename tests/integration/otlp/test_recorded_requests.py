@@ -3,8 +3,6 @@
 The programs beside this file made the requests; ``make collector`` runs them against a server.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import grpc

@@ -1,7 +1,5 @@
 """A migration survives a kill at any point, and a release stops if the database needs a later one."""
 
-from __future__ import annotations
-
 import signal
 import sqlite3
 from collections.abc import Iterator

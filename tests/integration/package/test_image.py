@@ -4,8 +4,6 @@ No registry is used: the base is a Debian 12 from debootstrap. Its Python is tha
 compiled kernels, which saves most of the time. ``make containers`` runs the same steps on the Dockerfile's Debian.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -2,8 +2,6 @@
 nearby. It does not shadow the modules of projects and notebooks that install it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A data folder of 0.5.0 opens completely, with its tenants, tokens and settings."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from pathlib import Path

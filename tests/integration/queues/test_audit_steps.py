@@ -1,7 +1,5 @@
 """The workers of a cluster share one audit, and a step returns normally only if it succeeded or none was due."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What the server assumes of Celery and kombu beyond their public API. Run this after an upgrade of either."""
 
-from __future__ import annotations
-
 import gc
 import json
 import sys

@@ -1,7 +1,5 @@
 """What every process requires of a Redis connection: a primary, a recent enough server, and one URL syntax."""
 
-from __future__ import annotations
-
 import socketserver
 import subprocess
 import sys

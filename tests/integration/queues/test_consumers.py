@@ -1,7 +1,5 @@
 """The consumers that run beside Celery's event loop."""
 
-from __future__ import annotations
-
 import queue
 
 import pytest

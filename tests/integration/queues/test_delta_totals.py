@@ -1,7 +1,5 @@
 """All distributors continue from the latest total of a series, never from an earlier total."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

@@ -3,8 +3,6 @@
 The tasks' own code runs against a real Redis, down to the call that does the work. Time passes by ageing the records.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time
@@ -143,7 +141,7 @@ class Server:
     def _run(self, name, step) -> None:
         try:
             step()
-        except (JobFailedError, Ignore, RuntimeError):
+        except JobFailedError, Ignore, RuntimeError:
             self.task_results[name] = False
         else:
             self.task_results[name] = True

@@ -1,7 +1,5 @@
 """Fair scheduling and cancellation of block worker queries, over a real Redis."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import fields

@@ -2,8 +2,6 @@
 stops sending.
 """
 
-from __future__ import annotations
-
 import pytest
 import redis
 

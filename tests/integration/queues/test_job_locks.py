@@ -1,7 +1,5 @@
 """A lock in a real Redis lets one of several workers run a periodic job."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Push commands are pipelined on one connection, which may close at any time."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

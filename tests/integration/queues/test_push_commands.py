@@ -1,7 +1,5 @@
 """The number of Redis commands in a push's round trip, a cost that does not depend on the machine."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Query cancellation and progress over a real Redis."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from uuid import UUID

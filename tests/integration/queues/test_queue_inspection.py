@@ -1,7 +1,5 @@
 """Inspecting Redis queues shows the messages in consumption order and does not remove them."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

@@ -1,7 +1,5 @@
 """Quorum reads query as few sources as needed. Uses a real Redis, and threads in place of ingesters."""
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Several processes share one tenant's rate limit through Redis."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

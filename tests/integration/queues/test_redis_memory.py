@@ -1,7 +1,5 @@
 """Regardless of the queues, hints are no longer written at 50 % of Redis' memory, and pushes are rejected at 90 %."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 from structlog.testing import capture_logs

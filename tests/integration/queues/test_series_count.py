@@ -1,7 +1,5 @@
 """The active series count in a real Redis matches a dictionary model, window after window."""
 
-from __future__ import annotations
-
 import random
 import time
 

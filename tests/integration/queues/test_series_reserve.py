@@ -1,7 +1,5 @@
 """One service cannot starve the others: the series registry in a real Redis, beside a model and a plain limit."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Pushes over three real Redis servers. Each gets only its own ingesters' messages, and its faults are isolated."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass

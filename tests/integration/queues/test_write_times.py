@@ -1,7 +1,5 @@
 """The earliest write time since a mark is a true lower bound, whatever Redis has dropped or lost."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 

@@ -1,7 +1,5 @@
 """A real server for the ring, private to one test, on a Unix socket."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

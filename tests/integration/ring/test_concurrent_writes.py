@@ -3,8 +3,6 @@
 Gossip-based stores need merge rules and tombstones for this. Here it follows from conditional writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import permutations

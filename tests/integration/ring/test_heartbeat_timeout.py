@@ -1,7 +1,5 @@
 """With the default settings, the ring, the status and the history agree about an ingester 32 s after it hung."""
 
-from __future__ import annotations
-
 import re
 import time
 

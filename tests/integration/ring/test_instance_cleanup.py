@@ -1,7 +1,5 @@
 """Instance shutdown: the final sleep, the tokens file, and entries that never reappear by themselves."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import replace
 from pathlib import Path

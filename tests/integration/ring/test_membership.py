@@ -1,7 +1,5 @@
 """Instances that join, leave, crash and lose their Redis."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How long it takes until an instance is ready, and until other instances know its new address."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 from typing import Any

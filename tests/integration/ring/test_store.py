@@ -1,7 +1,5 @@
 """The ring in a real Redis: concurrent writers, conditions, history."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import replace
 from random import Random

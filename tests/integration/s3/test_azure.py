@@ -1,7 +1,5 @@
 """A server with its blocks in Azure Blob Storage, from the first push to retention and a restored backup."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

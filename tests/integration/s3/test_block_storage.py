@@ -2,8 +2,6 @@
 an outage.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

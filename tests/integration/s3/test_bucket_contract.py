@@ -1,7 +1,5 @@
 """The contract of all buckets: the folder, each object store that runs here, and the fakes that other tests use."""
 
-from __future__ import annotations
-
 import gzip
 import itertools
 import random

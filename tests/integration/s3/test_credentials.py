@@ -2,8 +2,6 @@
 Amazon's newer checksums.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

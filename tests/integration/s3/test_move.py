@@ -1,7 +1,5 @@
 """The guide's commands take a server from SQLite and a folder to PostgreSQL and S3, and a backup also goes back."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """After ``tenant remove``, no store has a tenant's data, and tenants with similar ids have all of theirs."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

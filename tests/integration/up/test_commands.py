@@ -1,7 +1,5 @@
 """A command says which installation it works on if that could surprise, and prints any name in any locale."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

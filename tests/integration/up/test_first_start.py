@@ -2,8 +2,6 @@
 kernels are compiled.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -1,7 +1,5 @@
 """``up`` forks its processes from a preloaded fork server, and works without the fork server if necessary."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The supervisor with real processes: small shell scripts that print what they do."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

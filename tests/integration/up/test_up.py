@@ -1,7 +1,5 @@
 """``phlareweb up`` as an operator sees it: the whole database from one command."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

@@ -1,7 +1,5 @@
 """Real Celery workers of one ingester each, on a real Redis private to the test."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

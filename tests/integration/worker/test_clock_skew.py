@@ -1,7 +1,5 @@
 """A worker whose clock is far ahead of the scheduler's still runs every periodic task, and reports the skew."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

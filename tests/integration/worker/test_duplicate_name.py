@@ -1,7 +1,5 @@
 """Two real ingesters with one name, each with its own data directory."""
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """Commands sent to a real ingester over its queue. Each gets a response, and none is executed late."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

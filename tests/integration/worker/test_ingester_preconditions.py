@@ -1,7 +1,5 @@
 """Real Celery workers that must not become ingesters: each prints the reason and exits with an error."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.storage.wal.writer import WalWriter

@@ -1,7 +1,5 @@
 """An ingester that did not upload everything never unregisters, regardless of its settings and of operator commands."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Failed logins and audit log lines are rate-limited per source and overall, in bounded memory."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

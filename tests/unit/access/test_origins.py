@@ -1,7 +1,5 @@
 """Which requests count as sent by a foreign web page."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.access.origins import is_cross_origin_write, is_foreign_host, is_loopback

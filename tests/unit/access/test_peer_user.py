@@ -1,7 +1,5 @@
 """The kernel names the user of an open local connection, and of nothing else."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -1,7 +1,5 @@
 """A request's tenants depend on the caller and the named tenants, never on the requested scope."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A token is 256 random bits. Its stored form does not reveal the token and matches no other string."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -1,7 +1,5 @@
 """Addresses are looked up once, grouped by binary. Unreadable symbols do not fail a query."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ingest.debuginfo.symbol_cache import SymbolCache

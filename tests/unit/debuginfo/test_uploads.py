@@ -1,7 +1,5 @@
 """A binary's debug information is requested once, validated, and read by a worker."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

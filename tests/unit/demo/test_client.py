@@ -1,7 +1,5 @@
 """The demo's client against a real server with scripted responses."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

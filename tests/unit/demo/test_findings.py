@@ -1,7 +1,5 @@
 """The demo's load follows the clock, but its home page has the same findings whenever it is run."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import parse_qs, urlsplit
 

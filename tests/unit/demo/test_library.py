@@ -1,7 +1,5 @@
 """Each recording decodes completely, with the totals, samples and labels that the index lists."""
 
-from __future__ import annotations
-
 import gzip
 from dataclasses import replace
 

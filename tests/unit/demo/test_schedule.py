@@ -1,7 +1,5 @@
 """The demo's schedule: which profiles it pushes, and when."""
 
-from __future__ import annotations
-
 import itertools
 from collections import defaultdict
 

@@ -1,7 +1,5 @@
 """Concurrent pushes and the count of their outcomes."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The batcher: the messages that it sends, the results that it reports and the state that it retains."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 import weakref

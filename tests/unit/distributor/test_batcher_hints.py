@@ -1,7 +1,5 @@
 """Hinted handoff: a message is queued for an unavailable ingester, its ack does not count, and its state is small."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import tracemalloc

@@ -1,7 +1,5 @@
 """The commit delay: when it applies, and how long it lasts."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.distributor.commit_delay import FULL_BATCH_PUSHES, MAX_DELAY_SECONDS, MIN_CONCURRENT_PUSHES, CommitDelay

@@ -1,7 +1,5 @@
 """OpenTelemetry deltas become counters. Each delta counts once, regardless of retries and receiving process."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Which pushes a distributor forwards, which it rejects, and what happens after the client's deadline."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """One thread prepares concurrent pushes as a batch; otherwise the pushes do not affect each other."""
 
-from __future__ import annotations
-
 import gzip
 import random
 import threading

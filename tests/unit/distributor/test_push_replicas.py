@@ -1,7 +1,5 @@
 """A write is a client error only if a quorum of replicas rejects it; any other failure is retryable."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from itertools import permutations

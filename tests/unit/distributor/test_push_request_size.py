@@ -1,7 +1,5 @@
 """The limit on a request's total decompressed size. If it is exceeded by one byte, nothing is stored."""
 
-from __future__ import annotations
-
 import gzip
 import itertools
 from collections.abc import Iterator, Mapping, Sequence

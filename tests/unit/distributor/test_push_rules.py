@@ -1,7 +1,5 @@
 """A push is validated before placement: an invalid push gets a 400 and reaches no ingester."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -2,8 +2,6 @@
 A rejected client gets a retry delay.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

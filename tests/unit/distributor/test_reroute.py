@@ -1,7 +1,5 @@
 """Rerouting removes a message from the queue only after it is stored elsewhere, so nothing is lost."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The client gets the exact numbers of floats and histograms that ingesters accepted."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from pathlib import Path

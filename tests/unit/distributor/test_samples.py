@@ -1,7 +1,5 @@
 """Metric samples reach a quorum through the same queues as profiles. Invalid samples do not affect valid ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

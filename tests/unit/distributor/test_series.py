@@ -2,8 +2,6 @@
 rejected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

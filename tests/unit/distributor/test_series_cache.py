@@ -1,7 +1,5 @@
 """A series cache entry belongs to one tenant and one version of the tenant's limits."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ingest.distributor import push

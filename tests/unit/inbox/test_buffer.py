@@ -1,7 +1,5 @@
 """A process buffers push outcomes until they are flushed: one row per cause, in bounded memory."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

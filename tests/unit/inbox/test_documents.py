@@ -1,7 +1,5 @@
 """The stored form of an inbox row and its user-facing messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

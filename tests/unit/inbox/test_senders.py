@@ -1,7 +1,5 @@
 """Findings about an agent whose pushes were accepted state only known facts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Admission by timestamp: a table of cases, and invariants over any sequence of profiles."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

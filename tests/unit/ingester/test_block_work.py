@@ -1,7 +1,5 @@
 """Small blocks are processed concurrently and large blocks alone. An error or the deadline skips the rest."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """An ack is sent only after the WAL is on disk. Concurrent messages share a flush."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The data directory lock between real processes: one holder at a time, released when the holder dies."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

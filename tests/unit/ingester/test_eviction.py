@@ -1,7 +1,5 @@
 """Uploaded blocks are evicted after local retention, or earlier when disk space is low. Other blocks stay."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A commit to one tenant costs the same however many others there are."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

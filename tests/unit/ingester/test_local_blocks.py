@@ -2,8 +2,6 @@
 quarantined, up to a limit.
 """
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

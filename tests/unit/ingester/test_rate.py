@@ -1,7 +1,5 @@
 """The rate of a count is its growth over the last half minute."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

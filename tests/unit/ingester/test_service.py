@@ -1,7 +1,5 @@
 """An ingester's status, uploads and reads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from queue import SimpleQueue

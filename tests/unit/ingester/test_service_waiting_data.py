@@ -1,7 +1,5 @@
 """Queries look back as far as the oldest data that an ingester reports as not yet uploaded."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

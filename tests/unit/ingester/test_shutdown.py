@@ -1,7 +1,5 @@
 """Ingester shutdown, and the prepared-shutdown marker, which survives restarts."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

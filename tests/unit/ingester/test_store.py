@@ -1,7 +1,5 @@
 """Acknowledged data is in the store exactly once after a crash at any stage."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 from collections import Counter

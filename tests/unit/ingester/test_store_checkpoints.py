@@ -1,7 +1,5 @@
 """A quiet tenant's young head would prevent WAL truncation. A checkpoint frees the WAL without losing data."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import shutil

@@ -1,7 +1,5 @@
 """A WAL that was truncated or damaged anywhere replays the remaining records exactly once."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """On a full disk, pushes are rejected, reads continue and acknowledged data stays. Writes resume when space is free."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import json

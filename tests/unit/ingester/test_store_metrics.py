@@ -1,7 +1,5 @@
 """In a store, metric samples have their own WAL and heads, and their blocks are next to the profile blocks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Out-of-order profiles have their own write-behind log and head, which a replay restores."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import json

@@ -1,7 +1,5 @@
 """No release deletes what a later one has acknowledged: it stops instead."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

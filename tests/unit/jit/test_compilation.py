@@ -1,7 +1,5 @@
 """The order in which kernels are compiled, and who waits for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

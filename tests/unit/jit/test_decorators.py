@@ -1,7 +1,5 @@
 """Which kernels load at startup, which load on first use, and how little is compiled."""
 
-from __future__ import annotations
-
 import numba
 import numpy as np
 import pytest

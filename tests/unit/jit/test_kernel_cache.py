@@ -1,7 +1,5 @@
 """A kernel is recompiled when its own code or code that it imports changes."""
 
-from __future__ import annotations
-
 import ast
 import shutil
 from pathlib import Path

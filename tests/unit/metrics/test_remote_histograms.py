@@ -1,7 +1,5 @@
 """Remote write: native histograms are decoded unchanged or rejected individually. Remote read encodes them."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

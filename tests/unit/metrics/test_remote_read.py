@@ -1,7 +1,5 @@
 """Remote read requests are decoded, and samples are encoded so that clients can read them."""
 
-from __future__ import annotations
-
 import math
 import struct
 

@@ -1,7 +1,5 @@
 """Prometheus remote write requests are decoded into columns; other input is rejected with a message."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 

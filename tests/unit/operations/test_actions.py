@@ -1,7 +1,5 @@
 """The effect, message and audit log entry of each action, on the first call and when repeated."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

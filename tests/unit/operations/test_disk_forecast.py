@@ -1,7 +1,5 @@
 """The forecast follows what a disk retains, not what passes through it."""
 
-from __future__ import annotations
-
 import math
 import random
 

@@ -1,7 +1,5 @@
 """Components are probed concurrently. A hanging component is down after the timeout and occupies one thread."""
 
-from __future__ import annotations
-
 import threading
 import time
 

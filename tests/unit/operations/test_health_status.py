@@ -1,7 +1,5 @@
 """The health status for each fault: what still works, since when, the cause and the remedy."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """How the identities of the database and the bucket determine the mismatch and the need for recovery."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """An ingester's health is the worst of its heartbeat, its own report and its response to a read."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A job that hangs or raises holds up no other."""
 
-from __future__ import annotations
-
 import threading
 
 from ingest.operations.job_lane import JobKey, JobLane

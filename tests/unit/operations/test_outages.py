@@ -1,7 +1,5 @@
 """A service is unavailable after two failed checks. A healthy service is checked rarely."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ingest.operations.facts import Service

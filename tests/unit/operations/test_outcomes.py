@@ -1,7 +1,5 @@
 """Health follows the outcomes of requests, whatever the heartbeats say."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """Queued messages of a periodic task collapse into one run, and a blocked run does not block a worker."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor, as_completed
 

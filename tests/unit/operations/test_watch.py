@@ -1,7 +1,5 @@
 """Changes of the health status are logged, and nothing else is."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

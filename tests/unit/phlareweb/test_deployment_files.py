@@ -1,7 +1,5 @@
 """deploy/ starts the same processes as the supervisor, with valid settings and long enough stop timeouts."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

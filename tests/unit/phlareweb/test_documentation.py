@@ -20,7 +20,9 @@ def words_of_code(pattern: str, *folders: str) -> set[str]:
 
 
 def test_every_variable_is_described_once_and_no_other_is():
-    sections = tomllib.loads((ROOT / "phlareweb" / "server" / "config" / "descriptions.toml").read_text(encoding="utf-8"))
+    sections = tomllib.loads(
+        (ROOT / "phlareweb" / "server" / "config" / "descriptions.toml").read_text(encoding="utf-8")
+    )
     of_limits = {variable_name(info) for info in LIMIT_TABLE}
     declared = {name.removesuffix("_FILE") for name in PHLARE_ENVIRONMENT.declared} - of_limits
     assert sorted(name for section in sections.values() for name in section) == sorted(declared)

@@ -1,7 +1,5 @@
 """The parts of the gateway, with a client and a clock that the test controls."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """deploy/kubernetes/upgrade.sh against a fake ``kubectl`` that responds from variables and records all changes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

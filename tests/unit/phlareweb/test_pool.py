@@ -1,7 +1,5 @@
 """Threads share a bounded connection pool, and no thread waits for an unavailable server."""
 
-from __future__ import annotations
-
 import threading
 import time
 

@@ -1,7 +1,5 @@
 """Every route has a row in the permission table. ``tests/django/access`` tests every row."""
 
-from __future__ import annotations
-
 from tests.support.site.routes import ROWS, methods_of, routes
 
 HOW = "add a row to tests/support/site/routes.py that says whom the route is for"

@@ -1,7 +1,5 @@
 """A backlog passes the distributor and the ingester, and a wrong clock does not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

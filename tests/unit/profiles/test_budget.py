@@ -1,7 +1,5 @@
 """All compressed streams of a request share one budget, whatever their codec."""
 
-from __future__ import annotations
-
 import gzip
 import random
 import tracemalloc

@@ -1,7 +1,5 @@
 """The fast path for ordinary profiles produces the same records as the slow path."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from dataclasses import replace

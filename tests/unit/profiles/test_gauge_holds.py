@@ -1,7 +1,5 @@
 """How long a gauge profile is valid, and which process it belongs to."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Frames as real profilers write them belong to the library that their programmers would name."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.libraries import language_and_name, library_of

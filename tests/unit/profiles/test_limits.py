@@ -1,7 +1,5 @@
 """Limits of a tenant and of several."""
 
-from __future__ import annotations
-
 import dataclasses
 from dataclasses import fields
 

@@ -1,7 +1,5 @@
 """Every reason has a Connect code, a status and a line of documentation."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

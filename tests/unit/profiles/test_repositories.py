@@ -1,7 +1,5 @@
 """Finding a service's source repository: profile labels take precedence over the tenant's rules."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.reasons import Rejection

@@ -1,7 +1,5 @@
 """Retention rules: their syntax, the series that a rule matches, and how long a block is retained."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.labels.selector import parse_selector

@@ -1,7 +1,5 @@
 """Warnings about profiles that are valid but useless."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

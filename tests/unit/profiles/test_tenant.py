@@ -1,7 +1,5 @@
 """A tenant id becomes part of paths and keys, so only safe ids are accepted."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

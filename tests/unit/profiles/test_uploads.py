@@ -1,7 +1,5 @@
 """An uploaded file's format is detected from its content, whether this project or a related tool wrote it."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Each validation rule rejects a profile with its own reason, exactly at its limit."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Evaluation annotates likely mistakes, and splits long ranges into parts."""
 
-from __future__ import annotations
-
 import re
 from itertools import count
 

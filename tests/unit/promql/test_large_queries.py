@@ -1,7 +1,5 @@
 """A large query works in batches, stops when it is cancelled, and reserves the memory that it uses."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import count
 

@@ -1,7 +1,5 @@
 """Native histogram cases that Prometheus' test scripts do not cover: differing layouts, hints, parts and limits."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The parser reads any text once, within its limits, and says where an invalid query goes wrong."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Results match Prometheus' own test scripts, which are stored beside the project."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator
@@ -64,7 +62,7 @@ def is_equal(one: Point | None, other: Point | None) -> bool:
 
 def are_equal(found: list[Row], wanted: list[Row]) -> bool:
     return [labels for labels, _ in found] == [labels for labels, _ in wanted] and all(
-        all(map(is_equal, row, other)) for (_, row), (_, other) in zip(found, wanted, strict=True)
+        all(map(is_equal, row, other, strict=False)) for (_, row), (_, other) in zip(found, wanted, strict=True)
     )
 
 

@@ -1,7 +1,5 @@
 """The tree of an expression has the names and numbers that Prometheus' own has."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The PromQL metrics of calls agree with the individual calls of uneven pods."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import count
 

@@ -1,7 +1,5 @@
 """When the queries of one response list the blocks once, and when they must list them again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A profile counts once although it is in compacted blocks, ingester blocks and heads."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Each sample counts once per library, function and caller, for any stack and any replica."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Duplicates of a profile in replicas, retries and blocks are deduplicated; distinct profiles are not."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 

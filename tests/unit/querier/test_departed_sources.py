@@ -1,7 +1,5 @@
 """An ingester that leaves the ring during a query has uploaded its data, so its failure costs no completeness."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -3,8 +3,6 @@
 The tests use a real querier and the real stores of three ingesters.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Histograms have exactly the calls and durations of the totals that they are built from."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

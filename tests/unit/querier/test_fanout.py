@@ -1,7 +1,5 @@
 """Which sources serve a query, and what is reported as missing when some sources do not respond."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, combinations

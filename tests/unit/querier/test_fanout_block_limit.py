@@ -1,7 +1,5 @@
 """The block limit of a query is enforced before any request is sent to a block worker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Frames are hidden, focused on and grouped by origin, even if functions have the same name."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import groupby
 

@@ -1,7 +1,5 @@
 """Gauges such as memory in use: the sum over processes, averaged over the time that their profiles cover."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import replace

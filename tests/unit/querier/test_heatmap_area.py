@@ -1,7 +1,5 @@
 """A band of values selects exactly the profiles, or spans, that a heatmap counts in that band."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The ranges of a history that may lack profiles are few, sorted and within the requested range."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.querier.history import Span, join_spans, whole_hours

@@ -1,7 +1,5 @@
 """Paging does not change a query's result, and bounds the number of samples in memory."""
 
-from __future__ import annotations
-
 import random
 import threading
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The cache of periods stays within its limit, at the expense of the tenant that uses most of it."""
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """A read plan reads each distinct identity once, and fetches no identities from replicas that agree."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Exemplars are the largest of each point and heatmaps count every value once, over any mix of replicas."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 

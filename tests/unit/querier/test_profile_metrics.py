@@ -1,7 +1,5 @@
 """Profiles as PromQL series: cores per service, and one function's hourly usage."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.process_state.history import DurationHistory

@@ -1,7 +1,5 @@
 """Which sources a quorum read queries and when, in simulated time, and the resulting response."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

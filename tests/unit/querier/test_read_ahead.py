@@ -1,7 +1,5 @@
 """A query takes one round trip if replicas agree, and read-ahead never changes its result."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Cached steps never differ from freshly evaluated steps."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

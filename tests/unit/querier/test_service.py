@@ -1,7 +1,5 @@
 """The querier: stacks, timelines, and the limits of both."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from dataclasses import replace

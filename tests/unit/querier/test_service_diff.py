@@ -1,7 +1,5 @@
 """A diff merges two selections, each with its own range and type, and reports the sources of both."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.labels.selector import Matcher

@@ -1,7 +1,5 @@
 """A query counts only the samples it names - by profile, by span, by call site - whatever replica it reads."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.frame_filter import FrameFilter

@@ -1,7 +1,5 @@
 """Stacks by function name are returned in full, or truncated if a limit is given. Totals are preserved."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.limits import Limits

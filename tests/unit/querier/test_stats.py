@@ -1,7 +1,5 @@
 """The extent of a tenant's data and the cost of a query come from ingesters and catalogue together."""
 
-from __future__ import annotations
-
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.ports import BlockTotals
 from ingest.querier.types import DataStats, Extent, QueryCost, Selection

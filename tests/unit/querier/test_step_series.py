@@ -1,7 +1,5 @@
 """One series per process or label group."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

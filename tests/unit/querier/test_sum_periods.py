@@ -1,7 +1,5 @@
 """A run of hours is split into periods that do not depend on where it starts."""
 
-from __future__ import annotations
-
 import random
 
 from ingest.querier.sum_periods import MIN_RUN_DAYS, PERIOD_DAYS, split_into_periods

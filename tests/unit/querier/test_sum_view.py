@@ -1,7 +1,5 @@
 """The view of a query agrees with the index by which workers write the sums."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Flame graphs, exports and call sites symbolize native code with a known binary, for profiles from any source."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 

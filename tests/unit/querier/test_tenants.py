@@ -1,7 +1,5 @@
 """A multi-tenant query treats the data as one tenant's, and applies the strictest of the tenants' limits."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import pytest

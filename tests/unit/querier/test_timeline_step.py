@@ -1,7 +1,5 @@
 """Constant load is drawn as equal bars, whatever the upload interval."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.querier.timeline_step import fitted_step_ms

@@ -1,7 +1,5 @@
 """The parts of a query are read one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """An ingester caches the costs of its blocks, and replies as if it did not."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """A long query reports its progress; a short query has no overhead."""
 
-from __future__ import annotations
-
 from ingest.query_executor.progress import Progress, current, reporting_progress
 
 

@@ -1,7 +1,5 @@
 """Slicing a query does not change its result."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Settings that cannot work, and readiness."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

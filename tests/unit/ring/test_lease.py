@@ -1,7 +1,5 @@
 """Only one process has a name, and only a lease that is renewed ends a process."""
 
-from __future__ import annotations
-
 import os
 import socket
 from dataclasses import replace

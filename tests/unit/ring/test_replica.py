@@ -1,7 +1,5 @@
 """Single scenarios on the simulated cluster: what starts a repair, and what must not."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import replace
 

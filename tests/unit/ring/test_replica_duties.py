@@ -1,7 +1,5 @@
 """One replica at a time, step by step: what it reports, when it uploads, and what it restores."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from dataclasses import replace

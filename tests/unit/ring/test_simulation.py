@@ -1,7 +1,5 @@
 """Fixed histories of the cluster simulation, and planted bugs that it must find. ``make simulate`` plays more."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import numpy as np

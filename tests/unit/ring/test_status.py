@@ -1,7 +1,5 @@
 """The content of the ring page: rows, shares and notices."""
 
-from __future__ import annotations
-
 import json
 
 import numpy as np

@@ -1,7 +1,5 @@
 """A cancelled query stops reading."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.query_executor.executor import execute_read

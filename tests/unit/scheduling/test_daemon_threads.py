@@ -1,7 +1,5 @@
 """The pool of daemon threads."""
 
-from __future__ import annotations
-
 import threading
 
 from ingest.scheduling.daemon_threads import DaemonThreads

@@ -1,7 +1,5 @@
 """No tenant or client can make another wait for long, whatever it submits."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

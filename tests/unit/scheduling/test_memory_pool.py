@@ -1,7 +1,5 @@
 """Large queries share a bounded amount of memory, and all of them finish."""
 
-from __future__ import annotations
-
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor

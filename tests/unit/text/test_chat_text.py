@@ -1,7 +1,5 @@
 """Names in chat messages are plain text: they trigger no mentions and become no links."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Which addresses a list of forbidden networks blocks. These tests open no socket."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.text.networks import parse_blocklist

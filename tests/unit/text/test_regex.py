@@ -1,7 +1,5 @@
 """A regular expression is rejected before it is compiled if that would take long."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Singletons, and their replacement in tests."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 

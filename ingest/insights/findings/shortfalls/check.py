@@ -1,7 +1,5 @@
 """The two checks of this package. Each takes a few queries per minute and tenant, unless something is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ The missing share must have risen, by the test that also finds slower and failin
 whether the successes themselves have fallen.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

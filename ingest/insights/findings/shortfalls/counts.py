@@ -1,12 +1,10 @@
 """Reads the counts of calls, attempts and sent tasks. Health checks are not work, and are left out."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 
@@ -51,8 +49,6 @@ from phlareweb.common.profiles.process_state import (
 )
 from phlareweb.common.profiles.profile_type import ProfileType
 from phlareweb.common.time_units import MS_PER_MINUTE
-
-K = TypeVar("K")
 
 #: What a rate needs. Profiles without statuses have these too.
 RATE_TYPES: Final = (CALLS, HEARTBEATS)
@@ -188,7 +184,7 @@ class WorkCounts:
         return due * self.lengths if steps else due
 
 
-def _add(rows: dict[K, F64], key: K, row: F64) -> None:
+def _add[K](rows: dict[K, F64], key: K, row: F64) -> None:
     rows[key] = rows[key] + row if key in rows else row
 
 

@@ -1,7 +1,5 @@
 """Tells a night, a weekend or the end of a batch from an outage, by what the same work did on earlier days."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

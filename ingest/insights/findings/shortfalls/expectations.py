@@ -1,7 +1,5 @@
 """Lists the work of a service, and pairs its successes with the evidence for how many there should be."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum

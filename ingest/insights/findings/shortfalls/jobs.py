@@ -3,8 +3,6 @@
 A job's weeks of history are read only when it is new, or when its usual interval says that it may be late.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 

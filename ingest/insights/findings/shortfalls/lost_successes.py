@@ -4,8 +4,6 @@ A crawler's 404s, retries that succeed and a large batch of tasks all raise the 
 They may coincide with a lull, which a control group shows.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import Final

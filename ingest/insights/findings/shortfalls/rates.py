@@ -1,7 +1,5 @@
 """Statistics of counts per minute. ``observed`` is the fraction of each minute for which the counts are known."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Looks for a harmless explanation of a new shortfall, with one list of rules per basis."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """A shortfall and its figures."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

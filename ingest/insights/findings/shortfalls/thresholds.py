@@ -1,7 +1,5 @@
 """When missing work is reported. Change these only together with the figures of ``make bench ARGS=shortfalls``."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

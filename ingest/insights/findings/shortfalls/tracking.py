@@ -1,7 +1,5 @@
 """Finds the shortfalls of all services, and follows each one until its work succeeds again or is no longer observed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import Final

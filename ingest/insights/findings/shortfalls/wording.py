@@ -1,7 +1,5 @@
 """Turns shortfalls and overdue jobs into findings, which say what was expected and why."""
 
-from __future__ import annotations
-
 from ingest.alerting.rules.templates import Piece
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Finding, endpoint, service_page

@@ -1,7 +1,5 @@
 """Removes the differences between two sides' stacks that come from the profiler, not from the profiled code."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Set
 from dataclasses import replace

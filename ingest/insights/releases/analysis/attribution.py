@@ -1,7 +1,5 @@
 """Completes the causes of changed handlers with the library functions, the upgrade and the caller behind each line."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 

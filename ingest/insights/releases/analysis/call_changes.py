@@ -1,7 +1,5 @@
 """The result of comparing the calls of two releases."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple

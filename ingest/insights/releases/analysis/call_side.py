@@ -1,7 +1,5 @@
 """The input of a comparison of calls: each handler's totals per time step and per instance."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import compress

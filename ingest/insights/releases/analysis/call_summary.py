@@ -1,7 +1,5 @@
 """Describes the changes of routes and tasks in words."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final

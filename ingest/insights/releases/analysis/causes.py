@@ -7,8 +7,6 @@ When one function grows, its callers grow too. A function that has grown at equa
   - It is called more often, so that its own code and its callees grew by the same factor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import numpy as np

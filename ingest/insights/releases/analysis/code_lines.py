@@ -1,7 +1,5 @@
 """Finds the line of application code or of a template that accounts for a change in a handler."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
@@ -60,7 +58,7 @@ def path_values(stacks: WeightedStacks) -> PathValues:
         called[is_deeper] = symbols.node_parent[called[is_deeper]]
     values: dict[CodePath, float] = defaultdict(float)
     owns, callees, modules, ends = (node_sites(symbols, nodes) for nodes in (own, called, imported, leaves))
-    paths = map(CodePath, owns, map(_callee_name, callees, modules), ends, is_collection)
+    paths = map(CodePath, owns, map(_callee_name, callees, modules, strict=False), ends, is_collection, strict=False)
     for path, value in zip(paths, stacks.values.tolist(), strict=True):
         values[path] += value
     return dict(values)
@@ -146,7 +144,7 @@ def _by_function(values: PathValues) -> _FunctionLines:
 
 def _shared_parts(left: str, right: str) -> int:
     """Return the number of equal components at the end of two paths."""
-    return sum(takewhile(bool, map(eq, reversed(left.split("/")), reversed(right.split("/")))))
+    return sum(takewhile(bool, map(eq, reversed(left.split("/")), reversed(right.split("/")), strict=False)))
 
 
 def _counterpart(function: tuple[str, str], others: Iterable[tuple[str, str]]) -> tuple[str, str]:

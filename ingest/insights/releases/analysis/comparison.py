@@ -3,8 +3,6 @@
 Finds the functions that changed significantly, and determines which of these functions caused the change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -4,8 +4,6 @@ Stacks alone can only estimate how the load has changed. Where calls are counted
 the handlers that run it. This also finds code that adds a little to every request, but too little to any one route.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import compress

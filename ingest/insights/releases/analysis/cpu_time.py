@@ -6,8 +6,6 @@ together, no handlers remain as a reference. The change is then reported only if
 the durations do not contradict it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Distinguishes a destination that got slower from code that calls it more often."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

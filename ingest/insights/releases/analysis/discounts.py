@@ -1,7 +1,5 @@
 """Makes sure that a comparison mentions every large increase, whichever step has decided that it does not count."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """The changes of a comparison as JSON objects, for the API and for notifications."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any, Final
 

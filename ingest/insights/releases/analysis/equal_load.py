@@ -13,8 +13,6 @@ Shares alone cannot tell whether one part grew or the others shrank. The runs of
 per run as before has not changed, even if it is the minority.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import dataclass

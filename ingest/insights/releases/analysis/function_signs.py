@@ -4,8 +4,6 @@ A function's share of the total depends on the mix of requests. Its share of a c
 mix, provided that the caller is inside a request handler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

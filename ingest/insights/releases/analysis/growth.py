@@ -4,8 +4,6 @@ Functions are compared by file and name, and with their callees. Unlike paths in
 recursion and a library's restructuring.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

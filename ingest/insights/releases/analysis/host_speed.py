@@ -4,8 +4,6 @@ Noise in a control must not hide a regression. So the change of a control counts
 uncertainty, and the more uncertain it is, the less it weighs.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.insights.calls.arrays import F64

@@ -4,8 +4,6 @@ Ordinary failures need a significance test, because a dependency may fail at any
 they are slow, so a test run has few of them, and each takes the other calls of its process along.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

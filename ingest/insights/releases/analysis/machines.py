@@ -1,7 +1,5 @@
 """Keeps the speed of another machine from counting as a change of the program, or from hiding one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

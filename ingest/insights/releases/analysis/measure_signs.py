@@ -4,8 +4,6 @@ A busy host prolongs calls although the code is unchanged, and does so significa
 only a proposal. It counts if CPU time or queries explain it, or if :mod:`.waiting` finds the line that waits.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np
@@ -107,7 +105,7 @@ def quantile_signs(
     is_large = (smaller > 0) & (larger >= np.maximum(smaller + least_ns, least_factor * smaller))
 
     def observed(side: CallSide) -> Observed:
-        slow_calls = list(map(DurationHistogram.calls_above, side.histograms, np.sqrt(before * after)))
+        slow_calls = list(map(DurationHistogram.calls_above, side.histograms, np.sqrt(before * after), strict=True))
         counts = Observed.of_hits(slow_calls, [histogram.calls for histogram in side.histograms])
         return side.observations_of(Measure.DURATION)._replace(hits=counts.hits)
 

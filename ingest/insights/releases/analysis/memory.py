@@ -4,8 +4,6 @@ Comparing shares would not reveal a leak. Shares barely change when a process's 
 processes dilute any change that remains.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ All its endpoints are one handler, whose mean cost follows the traffic. A change
 request would have to be ten times as frequent to explain it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ A module runs once per process, in whichever function imports it first. All modu
 a comparison of functions by name cannot see that another importer has lost the same work.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import numpy as np

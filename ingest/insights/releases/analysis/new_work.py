@@ -3,8 +3,6 @@
 The speed of a machine does not change a function's share of its handler, so few samples suffice to show new work.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

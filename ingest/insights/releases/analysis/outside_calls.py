@@ -4,8 +4,6 @@ Call counts say nothing about that work, so they cannot overrule the comparison 
 service without calls, and a health probe therefore hides no change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from itertools import chain

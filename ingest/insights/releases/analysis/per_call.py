@@ -1,7 +1,5 @@
 """Judges each route and task by its failures, CPU time, queries, duration and SQL time per call."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import compress

@@ -7,8 +7,6 @@ the maximum over all ratios corrects for multiple comparisons.
 A side's ratio is a ratio of sums, so an observation with little data has little weight.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import combinations
 from math import comb

@@ -3,8 +3,6 @@
 The profiler lists itself among the packages, with its version and options: ``[profiler] 0.11.0 (outgoing, sql)``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, NamedTuple

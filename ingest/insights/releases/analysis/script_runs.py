@@ -1,7 +1,5 @@
 """Judges scripts run by run. Each run is an independent, exactly measured observation, so a few of them suffice."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Merges the two profiles of a comparison into one call tree, whose values are shares of each profile's total."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -8,8 +8,6 @@ Every quantity is a ratio, such as CPU time per call or failures per call. A dif
 3. general: it is not confined to a short period or to a few instances.
 """
 
-from __future__ import annotations
-
 from math import lgamma
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Summarizes a comparison in words."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final

@@ -5,8 +5,6 @@ profile, and a *factor* is a ratio of two values. Change a threshold only with e
 ``make bench ARGS="releases simulated tuning"`` for calls, and ``ARGS=compare`` for functions.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # Significance

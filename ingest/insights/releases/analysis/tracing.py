@@ -1,7 +1,5 @@
 """Uses the stacks of changed handlers to confirm changes in duration, and to find the responsible lines."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
@@ -211,7 +209,9 @@ def _with_duration(
     wall = read(one.handler, Measure.DURATION)
     cpu = read(one.handler, Measure.CPU) if any(wall) else wall
     states = read_states(one.handler) if all(wall) else ({}, {})
-    short, long = list(map(TimedCall, (one.left, one.right), wall, cpu, states, stack_ns(one.handler)))[::sign]
+    short, long = list(map(TimedCall, (one.left, one.right), wall, cpu, states, stack_ns(one.handler), strict=False))[
+        ::sign
+    ]
     if (waits := longer_waits(short, long, host_factor, have_moved_waits)) is None:
         parts = measures_of(MeasureKind.CPU, MeasureKind.WAIT)
         work_ns = sum(long.summary.mean(measure) - short.summary.mean(measure) for measure in parts)

@@ -4,8 +4,6 @@ The profiler sends one frame per package. Its function is the distribution and i
 and its file is the package's folder.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple

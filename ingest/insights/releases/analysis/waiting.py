@@ -7,8 +7,6 @@ or a lock spends the added time on a few lines that use almost no CPU time.
 In both cases, a wait must grow by more than the host has slowed down, because it may be for work on the same host.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Converts an upload from a Datadog profiler to profiles with series labels."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ingest.profiles.budget import check_json_values

@@ -1,7 +1,5 @@
 """Converts the ``endpoint_counts`` of a Datadog upload to a ``calls`` profile."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

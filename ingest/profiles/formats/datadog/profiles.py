@@ -5,8 +5,6 @@ are summed before any limit is checked. As for all agents, sample labels become 
 labels are preserved and numbers are removed from thread and task names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ other agents send, so that pages and alerts find the profiles under the usual ty
 stored under their own name.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

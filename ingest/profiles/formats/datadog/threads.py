@@ -2,8 +2,6 @@
 Datadog writes.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

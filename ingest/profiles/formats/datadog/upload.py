@@ -9,8 +9,6 @@ The other parts of the form are the files. User tags and release tags become ser
 process or per upload are dropped, because each value would create a new series.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

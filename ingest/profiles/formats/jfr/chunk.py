@@ -1,7 +1,5 @@
 """Reads one JFR chunk into columns: its events and the constants that they reference."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

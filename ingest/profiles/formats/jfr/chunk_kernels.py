@@ -20,8 +20,6 @@ Each pool consists of its class id as ``long``, the number of constants as ``int
 ``long`` and its value.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -9,8 +9,6 @@ Pyroscope lets events or chunks affect each other, or reads ticks as nanoseconds
 print``.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ingest.profiles.formats.converted import ConvertedProfile

@@ -1,7 +1,5 @@
 """Converts the kernels' error statuses to ConversionError."""
 
-from __future__ import annotations
-
 from ingest.profiles.formats.errors import ConversionError, malformed
 from ingest.profiles.formats.jfr import number_kernels as number
 

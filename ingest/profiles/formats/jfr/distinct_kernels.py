@@ -1,7 +1,5 @@
 """A kernel that assigns dense ids to keys with a hash table, without sorting them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -4,8 +4,6 @@ Event and field names come from the JDK (``metadata.xml``) and async-profiler. P
 Pyroscope's Java agent and server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum, IntEnum, auto

@@ -5,8 +5,6 @@ The rules are Pyroscope's, so that a recording has the same functions in both sy
 accepts the ``+`` that the JDK's own recorder writes before their addresses.
 """
 
-from __future__ import annotations
-
 import re
 
 _HEX = "[0-9a-f]+"

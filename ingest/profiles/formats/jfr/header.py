@@ -23,8 +23,6 @@ offset  bytes  content
 Offsets count from the start of the chunk. The rest of the chunk after the header contains the events.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The recording's events refer to these labels by context id and string id. ``labels_snapshot.proto`` defines the message.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError

@@ -1,7 +1,5 @@
 from collections.abc import Mapping as _Mapping
 from typing import ClassVar as _ClassVar
-from typing import Optional as _Optional
-from typing import Union as _Union
 
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -17,7 +15,7 @@ class LabelsSnapshot(_message.Message):
         VALUE_FIELD_NUMBER: _ClassVar[int]
         key: int
         value: Context
-        def __init__(self, key: _Optional[int] = ..., value: _Optional[_Union[Context, _Mapping]] = ...) -> None: ...
+        def __init__(self, key: int | None = ..., value: Context | _Mapping | None = ...) -> None: ...
 
     class StringsEntry(_message.Message):
         __slots__ = ("key", "value")
@@ -25,14 +23,14 @@ class LabelsSnapshot(_message.Message):
         VALUE_FIELD_NUMBER: _ClassVar[int]
         key: int
         value: bytes
-        def __init__(self, key: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
+        def __init__(self, key: int | None = ..., value: bytes | None = ...) -> None: ...
 
     CONTEXTS_FIELD_NUMBER: _ClassVar[int]
     STRINGS_FIELD_NUMBER: _ClassVar[int]
     contexts: _containers.MessageMap[int, Context]
     strings: _containers.ScalarMap[int, bytes]
     def __init__(
-        self, contexts: _Optional[_Mapping[int, Context]] = ..., strings: _Optional[_Mapping[int, bytes]] = ...
+        self, contexts: _Mapping[int, Context] | None = ..., strings: _Mapping[int, bytes] | None = ...
     ) -> None: ...
 
 class Context(_message.Message):
@@ -43,8 +41,8 @@ class Context(_message.Message):
         VALUE_FIELD_NUMBER: _ClassVar[int]
         key: int
         value: int
-        def __init__(self, key: _Optional[int] = ..., value: _Optional[int] = ...) -> None: ...
+        def __init__(self, key: int | None = ..., value: int | None = ...) -> None: ...
 
     LABELS_FIELD_NUMBER: _ClassVar[int]
     labels: _containers.ScalarMap[int, int]
-    def __init__(self, labels: _Optional[_Mapping[int, int]] = ...) -> None: ...
+    def __init__(self, labels: _Mapping[int, int] | None = ...) -> None: ...

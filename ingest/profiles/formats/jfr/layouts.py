@@ -17,8 +17,6 @@ END        index of its ARRAY step; with slot 0, each element writes a frame row
 =========  =========================================================================
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from dataclasses import field as dataclass_field

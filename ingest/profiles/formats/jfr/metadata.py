@@ -7,8 +7,6 @@ hierarchy is ``root`` > ``metadata`` > ``class`` > ``field``. Other elements (an
 skipped.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ingest.profiles.formats.errors import malformed

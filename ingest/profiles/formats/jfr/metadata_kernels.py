@@ -4,8 +4,6 @@ In every chunk, a JVM declares about two hundred classes with thousands of annot
 except classes and fields.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

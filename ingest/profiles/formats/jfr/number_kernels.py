@@ -13,8 +13,6 @@ as ``int``, then the bytes), 4 UTF-16 (a length, then that many ``char``).
 On error, a kernel returns the negated status in place of a position.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

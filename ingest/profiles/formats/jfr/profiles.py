@@ -1,7 +1,5 @@
 """Converts the events of a recording to the columns of a pprof message."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Constant keys are valid only within their chunk, so the same key may mean a diff
 are therefore merged by content: functions by name, locations by function and line, and stacks by their locations.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

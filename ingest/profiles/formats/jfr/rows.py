@@ -1,7 +1,5 @@
 """Vectorized helpers for row ranges and for deduplicating rows."""
 
-from __future__ import annotations
-
 import numpy as np
 from numpy.typing import NDArray
 

@@ -6,8 +6,6 @@ is sampled. An interval of 0 selects the default: 10 ms, or 50 ms for wall time.
 called ``period``.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Decodes the strings of a recording on demand."""
 
-from __future__ import annotations
-
 from ingest.profiles.formats.jfr import number_kernels as number
 
 _UTF16_UNIT_BYTES = 2

@@ -1,7 +1,5 @@
 """Groups the samples of a recording by thread and time, for flame charts."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from ingest.profiles.formats.jfr.event_types import EVENT_TYPES

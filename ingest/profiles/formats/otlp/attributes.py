@@ -5,8 +5,6 @@ arrays, maps) would have high cardinality or be unreadable, and are dropped. Att
 underscores are also dropped, because that prefix is reserved for the server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ingest.profiles.formats.message_fields import MalformedMessageError, walk

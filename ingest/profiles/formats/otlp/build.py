@@ -1,7 +1,5 @@
 """Builds the columns of one pprof message from OTLP samples, copying only the dictionary entries that they use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

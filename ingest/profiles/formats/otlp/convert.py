@@ -14,8 +14,6 @@ with an invalid index is rejected, whereas Pyroscope repairs it. Requests are li
 can expand twentyfold.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

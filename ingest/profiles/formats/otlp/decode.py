@@ -3,8 +3,6 @@
 Field numbers are those of ``opentelemetry/proto/profiles/v1development/profiles.proto``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise, starmap

@@ -2,8 +2,6 @@
 of their own.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ingest.profiles.stacks.columns import SampleType

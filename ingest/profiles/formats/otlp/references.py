@@ -4,8 +4,6 @@ A profile with a dangling reference is rejected, not repaired. The meaning of su
 been decoded with the field numbers of the wrong OTLP revision.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -20,8 +20,6 @@ revision is the one under which every sample has a value and refers only to exis
 Source: https://github.com/open-telemetry/opentelemetry-proto, ``profiles.proto`` of v1.7.0 to v1.11.0.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 

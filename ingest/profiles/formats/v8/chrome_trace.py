@@ -9,8 +9,6 @@ Chrome drops events when its buffer is full. Nodes from a lost chunk appear as `
 preserved, and are counted as dropped.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

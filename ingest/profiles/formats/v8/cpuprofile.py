@@ -4,8 +4,6 @@ The legacy format has nested nodes under ``head``, timestamps instead of time de
 seconds. Profiles without samples have only a hit count per node.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import msgspec

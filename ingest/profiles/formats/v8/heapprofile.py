@@ -4,8 +4,6 @@ The file has nested nodes under ``head``, each with the bytes that it allocated 
 https://chromedevtools.github.io/devtools-protocol/tot/HeapProfiler/#type-SamplingHeapProfile.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from ingest.profiles.formats.converted import ConvertedProfile

@@ -5,8 +5,6 @@ Chrome traces, their parent. Each time delta is relative to the previous sample,
 start of the profile. A sample therefore lasts until the next sample, and the last sample has no duration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
 

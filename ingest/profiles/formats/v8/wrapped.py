@@ -1,7 +1,5 @@
 """Unwraps V8 profiles from inspector responses: ``{"profile": ...}``, optionally inside ``{"result": ...}``."""
 
-from __future__ import annotations
-
 import msgspec
 
 from ingest.profiles.formats.json_file import decode_json

@@ -1,7 +1,5 @@
 """``phlareweb alertmanagers``: run an Alertmanager for each tenant that has loaded a configuration."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import threading

@@ -1,7 +1,5 @@
 """``phlareweb collect_static``: writes compressed, content-hashed copies of the static files."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.core.management import call_command

@@ -1,7 +1,5 @@
 """``phlareweb compile_kernels``: compiles all numeric kernels ahead of time into the cache."""
 
-from __future__ import annotations
-
 import gc
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """``manage.py makemigrations``, modified to ignore help texts, verbose names and choices."""
 
-from __future__ import annotations
-
 from django.core.management.commands import makemigrations
 
 from phlareweb.server.management.schema_changes import SchemaChanges

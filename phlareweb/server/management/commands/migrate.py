@@ -2,8 +2,6 @@
 database from the bucket.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import ExitStack, nullcontext
 from typing import Any

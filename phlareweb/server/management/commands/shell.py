@@ -1,7 +1,5 @@
 """``manage.py shell``: Django's shell, with the querier and the ring preloaded."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.conf import settings

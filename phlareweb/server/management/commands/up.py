@@ -1,7 +1,5 @@
 """``phlareweb up``: runs and supervises all server processes on one machine, in the foreground."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
@@ -161,7 +159,7 @@ def _last_start_had_access_control() -> bool:
     """Read the last start's variables, which also know this if the database is unavailable, lost or not migrated."""
     try:
         return bool(Environment(server_settings.unset_in({}, settings.DATA_DIR)).env_switch(_ACCESS_VARIABLE))
-    except (OSError, ValueError):  # this start replaces the file
+    except OSError, ValueError:  # this start replaces the file
         return False
 
 
@@ -307,7 +305,7 @@ def _must_migrate() -> bool:
         if settings.REDIS_IS_EMBEDDED and not is_upgrade_finished():
             return True
         return settings.BUCKET_IS_LOCAL and read_pairing(blocks_bucket()).is_behind
-    except (DatabaseError, StorageError):
+    except DatabaseError, StorageError:
         return True
     finally:
         connection.close()

@@ -3,8 +3,6 @@
 ``program.py <seconds>``
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

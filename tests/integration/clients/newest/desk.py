@@ -1,7 +1,5 @@
 """A folder in which one profiler is installed and run."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 `make clients` runs this and writes docs/reference/versions.md. Nothing is pinned, so other test runs exclude it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

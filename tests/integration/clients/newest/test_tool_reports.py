@@ -4,8 +4,6 @@
 TORCH_PYTHON to an interpreter that has PyTorch to avoid that download.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -7,8 +7,6 @@ the profiles are in blocks and the rest are only in the ingesters' WALs. Any lat
 must return the responses that the cluster gave just before the kill.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

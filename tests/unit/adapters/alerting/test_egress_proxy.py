@@ -1,7 +1,5 @@
 """The proxy relays plain requests and tunnels for Alertmanager only, and never to a forbidden network."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from http.client import HTTPConnection
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Notifications reach a real SMTP server, within the limits that apply to webhooks."""
 
-from __future__ import annotations
-
 import email.policy
 import socket
 import ssl

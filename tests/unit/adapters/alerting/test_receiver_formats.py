@@ -1,7 +1,5 @@
 """Each service gets what its documentation asks for, on a local mock."""
 
-from __future__ import annotations
-
 import json
 import random
 from xml.etree import ElementTree

@@ -1,7 +1,5 @@
 """Messages are posted to the URL as JSON, and the sender gets the outcome."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time

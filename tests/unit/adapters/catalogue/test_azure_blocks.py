@@ -1,7 +1,5 @@
 """Azure's timeouts limit a stall, and not the duration of an upload."""
 
-from __future__ import annotations
-
 import hashlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The SQL script from a newer ``pg_restore`` is adapted to an older server."""
 
-from __future__ import annotations
-
 from ingest.adapters.catalogue.postgresql_programs import with_local_settings
 
 

@@ -1,7 +1,5 @@
 """Amazon-only S3 options, and which key a session token belongs to."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.adapters.catalogue.s3_blocks import is_amazon, token_of

@@ -1,7 +1,5 @@
 """Beat keeps its intervals when the wall clock is stepped."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Which component is blamed when periodic runs stop, and after how long."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.adapters.cluster.ingester_status import (

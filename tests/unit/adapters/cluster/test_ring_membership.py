@@ -1,7 +1,5 @@
 """The distributor's and querier's view of the ring: tenant shards, unavailable ingesters and look-back."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """A thread that has used SQLite leaves no file descriptor behind, also without a garbage collection."""
 
-from __future__ import annotations
-
 import gc
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Downloading a binary from a debuginfod server by its build id."""
 
-from __future__ import annotations
-
 import io
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Files are read in worker processes, which exit when idle."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace

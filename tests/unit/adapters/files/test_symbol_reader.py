@@ -1,7 +1,5 @@
 """Functions found in debug information are those that binutils finds, with inlined ones, files and lines."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Large bodies are received a few at a time."""
 
-from __future__ import annotations
-
 import threading
 
 from ingest.adapters.files.upload_limiter import InflightUploadLimiter

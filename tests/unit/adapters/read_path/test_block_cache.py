@@ -1,7 +1,5 @@
 """A worker reads blocks one at a time, in a cache folder that belongs to a single live process."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The metrics of queries have a bounded number of series, whichever tenants the clients name."""
 
-from __future__ import annotations
-
 import pytest
 from prometheus_client import REGISTRY
 

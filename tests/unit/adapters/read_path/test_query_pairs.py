@@ -1,7 +1,5 @@
 """Two reads run at once, except where a second thread would do harm."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """Write tasks store batches in order, share commits, and retry while Redis is unavailable."""
 
-from __future__ import annotations
-
 import random
 import threading
 

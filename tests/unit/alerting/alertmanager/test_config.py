@@ -1,7 +1,5 @@
 """A tenant's configuration reaches Alertmanager with its meaning intact, unless it refers to a file on the server."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """Failed notifications are found in Alertmanager's log."""
 
-from __future__ import annotations
-
 from ingest.alerting.alertmanager.deliveries import (
     EXPIRY_MS,
     MAX_FAILURES,

@@ -1,7 +1,5 @@
 """Rule evaluation over explicit samples: firing, catch-up, recorded samples and notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Prometheus rule files are parsed, and errors are reported with their location."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

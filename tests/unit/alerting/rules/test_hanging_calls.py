@@ -1,7 +1,5 @@
 """Alerts of the form survive calls that hang. Hand-written rules, and the metrics, mean what they always meant."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

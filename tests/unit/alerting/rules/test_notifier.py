@@ -1,7 +1,5 @@
 """Each receiver gets the notifications that it has not received yet. A hanging receiver blocks no other."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext

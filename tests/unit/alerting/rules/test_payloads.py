@@ -1,7 +1,5 @@
 """A webhook message describes the whole alert group, and its text fits into a chat message."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

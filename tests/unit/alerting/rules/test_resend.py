@@ -1,7 +1,5 @@
 """Alerts are resent to receivers that expire them, however long rule evaluation takes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Sharing reads between the rules of a run reduces reads without changing results."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Templates of alerts give the texts that Prometheus gives."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

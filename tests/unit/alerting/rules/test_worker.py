@@ -1,7 +1,5 @@
 """A worker evaluates due groups, and sends notifications only for groups that it still owns."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Collection, Iterator, Sequence

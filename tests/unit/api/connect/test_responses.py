@@ -1,7 +1,5 @@
 """Hand-encoded responses match what the protobuf runtime writes and reads."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from google.protobuf import json_format

@@ -1,7 +1,5 @@
 """Messages of both protocol generations, and invalid messages."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

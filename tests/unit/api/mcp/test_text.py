@@ -1,7 +1,5 @@
 """Responses to models respect the requested size, report omissions, and keep user-supplied names on one line."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

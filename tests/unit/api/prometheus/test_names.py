@@ -1,7 +1,5 @@
 """Labels whose names clients had to escape."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.api.prometheus.names import unescaped

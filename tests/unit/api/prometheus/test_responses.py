@@ -1,7 +1,5 @@
 """Range query results in Prometheus' format."""
 
-from __future__ import annotations
-
 import msgspec
 import numpy as np
 import pytest

@@ -1,7 +1,5 @@
 """Calls and CPU time are paired only where both cover the same processes and time."""
 
-from __future__ import annotations
-
 from statistics import fmean
 
 import pytest

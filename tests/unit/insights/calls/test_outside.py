@@ -1,7 +1,5 @@
 """The matchers for the work outside calls agree with the rule that assigns samples to handlers."""
 
-from __future__ import annotations
-
 from itertools import product
 
 from ingest.insights.calls.outside import outside_calls

@@ -1,7 +1,5 @@
 """Alerts are grouped by rule, ordered by urgency, matched with silences, and turned into findings."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

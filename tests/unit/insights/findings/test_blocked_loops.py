@@ -1,7 +1,5 @@
 """Stalls are an incident only if they are new, last, and block a loop that serves requests."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.incidents.symptoms import symptoms_of

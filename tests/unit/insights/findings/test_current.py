@@ -1,7 +1,5 @@
 """Findings about the health of the server and about rejected pushes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ingest.inbox.types import HourCount, PushStatus, Row

@@ -1,7 +1,5 @@
 """Healthy weeks produce no findings, and injected problems are reported within a day."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

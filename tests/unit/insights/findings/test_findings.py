@@ -1,7 +1,5 @@
 """A dismissed finding stays hidden until it changes, and the worst finding comes first."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Each table covers all kinds."""
 
-from __future__ import annotations
-
 from ingest.insights.findings.checks import CHECKS
 from ingest.insights.findings.kinds import FINDING_LABELS, SYMPTOM_TRAITS, FindingKind, SymptomKind
 

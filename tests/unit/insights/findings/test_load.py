@@ -1,7 +1,5 @@
 """Findings about unusual load."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Memory findings: the detector on simulated services, and the finding through a real querier."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from urllib.parse import parse_qs, urlsplit

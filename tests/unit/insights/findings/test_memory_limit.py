@@ -1,7 +1,5 @@
 """Growth towards a cgroup's memory limit is reported with the time that is left."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

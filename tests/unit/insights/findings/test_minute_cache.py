@@ -1,7 +1,5 @@
 """The cached minutes always equal the stored profiles, and a run reads only the minutes that have changed."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import dataclass, field

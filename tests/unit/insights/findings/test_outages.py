@@ -1,7 +1,5 @@
 """A service that is down or saturated is one finding, from three minutes after the onset to the recovery."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

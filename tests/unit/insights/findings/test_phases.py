@@ -1,7 +1,5 @@
 """Phases follow real changes of the level, and not noise."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Stuck calls and deaths are findings, and nothing else that takes long or ends is. The current time is second 0."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import count
 

@@ -1,7 +1,5 @@
 """A recent release is compared repeatedly, and its finding is dropped when the next release begins."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 from ingest.insights.findings.releases import ReleaseAssessment, judge_releases

@@ -1,7 +1,5 @@
 """The home page names the same rollback as the Services page."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.findings.findings import Finding

@@ -1,7 +1,5 @@
 """A service is reported as silent if it sent profiles every hour and then stopped. Recurring pauses are ignored."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Services that are read together get the results that each would get alone, with far fewer queries."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from operator import itemgetter

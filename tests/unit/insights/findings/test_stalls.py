@@ -1,7 +1,5 @@
 """Findings about event-loop stalls."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from urllib.parse import parse_qs, urlsplit
 

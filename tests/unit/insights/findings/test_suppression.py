@@ -1,7 +1,5 @@
 """A suppressed change stays listed for a day, unless it is reported after all."""
 
-from __future__ import annotations
-
 from ingest.insights.findings.suppression import SuppressedChange, merge_suppressed
 from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
 

@@ -1,7 +1,5 @@
 """Each service is checked on its own, fairly, and with a bounded delay."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

@@ -1,7 +1,5 @@
 """The recorded uploads of ``make drill`` cause one opening and one closing message per outage."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.drill.recording import load

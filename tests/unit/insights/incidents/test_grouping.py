@@ -1,7 +1,5 @@
 """Symptoms are grouped on evidence, with the culprit first."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
@@ -118,7 +116,7 @@ def test_the_route_that_holds_a_pool_is_the_culprit_although_it_mostly_waits_too
 def test_services_that_wait_for_the_cores_of_one_host_are_one_incident() -> None:
     symptoms = linked([rise(service, "/a", site=None, wait=Wait.CORE) for service in "xyz"])
     hosts = (Diagnosis(labels={"host": host}) for host in ("web-1", "web-1", "web-2"))
-    groups = group_symptoms(map(with_diagnosis, symptoms, hosts))
+    groups = group_symptoms(map(with_diagnosis, symptoms, hosts, strict=False))
     assert [[symptom.service for symptom in group] for group in groups] == [["x", "y"], ["z"]]
 
 

@@ -1,7 +1,5 @@
 """The messages about generated histories agree with what the clients saw. ``make histories`` plays more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.histories.generator import FAULTS, generate

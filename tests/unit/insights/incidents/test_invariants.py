@@ -1,7 +1,5 @@
 """Generated histories in which the evidence misleads: lost uploads, a second fault, an innocent server, odd tasks."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest
@@ -17,7 +15,7 @@ NAMES = ("orders", "billing", "search")
 
 def services(random: Random, hosts: str = "abc") -> tuple[Service, ...]:
     routes = ((Route("/list", random.uniform(15, 60), 0.05),) for _ in NAMES)
-    return tuple(map(Service, NAMES, hosts, routes))
+    return tuple(map(Service, NAMES, hosts, routes, strict=False))
 
 
 def firing(messages: list[ChatMessage]) -> list[ChatMessage]:

@@ -1,7 +1,5 @@
 """A resource that fails is the culprit of one incident, however the programs react."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """A server is blamed for its own new errors, or for responding to none of its callers."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.findings.kinds import SymptomKind

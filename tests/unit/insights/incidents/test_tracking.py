@@ -1,7 +1,5 @@
 """An incident sends one message when it has lasted, and one when it is over."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Releases whose calls are counted are compared per call. The profiles are simulated and stored in a real head."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A release begins only where a label value replaces another value."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.releases.detection import Release, Releases, releases_in

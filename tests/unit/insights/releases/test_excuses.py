@@ -1,7 +1,5 @@
 """An excuse needs as much evidence as an accusation, and a large change is never passed over in silence."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

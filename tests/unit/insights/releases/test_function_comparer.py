@@ -1,7 +1,5 @@
 """A comparison reads both sides per step and instance, from any replica, counting each profile once."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.releases.analysis.comparison import ComparisonVerdict

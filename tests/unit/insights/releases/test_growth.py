@@ -1,7 +1,5 @@
 """A verdict names the library function, the upgrade and the caller behind a growth, and blames no bystander."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Sides without a machine in common neither pass nor fail by CPU time that the machines' speeds can explain."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

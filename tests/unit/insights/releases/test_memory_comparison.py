@@ -1,7 +1,5 @@
 """Memory in use is compared per process and in bytes."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

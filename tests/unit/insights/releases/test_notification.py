@@ -1,7 +1,5 @@
 """A webhook is notified once of each new release, and only when there is a result."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 import pytest

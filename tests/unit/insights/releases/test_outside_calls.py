@@ -1,7 +1,5 @@
 """Work outside calls is judged as in a service without calls. Neither a health probe nor requests hide it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from random import Random

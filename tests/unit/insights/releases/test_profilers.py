@@ -1,7 +1,5 @@
 """Another version or option of the profiler is no regression, and hides none."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

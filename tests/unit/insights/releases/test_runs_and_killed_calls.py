@@ -1,7 +1,5 @@
 """The gate fails for a dearer script after three runs per side, and for calls that die with their process."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

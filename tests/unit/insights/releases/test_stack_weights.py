@@ -1,7 +1,5 @@
 """Light stacks do not hide the noise of heavy ones, wherever the profiler mixes them."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.releases.stack_weights import StackWeights

@@ -1,7 +1,5 @@
 """Each kind of regression is found with its route, size and line, and each kind of harmless release passes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Thread states tell a longer wait in the code from a wait for a core."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

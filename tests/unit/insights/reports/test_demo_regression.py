@@ -1,7 +1,5 @@
 """The demo's load follows the clock: its report names the regression at any minute."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.demo.schedule import DAY_SECONDS, STREAMS

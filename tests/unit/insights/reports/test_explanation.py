@@ -1,7 +1,5 @@
 """The cost of a release is the net cost of all its changes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Pictures of a report fit a page, and keep what matters."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 
 import numpy as np

@@ -1,7 +1,5 @@
 """A report has the cores that were used, the releases that changed them, and says what it does not know."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from random import Random
 

@@ -1,7 +1,5 @@
 """A destination becomes a service only if the name and the call counts fit."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

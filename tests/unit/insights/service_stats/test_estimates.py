@@ -1,7 +1,5 @@
 """From an ideal sampler to the line table: the invariants of ``phlareweb.agent.decoding.estimator``."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """Each service's usage compared with the previous period, and which services to inspect first."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.releases.current import Rollback

@@ -1,7 +1,5 @@
 """The rates of a short run are those of the program's own count and clock, wherever they are shown."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

@@ -1,7 +1,5 @@
 """Backup and restore with real blocks and folders, and a fake database whose content is one word."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

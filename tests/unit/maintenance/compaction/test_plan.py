@@ -1,7 +1,5 @@
 """Compaction planning: a table of due jobs, and simulated histories in which a model runs the planned jobs."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace

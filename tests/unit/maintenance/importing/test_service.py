@@ -1,7 +1,5 @@
 """Blocks and files are imported completely or not at all, and skipped data is counted."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

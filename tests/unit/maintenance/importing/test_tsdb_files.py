@@ -1,7 +1,5 @@
 """Chunks that the Prometheus of other tests is too old for (custom buckets, XOR2, start times), and damaged ones."""
 
-from __future__ import annotations
-
 import random
 import struct
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Retention planning: due actions, allowed state transitions, and a naive model."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which two readings of a series cannot come from one sender."""
 
-from __future__ import annotations
-
 import random
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """OpenTelemetry metrics get the same names as in Prometheus' own receiver."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.metrics.otlp.metric_names import label_name, metric_name

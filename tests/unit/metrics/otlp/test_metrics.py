@@ -1,7 +1,5 @@
 """OpenTelemetry metrics become the same series as in Prometheus' own receiver."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import struct

@@ -1,7 +1,5 @@
 """The call graph has the naive model's sums and skips omitted functions. No name can break out of its quotes."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from pathlib import Path

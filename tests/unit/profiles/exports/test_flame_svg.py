@@ -1,7 +1,5 @@
 """Flame graph drawings show every visible frame, match their golden files, and treat names as plain text."""
 
-from __future__ import annotations
-
 import json
 import re
 import xml.etree.ElementTree as ET

@@ -1,7 +1,5 @@
 """Recordings of real programs are exported and read back; their stacks by function name are unchanged."""
 
-from __future__ import annotations
-
 import gzip
 import io
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Exports that list whole stacks contain every stack with its value, and have a size limit."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """A diff puts both profiles on the same nodes, and neither side loses any value."""
 
-from __future__ import annotations
-
 import heapq
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Flame graphs as the API has them, and the lists of stacks and functions beside them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

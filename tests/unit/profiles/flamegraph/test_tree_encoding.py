@@ -1,7 +1,5 @@
 """Encoded trees equal those of the naive model, and are read back whatever the order of their children."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

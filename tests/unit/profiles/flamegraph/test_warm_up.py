@@ -1,7 +1,5 @@
 """The warm-up compiles exactly what requests run: no kernel is later called with other argument types."""
 
-from __future__ import annotations
-
 from types import ModuleType
 
 import pytest

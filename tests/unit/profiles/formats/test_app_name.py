@@ -1,7 +1,5 @@
 """``app{key=value}``: its meaning, invalid forms, and the series labels that it produces."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Collapsed stacks of Python's samplers: frames with files and lines, processes and threads, and austin's modes."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.formats.hints import ImportHints

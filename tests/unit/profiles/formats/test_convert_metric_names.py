@@ -1,7 +1,5 @@
 """The end of an application's name chooses the profile type of formats that have none of their own."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.formats.convert import convert_body

@@ -1,7 +1,5 @@
 """A file's format is detected from its content. An unknown format is rejected with the list of known formats."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import marshal

@@ -1,7 +1,5 @@
 """Files with sample timestamps become flame charts: one bar per call, from its start to its end, for each thread."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Four encodings of the same stacks give the same profile. Damaged input is rejected with the error's position."""
 
-from __future__ import annotations
-
 import gzip
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Profiles for the Firefox Profiler in the layouts of its versions: stacks, weights, threads, and damaged tables."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An import never loses a measured value silently: it rejects the file, or reports what it left out."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Parameters have defaults, only the name is required; the body's format is chosen by rules in a fixed order."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.formats.app_name import AppName

@@ -1,7 +1,5 @@
 """``perf script`` output: samples and their frames with any choice of fields, and lines that are neither."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.formats.hints import ImportHints

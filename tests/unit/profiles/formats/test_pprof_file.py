@@ -1,7 +1,5 @@
 """Uploaded pprof files: time units, drop_frames and keep_frames, and counters since the start of the process."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

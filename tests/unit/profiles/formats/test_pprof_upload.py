@@ -1,7 +1,5 @@
 """pprof via ``/ingest``: profile naming, and repairs of profiles from old agents."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """memray and pyinstrument files: how they are interpreted, and how damaged files are rejected."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """pstats files are parsed without the interpreter's own reader, and converted to estimated stacks or rejected."""
 
-from __future__ import annotations
-
 import cProfile
 import marshal
 import pstats

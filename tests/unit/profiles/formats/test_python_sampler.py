@@ -1,7 +1,5 @@
 """The binary and JSONL outputs of Python 3.15's profiler, and the Python profilers that are recognised but not read."""
 
-from __future__ import annotations
-
 import json
 import struct
 from typing import Any

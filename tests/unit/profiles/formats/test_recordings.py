@@ -1,7 +1,5 @@
 """Real tools' recordings of one small program (ingest/demo/README.md) show what the program did."""
 
-from __future__ import annotations
-
 import gzip
 
 import pytest

@@ -1,7 +1,5 @@
 """speedscope: evented and sampled profiles, units, related profiles, and invalid files."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
@@ -226,7 +224,9 @@ def measured(name: str, unit: str, weight: int) -> dict[str, Any]:
     ],
 )
 def test_the_measures_of_a_file_stay_separate_types(names: tuple[str, ...]):
-    body = file(*map(measured, names, ("microseconds", "milliseconds", "bytes", "bytes"), (7, 9, 640, 64)))
+    body = file(
+        *map(measured, names, ("microseconds", "milliseconds", "bytes", "bytes"), (7, 9, 640, 64), strict=False)
+    )
     expected = [
         ("process_cpu", [("cpu", "nanoseconds")], 7_000),
         ("wall", [("wall", "nanoseconds")], 9_000_000),

@@ -1,7 +1,5 @@
 """Stacks added one by one are found again in the profile, with their frames, values and labels."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Changes that editors and shells make to a text file either have no effect or are rejected with their cause."""
 
-from __future__ import annotations
-
 import codecs
 import cProfile
 import json

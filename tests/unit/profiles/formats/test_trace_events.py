@@ -1,7 +1,5 @@
 """Trace events of py-spy, viztracer and Hermes: the self time of functions, however the spans are written."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

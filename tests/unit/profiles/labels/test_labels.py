@@ -1,7 +1,5 @@
 """Series labels: validation, and the forms in which labels are hashed, stored and shown."""
 
-from __future__ import annotations
-
 import pytest
 import xxhash
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Profile type ids are read and written as Grafana and the agents know them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

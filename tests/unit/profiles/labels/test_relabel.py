@@ -1,7 +1,5 @@
 """Relabelling rules one by one, against what Prometheus does with the same rule."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

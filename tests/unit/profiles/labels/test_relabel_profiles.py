@@ -1,7 +1,5 @@
 """A tenant's relabelling rules applied to a profile: to the labels of each sample group, and to its sample types."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Rules are written as YAML or JSON; errors are reported when the rules are saved."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Selectors: how they are read, and what they select."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

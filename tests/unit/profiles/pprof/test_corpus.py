@@ -1,7 +1,5 @@
 """Real profiles match an independent reader's results: totals, samples and folded stacks."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Valid protobuf from other encoders is decoded, and invalid bytes are rejected."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """The instantiations of one Go generic function for different shapes count as one function."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Stacks that Go's runtime truncated at the root are repaired with frames from other stacks of the profile."""
 
-from __future__ import annotations
-
 import gzip
 import itertools
 from collections import Counter

@@ -1,7 +1,5 @@
 """Gzip is recognised by its content and decompressed no further than allowed."""
 
-from __future__ import annotations
-
 import gzip
 import os
 

@@ -1,7 +1,5 @@
 """The language of a profile is what its agent says, else what most of its strings look like."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

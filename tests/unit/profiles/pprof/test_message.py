@@ -1,7 +1,5 @@
 """Every pprof reader decodes exactly what a converter put into the columns."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """What normalisation drops, sums, repairs and divides, and what it must not lose."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

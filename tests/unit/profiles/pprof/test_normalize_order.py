@@ -1,7 +1,5 @@
 """The same content is the same profile, in whatever order and with whatever ids it is written."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from random import Random
 

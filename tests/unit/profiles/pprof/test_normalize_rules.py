@@ -3,8 +3,6 @@
 Where this database differs, which never loses a sample, the row says so.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.prepare import PreparedProfile, prepare_profile

@@ -1,7 +1,5 @@
 """A series that names its repository has it in the build ids of its mappings, where the source view looks for it."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

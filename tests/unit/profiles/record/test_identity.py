@@ -1,7 +1,5 @@
 """A profile's id follows from its content and from nothing else."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

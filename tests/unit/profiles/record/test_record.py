@@ -1,7 +1,5 @@
 """Records round-trip, records of earlier versions stay readable, and each record has an identity."""
 
-from __future__ import annotations
-
 import gzip
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whatever happens to the bytes of a record, reading it ends in RecordError or in what was written."""
 
-from __future__ import annotations
-
 import struct
 import tracemalloc
 

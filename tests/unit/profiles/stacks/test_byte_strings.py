@@ -1,7 +1,5 @@
 """Each distinct byte string gets one id, regardless of its content and of the number of strings."""
 
-from __future__ import annotations
-
 import random
 
 from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering

@@ -1,7 +1,5 @@
 """A function's callers, callees and lines. Each sample counts once."""
 
-from __future__ import annotations
-
 import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st

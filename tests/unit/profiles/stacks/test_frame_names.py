@@ -1,7 +1,5 @@
 """An unsymbolized frame is named by its binary and its offset in it, so the name is the same in every process."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

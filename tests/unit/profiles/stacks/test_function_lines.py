@@ -1,7 +1,5 @@
 """A function's values by the lines of its source."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Each function is reported with the file and line where it begins, if the profiles have them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Profiles for Go PGO: stacks are truncated to a few frames at the leaf, values are preserved, equal stacks merge."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Functions of one name in different files are different rows."""
 
-from __future__ import annotations
-
 from ingest.profiles.flamegraph.flamegraph import top_functions
 from ingest.profiles.stacks.columns import empty_stack_profile
 from ingest.profiles.stacks.namesakes import with_distinct_names

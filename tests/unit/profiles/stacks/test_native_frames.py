@@ -1,7 +1,5 @@
 """Native frames are symbolized if their binary is known, and are shown as addresses in the binary otherwise."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Projections of stacks: by function name, by call site, or onto a subset of the nodes."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Source text is listed only with the values of its own version."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

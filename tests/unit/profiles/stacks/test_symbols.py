@@ -1,7 +1,5 @@
 """The symbol store: equal symbols are deduplicated, others stay distinct, and readers see complete columns."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from threading import Event, Thread
 

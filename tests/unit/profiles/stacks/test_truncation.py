@@ -1,7 +1,5 @@
 """Truncation of profiles with locations: which nodes remain, which become ``other``, and that totals are preserved."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """A weighted sum of profiles; rounding preserves the totals."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Rules that span several limits are checked against the effective values. Each violation gives one message."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The table of limits: every field has a row with a description, and formatted values round-trip."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 
 import pytest

@@ -1,7 +1,5 @@
 """A cache bounded by size in bytes."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

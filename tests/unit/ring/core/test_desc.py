@@ -1,7 +1,5 @@
 """Instances, their health, and what counts as a change of the ring."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Each mismatch of replication factor, instances and zones is reported with its consequence."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

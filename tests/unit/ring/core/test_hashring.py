@@ -1,7 +1,5 @@
 """Counting members: all of them, those that take writes, and those of one zone."""
 
-from __future__ import annotations
-
 import pytest
 
 from ring.core.states import WRITE

@@ -1,7 +1,5 @@
 """With computed tokens, instance n waits for instance n - 1 to join, but only until a timeout."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Instance lifecycle: how an instance reacts to the ring's state, and the invariants that it keeps."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Every interleaving of events, crashes, emptied stores and lost replies causes only legal state transitions."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field, replace
 

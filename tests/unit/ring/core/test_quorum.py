@@ -1,7 +1,5 @@
 """Quorum counting: acks are counted until the outcome is decided."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

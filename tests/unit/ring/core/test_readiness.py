@@ -1,7 +1,5 @@
 """Readiness that looks at the whole ring, in the smallest rings there are."""
 
-from __future__ import annotations
-
 import pytest
 
 from ring.core.desc import Instance, RingDesc

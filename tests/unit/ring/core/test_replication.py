@@ -1,7 +1,5 @@
 """The instances that have the replicas of a key."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import combinations
 

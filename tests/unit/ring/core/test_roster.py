@@ -1,7 +1,5 @@
 """What the roster requires of readers, which members an event asks to upload, and how copies are merged."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A tenant's shard report lists the members that writers use and explains the choice."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Shuffle shards: their members, what changes them, and how little two tenants' shards overlap."""
 
-from __future__ import annotations
-
 import random
 import sys
 import tracemalloc

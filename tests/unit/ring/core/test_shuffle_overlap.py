@@ -1,7 +1,5 @@
 """Shuffle sharding: two tenants share instances as rarely as random sampling without replacement predicts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from math import comb
 

@@ -1,7 +1,5 @@
 """Computed tokens are deterministic for an instance id, and give all instances almost equal shares of the ring."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A tenant's shard for writes and for reads while sizes and members change: no reader lags behind a writer."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Tokens: hashing of keys, ownership, and generation of new tokens."""
 
-from __future__ import annotations
-
 import random
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The index of a ring: search and ownership."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Single, batched and cached ring walks all give the same result as the naive walk."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given

@@ -4,8 +4,6 @@ The tests check which pushes are stored and whether a query is sure to find ever
 querier are real; only the transport between them is replaced.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 

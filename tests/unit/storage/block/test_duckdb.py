@@ -3,8 +3,6 @@
 Queries that were written for blocks of earlier versions still work.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import duckdb

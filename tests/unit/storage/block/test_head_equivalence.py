@@ -1,7 +1,5 @@
 """A block has the same content as the head that it was written from."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 

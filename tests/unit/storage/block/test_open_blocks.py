@@ -1,7 +1,5 @@
 """Open blocks stay within their memory limit, and one tenant's queries do not affect other tenants."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A query for some series or a short range reads only the row groups that can contain matching rows."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A damaged block raises BlockDamagedError with the file name. It never gives a wrong result or another exception."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -3,8 +3,6 @@
 The blocks in ``golden`` are never regenerated. A new format adds one.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

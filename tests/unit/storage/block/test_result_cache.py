@@ -1,7 +1,5 @@
 """A block serves repeated queries from its result cache, but never for a different query or after a deletion."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """The cache of decoded samples stays within its limit and never changes a result."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

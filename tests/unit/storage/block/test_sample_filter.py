@@ -1,7 +1,5 @@
 """A head and a block give equal sums per stack, row or span for samples filtered by span or call site."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A block in the bucket is complete before it becomes visible, whichever step fails."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A block's row groups have a bounded size and are sorted by series, time and identity."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pyarrow.parquet as pq

@@ -1,7 +1,5 @@
 """What the folder bucket does beyond the contract in tests/integration/s3/test_bucket_contract.py."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -1,7 +1,5 @@
 """Files are written atomically, and any string can be escaped as a file name."""
 
-from __future__ import annotations
-
 import errno
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A head: what it holds, its memory, and its readers."""
 
-from __future__ import annotations
-
 import gc
 import threading
 import tracemalloc

@@ -1,7 +1,5 @@
 """A head follows its state machine; an illegal transition reports the head's history."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

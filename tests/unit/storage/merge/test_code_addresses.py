@@ -1,7 +1,5 @@
 """A frame without a function keeps its binary's build id from the head to the merged block."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

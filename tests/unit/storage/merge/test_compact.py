@@ -1,7 +1,5 @@
 """Every profile of the sources is in the outputs once, with all that belongs to it; the model is a dictionary."""
 
-from __future__ import annotations
-
 import tempfile
 from dataclasses import replace
 from pathlib import Path

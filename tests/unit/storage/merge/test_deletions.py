@@ -1,7 +1,5 @@
 """A compaction's output has every profile except the deleted profiles."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pyarrow.parquet as pq

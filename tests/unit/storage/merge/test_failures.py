@@ -1,7 +1,5 @@
 """Unmergeable input is rejected by name before reading, and a failed merge leaves no files."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Profiles with different retention rules are stored in different blocks, and each block records its rule."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """In a compacted block, each service has its own contiguous rows, stacks, locations and functions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

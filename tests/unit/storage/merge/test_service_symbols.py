@@ -1,7 +1,5 @@
 """Symbol row groups of a compacted block: a query for one service reads only that service's groups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pyarrow.parquet as pq

@@ -1,7 +1,5 @@
 """A compacted block's stack totals per service and profile type are read instead of samples, with equal results."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

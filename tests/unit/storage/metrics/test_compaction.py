@@ -1,7 +1,5 @@
 """Merged blocks of metrics hold each sample of their sources once, divided by time and retention rule."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Native histograms are logged, stored, merged and deleted like floats, and no process omits them silently."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

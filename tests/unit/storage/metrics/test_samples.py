@@ -1,7 +1,5 @@
 """A head and the block written from it return the same results as a dictionary model."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """After a deletion, heads and blocks return the same results as if the deleted profiles had never been pushed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Besides its stacks, a merge reports each function's value per time step and per instance."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

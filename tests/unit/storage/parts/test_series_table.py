@@ -1,7 +1,5 @@
 """Selectors over the series of a part, against matching every series one by one."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A day of profiles, compacted once and shared by the roll-up tests."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.storage.block import writer

@@ -1,7 +1,5 @@
 """The flame graphs of a merged block are the sums of its rows, as a whole and by the hour."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

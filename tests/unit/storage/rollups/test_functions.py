@@ -1,7 +1,5 @@
 """A block's per-function sums match a dictionary model that adds up its profiles sample by sample."""
 
-from __future__ import annotations
-
 import tempfile
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

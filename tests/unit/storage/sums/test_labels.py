@@ -1,7 +1,5 @@
 """Sums retain the labels that pages need or that cost little, and their number of series is bounded."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

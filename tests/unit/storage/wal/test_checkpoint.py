@@ -1,7 +1,5 @@
 """WAL checkpoints: which segments they replace, and that a crash between any two calls loses nothing."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The damage table: how a segment is damaged, and exactly which records survive."""
 
-from __future__ import annotations
-
 import errno
 import random
 from collections.abc import Callable

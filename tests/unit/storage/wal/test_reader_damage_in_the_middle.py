@@ -1,7 +1,5 @@
 """A WAL of five segments with a flipped byte in the third: one record is lost, and writing resumes after the fifth."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

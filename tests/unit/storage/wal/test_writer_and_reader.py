@@ -1,7 +1,5 @@
 """Appended records are replayed: order, kinds, positions, segments and truncation."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

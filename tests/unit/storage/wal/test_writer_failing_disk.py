@@ -1,7 +1,5 @@
 """The WAL writer on a full or failing disk: its errors, its recovery and the replayed records."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

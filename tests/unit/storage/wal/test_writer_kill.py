@@ -1,7 +1,5 @@
 """A killed writer loses no record that it reported as synced."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """A regular job is reported at its second missed run, and an irregular one never."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

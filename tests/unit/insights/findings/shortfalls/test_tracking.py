@@ -1,7 +1,5 @@
 """Missing work is reported once, with true figures. What only resembles it is not."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

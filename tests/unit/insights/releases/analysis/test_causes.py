@@ -1,7 +1,5 @@
 """A comparison names the function that caused a change, not every function that changed with it."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.releases.analysis import shared_tree

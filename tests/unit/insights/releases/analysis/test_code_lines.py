@@ -1,7 +1,5 @@
 """Additional queries are traced to the line of application code that issues them."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.insights.releases.analysis.call_changes import Cause

@@ -1,7 +1,5 @@
 """Without call counts, a comparison uses only the stacks to distinguish a load change from a code change."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

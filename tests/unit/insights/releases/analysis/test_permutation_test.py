@@ -1,7 +1,5 @@
 """Successive profiles of real processes, split into two releases: a small version of ``make bench ARGS=compare``."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from dataclasses import astuple

@@ -1,7 +1,5 @@
 """No value that a deployment template has published works as a key or token."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 

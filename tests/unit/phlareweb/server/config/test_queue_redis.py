@@ -1,7 +1,5 @@
 """Which Redis an ingester uses for its queue, and the errors for invalid settings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

@@ -1,7 +1,5 @@
 """``PHLARE_LIMIT_*``: a variable for each limit, in its unit, within its bounds; none may contradict another."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Connections of the web server: how many, and for how long."""
 
-from __future__ import annotations
-
 import pytest
 
 from phlareweb.server.config.env import Environment

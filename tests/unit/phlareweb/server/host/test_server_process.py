@@ -2,8 +2,6 @@
 another application's variables.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The variables that ``up`` records for commands."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The units' files are read as systemd reads them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

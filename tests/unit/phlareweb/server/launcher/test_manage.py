@@ -1,7 +1,5 @@
 """A command finds the data of the server it is meant for."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Metric files on a disk with space. tests/integration/chaos/test_full_volumes.py fills one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from prometheus_client.mmap_dict import MmapedDict

@@ -1,7 +1,5 @@
 """When a worker or beat is ready, when it has to be restarted, and who may read its metrics."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """A forked process ends as any other does, only sooner."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

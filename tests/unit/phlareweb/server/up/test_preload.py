@@ -1,7 +1,5 @@
 """Where ``up`` keeps bytecode when Python may not keep it beside the sources."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

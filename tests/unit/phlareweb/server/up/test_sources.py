@@ -1,7 +1,5 @@
 """Which changes of files ``up --reload`` acts upon."""
 
-from __future__ import annotations
-
 import pytest
 
 from phlareweb.server.up.sources import SourceWatch, syntax_problem

@@ -1,7 +1,5 @@
 """``PHLARE_BASE_PATH``: the same pages are served whether or not the proxy strips the path prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any

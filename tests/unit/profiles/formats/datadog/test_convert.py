@@ -1,7 +1,5 @@
 """The sample types of Datadog's profilers become those that other agents send, with equal totals."""
 
-from __future__ import annotations
-
 import gzip
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Events in any encoding convert to what a naive reader finds: profiles, stacks with lines, labels and sums."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

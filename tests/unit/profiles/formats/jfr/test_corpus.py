@@ -1,7 +1,5 @@
 """Recordings of a Kafka broker, and what Pyroscope's converter made of them: the same functions, lines and sums."""
 
-from __future__ import annotations
-
 import gzip
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Each kind of damage to a recording gives an error with its cause and location."""
 
-from __future__ import annotations
-
 import gzip
 import struct
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """An uploaded recording is stored at its own time, with the sampling interval that its profiler recorded."""
 
-from __future__ import annotations
-
 import gzip
 import struct
 from pathlib import Path

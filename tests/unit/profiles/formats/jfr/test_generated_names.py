@@ -1,7 +1,5 @@
 """Process-specific parts of generated names are normalised; all other names are unchanged."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.formats.jfr.generated_names import without_generated_parts

@@ -1,7 +1,5 @@
 """A message beside the recording maps the numbers in events to labels."""
 
-from __future__ import annotations
-
 import gzip
 
 import pytest

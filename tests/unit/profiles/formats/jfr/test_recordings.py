@@ -1,7 +1,5 @@
 """Real JVM recordings convert to what the JDK's own reader and a naive reader find in them."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

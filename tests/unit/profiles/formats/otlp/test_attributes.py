@@ -1,7 +1,5 @@
 """Resource, scope, profile and sample attributes as labels; the choice of service name; the fields of mappings."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.formats.otlp.attributes import MAX_ATTRIBUTES_BYTES

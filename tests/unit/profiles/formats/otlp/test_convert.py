@@ -1,7 +1,5 @@
 """Converted profiles of OpenTelemetry: sums, tables and names."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

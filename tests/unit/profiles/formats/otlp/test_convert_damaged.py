@@ -2,8 +2,6 @@
 its size.
 """
 
-from __future__ import annotations
-
 import random
 import tracemalloc
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Fields were renumbered between releases. A request is either decoded with the right numbers or rejected."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.formats.otlp.convert import ConvertedRequest, convert_otlp

@@ -1,7 +1,5 @@
 """async-profiler's samples are CPU time whichever engine has taken them, unless they count another event."""
 
-from __future__ import annotations
-
 import pytest
 
 from ingest.profiles.formats.otlp.naming import OtlpProfileType, name_profile

@@ -1,7 +1,5 @@
 """CPU and heap profiles of V8 in the forms that Chrome, Node and Bun give them, and recordings of Chrome."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

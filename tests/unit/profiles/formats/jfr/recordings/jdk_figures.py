@@ -4,8 +4,6 @@ For each class of events that becomes a profile: the events that have a stack, t
 distinct stacks by class, method and line, and the sum of the value. Needs ``jfr`` of a JDK.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import subprocess
