@@ -24,22 +24,18 @@ from granian.constants import Interfaces, Loops
 from granian.errors import FatalError
 from granian.http import HTTP1Settings
 from granian.server import Server
+from granian.server.mp import WorkerProcess
 
 from phlareweb.server.config.env import Environment
-from phlareweb.server.config.web_server import (
-    BACKLOG,
-    MAX_CONNECTIONS,
-    OTHER_FILES,
-    WebServer,
-    connections_within,
-    web_server,
-)
+from phlareweb.server.config.web_server import BACKLOG, OPEN_FILES, WebServer, web_server
 from phlareweb.server.gateway import event_loop  # noqa: F401 (registers the workers' event loop)
 
 #: The grace period for in-flight requests at shutdown.
 KILL_SECONDS = 12
 #: The shutdown signals.
 ENDING = (signal.SIGTERM, signal.SIGINT)
+#: Below this limit, the agents of a fleet could leave no descriptors for Redis and the storage.
+_FEW_OPEN_FILES = 16_384
 _WSGI_MODULE = "phlareweb.wsgi"
 
 
@@ -58,7 +54,10 @@ def main() -> None:
 
 def _serve(arguments: argparse.Namespace) -> None:
     chosen = web_server(Environment(os.environ))
-    connections = connections_within(_raise_open_files(MAX_CONNECTIONS + OTHER_FILES))
+    open_files = _raise_open_files(OPEN_FILES)
+    # Forked workers share the libraries and kernels that `up` has loaded, which saves each of them 200 MiB. Granian has
+    # no option for this. It spawns because an application may have started threads, which this process has not.
+    WorkerProcess._spawn_method = "fork"
     server = Server(
         f"{_WSGI_MODULE}:application",  # for the process title
         address=arguments.host,
@@ -68,20 +67,18 @@ def _serve(arguments: argparse.Namespace) -> None:
         loop=Loops.auto,  # see phlareweb.server.gateway.event_loop
         workers=arguments.workers,
         backlog=BACKLOG,
-        backpressure=connections,
         # This timer restarts after each response, so it is also the idle connection timeout.
         http1_settings=HTTP1Settings(header_read_timeout=int(chosen.idle_seconds * 1000)),
         log_dictconfig=json.loads(arguments.log_config.read_text(encoding="utf-8")) if arguments.log_config else None,
         workers_kill_timeout=KILL_SECONDS,
         respawn_failed_workers=arguments.workers > 1,
     )
-    if connections < MAX_CONNECTIONS:
+    if open_files < _FEW_OPEN_FILES:
         logging.getLogger("_granian").warning(
-            "A web process holds at most %d connections, including idle connections, because of the limit "
-            "of open files. Raise that limit (ulimit -n, LimitNOFILE=) to %d to allow %d connections.",
-            connections,
-            MAX_CONNECTIONS + OTHER_FILES,
-            MAX_CONNECTIONS,
+            "A web process may open only %d files, and each connection takes one, also while it is idle. Raise that "
+            "limit (ulimit -n, LimitNOFILE=) to %d.",
+            open_files,
+            OPEN_FILES,
         )
     # Block shutdown signals during a fork. They would be lost until the child has installed its own handlers.
     os.register_at_fork(

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 import structlog
 
-from ingest.scheduling.daemon_threads import DaemonThreads
 from ingest.scheduling.fair_scheduler import Capacity
+from ingest.scheduling.thread_pool import ThreadPool
 
 log = structlog.get_logger(__name__)
 
@@ -32,7 +32,7 @@ class JobLane:
 
     def __init__(self, name: str, patience_seconds: float) -> None:
         self._name, self._patience_seconds = name, patience_seconds
-        self._threads = DaemonThreads(name, _CAPACITY.max_running)
+        self._threads = ThreadPool(_CAPACITY.max_running, name, idle_seconds=None)
         self._started: dict[JobKey, float] = {}
         self._failed: set[JobKey] = set()
         self._changed = threading.Condition()

@@ -9,7 +9,7 @@ from celery.concurrency import thread
 from celery.concurrency.base import BasePool, apply_target
 
 from ingest.adapters.redis.celery_internals import pooled_task
-from ingest.scheduling.daemon_threads import DaemonThreads
+from ingest.scheduling.thread_pool import ThreadPool
 
 log = structlog.get_logger(__name__)
 
@@ -31,7 +31,7 @@ class DaemonPool(BasePool):
 
     def __init__(self) -> None:
         super().__init__(_MAX_THREADS)
-        self._threads = DaemonThreads("periodic", _MAX_THREADS)
+        self._threads = ThreadPool(_MAX_THREADS, "periodic", idle_seconds=None)
 
     def on_apply(self, *args: Any, **options: Any) -> None:
         self._threads.submit(partial(apply_target, *args, **options)).add_done_callback(_log_failure)

@@ -4,11 +4,8 @@ from dataclasses import dataclass
 
 from phlareweb.server.config.env import Environment
 
-#: Maximum connections per process, including idle connections. Agents hold their connections open, so this also limits
-#: the number of agents.
-MAX_CONNECTIONS = 16_384
-#: File descriptors reserved for uses other than connections: storage, gRPC and libraries.
-OTHER_FILES = 1_024
+#: The open-file limit that a web process asks for. Each agent holds a connection open, and Granian does not limit them.
+OPEN_FILES = 65_536
 #: The listen backlog. It is large because all agents reconnect at once after a restart.
 BACKLOG = 4_096
 
@@ -31,8 +28,3 @@ def web_server(env: Environment) -> WebServer:
         idle_seconds=env.env_duration("PHLARE_IDLE_CONNECTION_SECONDS", 3_900, minimum=1, maximum=86_400),
         read_timeout_seconds=env.env_duration("PHLARE_READ_TIMEOUT_SECONDS", 30, minimum=1, maximum=3_600),
     )
-
-
-def connections_within(open_files: int) -> int:
-    """Return the connection limit for a process that may open ``open_files`` files. Connections get at least half."""
-    return min(MAX_CONNECTIONS, max(open_files - OTHER_FILES, open_files // 2))

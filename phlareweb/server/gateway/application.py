@@ -19,22 +19,23 @@ This module can be imported only after Django is set up.
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Awaitable, Callable
 from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
-from granian.rsgi import HTTPProtocol, Scope  # type: ignore[attr-defined]
+from granian.rsgi import Scope
 
 from ingest.api.access.queues import origin_of
 from ingest.api.metrics import observe_unread_request
 from ingest.api.request_classes import RequestClass, Route, route_of
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
 from ingest.querier.admission import CANCELLED_MESSAGE, Query, QueryAdmission, QueryOutcome
+from ingest.scheduling.thread_pool import ThreadPool
 from phlareweb.server.config.web_server import WebServer
 from phlareweb.server.gateway.disconnects import DisconnectWatch, OpenRequest
 from phlareweb.server.gateway.environ import build_environ
-from phlareweb.server.gateway.event_loop import InlineEventLoop
+from phlareweb.server.gateway.event_loop import Handover, InlineEventLoop
 from phlareweb.server.gateway.request_body import BodyError, BodyReceiver, RequestBody
 from phlareweb.server.gateway.responses import (
     BodyRequest,
@@ -44,7 +45,6 @@ from phlareweb.server.gateway.responses import (
     call_without_body,
     error_response,
 )
-from phlareweb.server.gateway.thread_pool import ThreadPool
 
 #: One call of the application.
 Call = Callable[[], WholeResponse | BodyRequest]
@@ -66,20 +66,6 @@ _BODY_ERRORS: Final = {
 }
 
 
-class _AdmissionWait:
-    """``await`` submits a query, and continues once the query may run or never will. It is a minimal future."""
-
-    def __init__(self, admission: QueryAdmission, query: Query) -> None:
-        self._admission = admission
-        self._query = query
-
-    def __await__(self) -> Generator[_AdmissionWait]:
-        yield self
-
-    def add_done_callback(self, resume: Callable[[], None], context: object = None) -> None:
-        self._admission.submit(self._query, resume)
-
-
 class Gateway:
     """The RSGI application of a web process."""
 
@@ -93,12 +79,13 @@ class Gateway:
         self._read_bodies = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
         self._disconnects = DisconnectWatch()
 
-    def __rsgi_init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __rsgi_init__(self) -> None:
+        loop = asyncio.get_event_loop()
         if not isinstance(loop, InlineEventLoop):
             raise TypeError("The gateway needs its own event loop: start it with python -m phlareweb.web_main.")
         self._check_requests(loop)
 
-    async def __call__(self, scope: Scope, protocol: HTTPProtocol) -> None:
+    async def __call__(self, scope: Scope, protocol: Any) -> None:
         environ, route = build_environ(scope), route_of(scope.path)
         match route.request_class:
             case RequestClass.PUSH:
@@ -110,7 +97,7 @@ class Gateway:
             case RequestClass.READ:
                 await self._serve_read(environ, protocol, route)
 
-    async def _serve_read(self, environ: dict[str, Any], protocol: HTTPProtocol, route: Route) -> None:
+    async def _serve_read(self, environ: dict[str, Any], protocol: Any, route: Route) -> None:
         query = self._admission.open(origin_of(environ, route.pattern, route.is_of_tenant))
         request = OpenRequest(protocol, partial(self._admission.stop, query, QueryOutcome.ABANDONED))
         self._disconnects.add(request)
@@ -120,14 +107,10 @@ class Gateway:
             self._disconnects.remove(request)
             self._admission.close(query)
 
-    async def _serve(
-        self, environ: dict[str, Any], protocol: HTTPProtocol, receiver: BodyReceiver, run: CallRunner
-    ) -> None:
+    async def _serve(self, environ: dict[str, Any], protocol: Any, receiver: BodyReceiver, run: CallRunner) -> None:
         started = time.perf_counter()
-        # With HTTP/2 or trailers, an empty chunk can also occur in a complete body.
-        empty_chunk_is_error = environ["SERVER_PROTOCOL"] == "HTTP/1.1" and "HTTP_TRAILER" not in environ
         length = _announced_length(environ)
-        body = RequestBody(receiver, protocol, length, empty_chunk_is_error)
+        body = RequestBody(receiver, protocol, length)
         try:
             await body.receive_if_small()
             while isinstance(result := await run(partial(self._call, environ, body, length)), BodyRequest):
@@ -135,9 +118,9 @@ class Gateway:
                     message = f"The body is larger than {result.max_bytes} bytes."
                     raise BodyError(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, message)
                 await body.receive(result.max_bytes)
-            protocol.response_bytes(*result)
+            protocol.write_bytes(*result)
         except BodyError as error:
-            protocol.response_bytes(*error_response(*_BODY_ERRORS[error.status], str(error), error.status.value))
+            protocol.write_bytes(*error_response(*_BODY_ERRORS[error.status], str(error), error.status.value))
             observe_unread_request(environ["REQUEST_METHOD"], ROUTE, error.status.value, time.perf_counter() - started)
         finally:
             body.close()
@@ -151,15 +134,15 @@ class Gateway:
     async def _run_push(self, call: Call) -> WholeResponse | BodyRequest:
         """Raises BodyError if the push had to wait too long."""
         queued_seconds = time.monotonic()
-        await self._push_threads
+        await Handover(self._push_threads.start)
         if time.monotonic() - queued_seconds > MAX_QUEUE_SECONDS:
             raise BodyError(HTTPStatus.SERVICE_UNAVAILABLE, "The server is overloaded; nothing was stored. Try again.")
         return call()
 
     async def _run_read(self, query: Query, call: Call) -> WholeResponse | BodyRequest:
-        await _AdmissionWait(self._admission, query)
+        await Handover(partial(self._admission.submit, query))  # until the query may run, or never will
         if query.may_run:
-            await self._read_threads
+            await Handover(self._read_threads.start)
             result = self._admission.run(query, call)
             # A cancelled read fails as unavailable, which clients would retry.
             has_failed = isinstance(result, WholeResponse) and result.status == HTTPStatus.SERVICE_UNAVAILABLE
@@ -180,7 +163,7 @@ class Gateway:
 
 
 async def _run_on(threads: ThreadPool, call: Call) -> WholeResponse | BodyRequest:
-    await threads
+    await Handover(threads.start)
     return call()
 
 

@@ -39,13 +39,13 @@ class DisconnectWatch:
         with self._lock:
             disconnect = self._disconnects.pop(request)
         if disconnect is not None:
-            disconnect.cancel()  # Granian would never complete it
+            disconnect.cancel()  # frees Granian's task
 
     def watch_open_requests(self) -> None:
         """Begin to watch the requests that are not watched yet. One whose client has left is reported at once."""
         with self._lock:
             unwatched = [request for request, disconnect in self._disconnects.items() if disconnect is None]
-            disconnects = {request: request.protocol.client_disconnect() for request in unwatched}
+            disconnects = {request: request.protocol.watch() for request in unwatched}
             self._disconnects.update(disconnects)
         for request, disconnect in disconnects.items():
             disconnect.add_done_callback(partial(self._report, request), context=REQUEST_CONTEXT)

@@ -4,15 +4,18 @@ Granian does its I/O in Rust and delivers all events to Python on one dedicated 
 each event to the loop's own thread. That adds three thread switches per request, which cost 0.3 ms of CPU time on an
 unsaturated server. Request coroutines therefore bypass the loop's thread, which only handles signals and timers.
 
-As a consequence, a request coroutine must be thread-safe. It may only await Granian's futures, a
-:class:`~phlareweb.server.gateway.thread_pool.ThreadPool` and the admission of a query.
+As a consequence, a request coroutine must be thread-safe. It may only await Granian's futures and a
+:class:`Handover`.
+
+Granian's callback interface would need no loop, but applications reach it only through private attributes. Its
+synchronous interface blocks a thread per read, which the gateway exists to avoid.
 
 This loop depends on how Granian schedules callbacks, so run ``test_request_budget.py`` after upgrading Granian.
 """
 
 import asyncio
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context
 from typing import Any
 
@@ -54,6 +57,21 @@ class InlineEventLoop(asyncio.SelectorEventLoop):
         return task
 
 
+class Handover:
+    """``await`` passes the rest of a request's coroutine to ``schedule``, which may run it later, on any thread."""
+
+    __slots__ = ("_schedule",)
+
+    def __init__(self, schedule: Callable[[Callable[[], None]], None]) -> None:
+        self._schedule = schedule
+
+    def __await__(self) -> Generator[Handover]:
+        yield self
+
+    def add_done_callback(self, resume: Callable[[], None], context: Context) -> None:
+        self._schedule(resume)
+
+
 class _InlineTask:
     """Drives a coroutine from the callbacks of the futures that it awaits."""
 
@@ -61,6 +79,10 @@ class _InlineTask:
 
     def __init__(self, coroutine: Coroutine[Any, None, None]) -> None:
         self._coroutine = coroutine
+
+    def add_done_callback(self, forget: Callable[[_InlineTask], None]) -> None:
+        """Let Granian drop its reference at once. The future that the task awaits keeps it alive."""
+        forget(self)
 
     def resume(self, future: asyncio.Future[Any] | None = None) -> None:
         try:
@@ -75,7 +97,7 @@ class _InlineTask:
 
 @loops.register(Loops.auto)
 def _build_loop() -> asyncio.AbstractEventLoop:
-    """Return a worker's event loop. This factory is registered at import time, so spawned workers have it too."""
+    """Return a worker's event loop."""
     loop = InlineEventLoop()
     asyncio.set_event_loop(loop)
     return loop

@@ -9,6 +9,8 @@ from http import HTTPStatus
 from io import BytesIO
 from typing import IO, Any, Final
 
+from granian.rsgi import RSGIReadError
+
 #: Bodies up to this size are received before the application sees the request.
 SMALL_BODY_BYTES: Final = 256 << 10
 #: Minimum upload rate. Each received byte extends the deadline by 1 / rate seconds, up to the full timeout.
@@ -91,18 +93,17 @@ class RequestBody:
     """The body of one request. All methods except :meth:`abort` must be called from that request's coroutine."""
 
     __slots__ = (
-        "_buffer", "_chunks", "_empty_chunk_is_error", "_error", "_future", "_length", "_protocol", "_receiver",
+        "_buffer", "_error", "_future", "_length", "_protocol", "_reader", "_receiver",
         "deadline_seconds", "file", "is_complete", "size_bytes",
     )  # fmt: skip
 
-    def __init__(self, receiver: BodyReceiver, protocol: Any, length: int | None, empty_chunk_is_error: bool) -> None:
+    def __init__(self, receiver: BodyReceiver, protocol: Any, length: int | None) -> None:
         """``length`` is the Content-Length, if known. ``protocol`` is Granian's object for the request."""
         self._receiver = receiver
         self._protocol = protocol
         self._length = length
-        self._empty_chunk_is_error = empty_chunk_is_error
         self._buffer = receiver.memory
-        self._chunks: Any = None
+        self._reader: Any = None
         self._future: Any = None
         self._error: BodyError | None = None
         self.deadline_seconds = 0.0
@@ -125,28 +126,21 @@ class RequestBody:
         elif 0 < self._length <= SMALL_BODY_BYTES:
             self._buffer.reserve(self, self._length)
             self.deadline_seconds = self._receiver.clock_seconds() + self._receiver.timeout_seconds
-            self.file = BytesIO(await self._wait(self._protocol()))
+            self.file = BytesIO(await self._wait(self._protocol.read()))
             self.size_bytes, self.is_complete = self._length, True
 
     async def receive(self, max_bytes: int) -> None:
         """Receive chunks until the body is complete or larger than ``max_bytes``. Raises BodyError."""
         clock_seconds, timeout_seconds = self._receiver.clock_seconds, self._receiver.timeout_seconds
-        self._chunks = self._chunks or aiter(self._protocol)
+        self._reader = self._reader or self._protocol.reader()
         self._buffer.reserve(self, self.size_bytes)
         self.deadline_seconds = clock_seconds() + timeout_seconds
-        empty_chunks = 0
         while self.size_bytes <= max_bytes and not self.is_complete:
-            try:
-                chunk = await self._wait(anext(self._chunks))
-            except StopAsyncIteration:
-                # Granian ends every body with an empty chunk, and reports a broken connection as a second empty chunk.
-                if self._length is not None or (empty_chunks > 1 and self._empty_chunk_is_error):
-                    raise _truncation_error() from None
-                self.is_complete = True
-                return
-            empty_chunks += not chunk
+            chunk, has_ended = await self._wait(self._reader.read())
             self._append(chunk)
-            self.is_complete = self.size_bytes == self._length
+            self.is_complete = has_ended if self._length is None else self.size_bytes == self._length
+            if has_ended and not self.is_complete:
+                raise _truncation_error()
             extended_seconds = self.deadline_seconds + len(chunk) / MIN_BYTES_PER_SECOND
             self.deadline_seconds = min(extended_seconds, clock_seconds() + timeout_seconds)
 
@@ -172,19 +166,18 @@ class RequestBody:
         with suppress(OSError):  # the disk is full, which has already been reported
             self.file.close()
 
-    async def _wait(self, future: Any) -> bytes:
+    async def _wait(self, future: Any) -> Any:
         self._future = future
         try:
             if self._error is not None:
                 future.cancel()
-            chunk: bytes = await future
+            return await future
         except asyncio.CancelledError:
             raise self._error or _truncation_error() from None
-        except RuntimeError:  # Granian's error for a connection that was closed or reset
+        except RSGIReadError:  # the connection was closed or reset
             raise _truncation_error() from None
         finally:
             self._future = None
-        return chunk
 
     def _append(self, chunk: bytes) -> None:
         self.size_bytes += len(chunk)

@@ -25,7 +25,7 @@ from phlareweb.common.text.units import (
 )
 
 #: Read by the tests of the pages' scripts as well.
-WRITTEN = json.loads((Path(__file__).parents[2] / "js" / "written_times.json").read_text("utf-8"))
+WRITTEN = json.loads((Path(__file__).parents[4] / "js" / "written_times.json").read_text("utf-8"))
 NOW_NS = WRITTEN["now_ms"] * 1_000_000
 
 

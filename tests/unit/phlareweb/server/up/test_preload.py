@@ -9,7 +9,7 @@ import pytest
 
 from phlareweb.server.up import preload
 
-ROOT = Path(__file__).resolve().parents[4]
+ROOT = Path(__file__).resolve().parents[5]
 #: Says where the processes that ``up`` starts look for bytecode, and on which data directory they work.
 SCRIPT = """
 import os, sys

@@ -1,23 +1,19 @@
 """The parts of the gateway, with a client and a clock that the test controls."""
 
 import asyncio
-import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from http import HTTPStatus
-from queue import SimpleQueue
 from types import SimpleNamespace
 
 import pytest
 
 from phlareweb.server.gateway.environ import build_environ
 from phlareweb.server.gateway.request_body import MIN_BYTES_PER_SECOND, BodyBuffer, BodyError, BodyReceiver, RequestBody
-from phlareweb.server.gateway.thread_pool import ThreadPool
 
 MIB = 1 << 20
 TIMEOUT_SECONDS = 30
-WAIT_SECONDS = 30
 
 
 @dataclass
@@ -39,19 +35,19 @@ class Client:
     body: RequestBody = field(init=False)
 
     def __post_init__(self) -> None:
-        self.body = RequestBody(self.receiver, self, self.length, empty_chunk_is_error=True)
+        self.body = RequestBody(self.receiver, self, self.length)
         self._receiving = self.body.receive(self.length)
         self.send(b"")
 
-    def __aiter__(self) -> Client:
+    def reader(self) -> Client:
         return self
 
-    def __anext__(self) -> Client:
+    def read(self) -> Client:
         return self
 
     def __await__(self):
         yield self
-        return self.chunk
+        return self.chunk, False
 
     def send(self, chunk: bytes) -> None:
         self.chunk = chunk
@@ -123,25 +119,6 @@ def test_a_large_body_moves_to_disk_unchanged() -> None:
         is_unchanged = file.read() == b"".join(chunks)
     assert (client.status, is_unchanged) == (HTTPStatus.OK, True)
     assert (client.receiver.memory.used_bytes, client.receiver.disk.used_bytes) == (0, 5 * MIB)
-
-
-def test_a_pool_runs_tasks_in_order_and_its_idle_thread_exits() -> None:
-    pool, gate = ThreadPool(1, "test", idle_seconds=0.01), threading.Event()
-    done: SimpleQueue[tuple[int, threading.Thread]] = SimpleQueue()
-
-    def task(number: int) -> None:
-        gate.wait(WAIT_SECONDS)
-        done.put((number, threading.current_thread()))
-
-    for number in range(20):
-        pool.add_done_callback(partial(task, number))
-    gate.set()
-    numbers, threads = zip(*(done.get(timeout=WAIT_SECONDS) for _ in range(20)), strict=True)
-    threads[0].join(WAIT_SECONDS)
-    assert (numbers, len(set(threads)), threads[0].is_alive()) == (tuple(range(20)), 1, False)
-
-    pool.add_done_callback(partial(task, 20))
-    assert done.get(timeout=WAIT_SECONDS)[0] == 20
 
 
 def test_the_environment_joins_repeated_headers_and_drops_those_with_underscores() -> None:
