@@ -42,7 +42,7 @@ PRELOADED = (
     "django.core.handlers.wsgi", "django.core.management", "django.db.backends.sqlite3.base", "django.db.models",
     "django.template.backends.django", "django.test",
     "drf_spectacular.types", "drf_spectacular.utils", "google.protobuf.json_format", "granian.server", "grpc",
-    "prometheus_client.multiprocess", "pyarrow.compute", "structlog", "unfold.dataclasses", "unfold.sections",
+    "prometheus_client.multiprocess", "pyarrow.compute", "structlog", "unfold.dataclasses",
     "urllib3",
     "ingest.access.policy", "ingest.access.tokens", "ingest.adapters.read_path.block_cache",
     "ingest.operations.actions",
