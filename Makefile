@@ -76,9 +76,23 @@ test-%: kernels  ## Run the tests of one stage of CI, e.g. make test-external
 	$(if $(filter alone deployment hosts profiler,$*),$(AS_ROOT)) $(STAGE)=$* $(ARGS)
 
 test-profiler: pythons
+test-deployment containers: $(VENV)/pythons/3.11/bin/python $(VENV)/pythons/3.15/bin/python
 
-newcomer:  ## Run make up and make test as a new user on the newest Python, or ARGS=3.12; needs micromamba
-	$(PYTHON) -m tests.ci.newcomer $(ARGS)
+# pytest itself runs on the oldest Python, with the client alone. Tests that need a server start it from $(VENV).
+OLDEST := $(VENV)/oldest
+PROFILER_TESTS := $(addprefix tests/integration/,agent hooks) \
+	$(addprefix tests/unit/phlareweb/,agent attach cli/run_summary host pytest_budget)
+test-profiler-oldest: JOBS = 4
+test-profiler-oldest: kernels pythons $(VENV)/oldest.stamp
+	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) --ds= $(or $(ARGS),$(PROFILER_TESTS))
+
+$(VENV)/oldest.stamp: tests/requirements-oldest.txt $(VENV)/pythons/3.11/bin/python | $(VENV)/native.stamp
+	$(VENV)/pythons/3.11/bin/python -m venv --clear $(OLDEST)
+	CC=false $(BIN)/uv pip install --quiet --system-certs --compile-bytecode --python $(OLDEST)/bin/python -r $< --editable .
+	@touch $@
+
+newcomer:  ## Run make up and make test as a new user; needs micromamba
+	$(PYTHON) -m tests.ci.newcomer
 
 check: lint kernels  ## Run the quick checks: format, lint, types, settings, migrations, unit tests
 	$(PYTEST) -q -n logical --dist loadgroup tests/unit tests/test_architecture.py
@@ -179,7 +193,7 @@ fuzz: $(VENV)/dev.stamp  ## Feed damaged and random input for longer than the te
 
 # The builds of Python that tests/integration/agent/test_interpreters.py profiles. CONDA may also be conda or mamba.
 CONDA ?= micromamba
-pythons: $(foreach version,3.10 3.12 3.13 3.14 3.14t 3.15,$(VENV)/pythons/$(version)/bin/python)  ## Install conda-forge's Pythons for the profiler's tests; needs micromamba
+pythons: $(foreach version,3.10 3.11 3.12 3.13 3.14 3.14t 3.15,$(VENV)/pythons/$(version)/bin/python)  ## Install conda-forge's Pythons for the profiler's tests; needs micromamba
 
 $(VENV)/pythons/%/bin/python: | $(VENV)/bin/pip
 	$(CONDA) create --quiet --yes --override-channels --channel conda-forge --prefix "$(CURDIR)/$(VENV)/pythons/$*" \
@@ -191,7 +205,7 @@ cpython-tests: $(VENV)/dev.stamp  ## Run CPython's own tests with and without th
 library-tests: $(VENV)/dev.stamp  ## Run the test suites of hooked libraries with and without the profiler, e.g. ARGS="respx flask"
 	$(BIN)/python -m tests.libraries $(ARGS)
 
-wheels: $(VENV)/wheels.stamp $(VENV)/dev.stamp  ## Build wheels for glibc and musl on x86-64 and AArch64, and one with the server's kernels, into build/wheels
+wheels: $(VENV)/wheels.stamp $(VENV)/dev.stamp  ## Build wheels for glibc and musl on x86-64 and AArch64, and the server's with its kernels, into build/wheels
 	$(BIN)/python -m deploy.wheels.build_wheels build/wheels
 
 $(VENV)/wheels.stamp: deploy/wheels/requirements.txt | $(VENV)/bin/pip

@@ -21,8 +21,9 @@ _USAGE = """\
 Usage: phlare COMMAND       profile programs; push and query profiles
        phlareweb COMMAND    run the server of a continuous-profiling database
 
-  phlare run     run a Python program and profile it
-  phlare show    print or compare the runs that it has saved
+  phlare run      run a Python program and profile it
+  phlare show     print or compare the runs that it has saved
+  phlareweb up    start the server
 """
 
 
@@ -47,11 +48,12 @@ def require_server() -> None:
 
 def require_client() -> None:
     """Exit with instructions if a package of the extra ``client`` is missing or too old."""
-    from importlib.metadata import requires
+    from importlib.metadata import distributions
 
+    requirements = next((found.requires for found in distributions(name="phlareweb")), None) or ()
     missing = [
         f"{requirement['name']}>={requirement['minimum']}"
-        for requirement in map(_CLIENT_REQUIREMENT.fullmatch, requires("phlareweb") or ())
+        for requirement in map(_CLIENT_REQUIREMENT.fullmatch, requirements)
         if requirement and _numbers(_installed_version(requirement["name"])) < _numbers(requirement["minimum"])
     ]
     if missing:

@@ -1,4 +1,4 @@
-# Runs each stage of .ci/run in a job of its own, and the stage newcomer once per Python.
+# Runs each stage of .ci/run in a job of its own.
 name: CI
 
 on:
@@ -24,6 +24,7 @@ jobs:
       stages: ${{ steps.list.outputs.stages }}
     steps:
       - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
       - id: list
         shell: bash
         run: .ci/run --list all | jq --raw-input --raw-output '"stages=\(split(" "))"' >>"$GITHUB_OUTPUT"
@@ -40,7 +41,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: debian:bookworm
+      image: python:3.15-trixie
       # Tests create network namespaces and memory cgroups, and mount file systems.
       options: --privileged --init --cgroupns=host
     steps:
@@ -54,14 +55,14 @@ jobs:
           fetch-depth: ${{ matrix.stage == 'integration' && '0' || '1' }}
       - uses: actions/setup-node@v5
         with:
-          node-version: "20"
+          node-version: "26"
       - uses: actions/setup-go@v6
         if: matrix.stage == 'external' || matrix.stage == 'clients'
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.stage == 'profiler' || matrix.stage == 'deployment'
+        if: startsWith(matrix.stage, 'profiler') || matrix.stage == 'deployment'
         with:
           init-shell: none
       - uses: actions/cache@v5
@@ -73,11 +74,6 @@ jobs:
       - run: .ci/run ${{ matrix.stage }}
 
   newcomer:
-    name: newcomer on Python ${{ matrix.python }}
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -85,4 +81,5 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: make newcomer ARGS=${{ matrix.python }}
+      - uses: actions/setup-python@v6
+      - run: make newcomer

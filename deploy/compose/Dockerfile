@@ -1,11 +1,11 @@
 # One image for every role. Without a command it runs the whole database on one volume, /var/lib/phlareweb.
 # Build it from the root of the project:
 #   docker build -f deploy/compose/Dockerfile -t phlareweb .
-FROM debian:trixie-slim
+FROM python:3.15-slim-trixie
 
 # postgresql-client is version 17: it backs up and restores PostgreSQL servers up to that version.
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-        ca-certificates postgresql-client python3-venv tini \
+        ca-certificates postgresql-client tini \
     && rm -rf /var/lib/apt/lists/*
 
 # Every pin has a wheel. Requirements come before the code, so that their layer is reused when the code changes.
@@ -16,7 +16,7 @@ COPY requirements.txt .
 ARG EXTRA_PACKAGES=
 RUN python3 -m venv /opt/venv && pip install --no-cache-dir --disable-pip-version-check -r requirements.txt $EXTRA_PACKAGES
 
-COPY manage.py CHANGELOG.md ./
+COPY manage.py CHANGELOG.md README.md pyproject.toml setup.py ./
 COPY phlareweb phlareweb
 COPY ring ring
 COPY ingest ingest
@@ -28,10 +28,8 @@ RUN pip install --no-cache-dir --disable-pip-version-check --target /tmp/bun "$(
     && PYTHONPATH=/tmp/bun python -m phlareweb.server.web.bundling prebuilt/bundles && rm -r /tmp/bun /tmp/requirements-dev.txt
 # The image's user cannot write here, so each process would otherwise compile all modules at its start.
 RUN python -m compileall -q phlareweb ring ingest
-# The two commands that messages and the manual name.
-RUN printf '%s\n' '#!/opt/venv/bin/python' 'import sys' 'sys.path.insert(0, "/opt/phlareweb")' \
-        'from phlareweb.entry import phlare' 'phlare()' > /opt/venv/bin/phlare \
-    && chmod +x manage.py /opt/venv/bin/phlare && ln -s /opt/phlareweb/manage.py /opt/venv/bin/phlareweb
+# The commands phlareweb and phlare.
+RUN pip install --no-cache-dir --disable-pip-version-check --no-deps --editable .
 
 ENV DJANGO_SETTINGS_MODULE=phlareweb.settings \
     PYTHONUNBUFFERED=1 \

@@ -1,8 +1,8 @@
 """Builds and checks the abi3 wheels for glibc and musl on x86-64 and AArch64, into the folder ``FOLDER``.
 
 Zig cross-compiles the extension, so any 64-bit Linux machine builds all four without a container or an emulator.
-``FOLDER/server`` gets one more wheel, with compiled kernels and static files. Numba cannot cross-compile, so that
-wheel is for the architecture and the Python that run this script.
+``FOLDER/server`` gets the server's wheel, with compiled kernels and static files, and the client's wheel for it. Numba
+cannot cross-compile, so these two are for the architecture and the Python that run this script.
 """
 
 import os
@@ -69,7 +69,7 @@ def build_wheel(sdist: Path, headers: Path, platform: str, folder: Path) -> Path
     flags = shlex.join(["-O2", "-fwrapv", "-DNDEBUG", f"-I{headers}"])
     options = ["--wheel", "--outdir", str(folder), f"--config-setting=--build-option=--plat-name={platform}"]
     log = run_tool("build", *options, source, CC=compiler, LDSHARED=f"{compiler} -shared -s", CFLAGS=flags)
-    if not any(source.glob("build/**/*.abi3.so")):  # setup.py goes on without the extension
+    if not any(source.glob("build/**/*.abi3.so")):  # setup.py goes on if the compiler does not work at all
         compilation = log.partition("running build_ext")[2].partition("installing to")[0]
         sys.exit(f"{compilation}\nThe extension does not compile for {platform}.")
     [wheel] = folder.glob("*.whl")
@@ -82,29 +82,32 @@ def build_wheel(sdist: Path, headers: Path, platform: str, folder: Path) -> Path
     return wheel
 
 
-def add_prebuilt(server: Path) -> None:
-    """Add this checkout's compiled kernels, bundled scripts and collected static files to a package's server folder."""
+def add_prebuilt(packages: Path) -> None:
+    """Add this checkout's compiled kernels, bundled scripts and collected static files to an unpacked server wheel."""
+    home = packages / "phlareweb" / "server" / "home"
     subprocess.run([sys.executable, "manage.py", "compile_kernels"], cwd=ROOT, check=True)
     for module in kernel_cache.kernel_modules():
         if (cached := kernel_cache.folder(kernel_cache.source_file(module))) is None:
             sys.exit("No folder for the kernel cache is writable: set NUMBA_CACHE_DIR.")
-        shutil.copytree(cached, server / kernel_cache.SHIPPED / cached.name, ignore=shutil.ignore_patterns("*.tmp*"))
-    write_bundles(server / "static", server / "prebuilt" / "bundles")
+        shutil.copytree(cached, packages / kernel_cache.SHIPPED / cached.name, ignore=shutil.ignore_patterns("*.tmp*"))
+    write_bundles(home / "static", home / "prebuilt" / "bundles")
     with tempfile.TemporaryDirectory() as data_dir:
         environment = os.environ | {"PHLARE_DATA_DIR": data_dir, "DJANGO_SETTINGS_MODULE": "phlareweb.settings"}
         subprocess.run([sys.executable, "manage.py", "collect_static"], cwd=ROOT, env=environment, check=True)
-        pack_collected(Path(data_dir, "static"), server / "prebuilt" / "static")
+        pack_collected(Path(data_dir, "static"), home / "prebuilt" / "static")
 
 
-def build_server_wheel(wheel: Path, output: Path) -> Path:
-    """Add the prebuilt files to a copy of ``wheel``, and write it to the empty folder ``output``."""
+def build_server_wheel(output: Path) -> Path:
+    """Build the server's wheel with the prebuilt files, into the empty folder ``output``."""
     with tempfile.TemporaryDirectory() as folder:
-        run_tool("wheel", "unpack", "--dest", folder, wheel)
-        [unpacked] = Path(folder).iterdir()
-        add_prebuilt(unpacked / "phlareweb" / "server")
-        [metadata] = unpacked.glob("*.dist-info/WHEEL")
+        run_tool("build", "--wheel", "--outdir", folder, ROOT / "server")
+        run_tool("wheel", "unpack", "--dest", folder, *Path(folder).glob("*.whl"))
+        [metadata] = Path(folder).glob("*/*.dist-info/WHEEL")
+        unpacked = metadata.parents[1]
+        add_prebuilt(unpacked)
         python = f"cp{sys.version_info.major}{sys.version_info.minor}"
-        metadata.write_text(metadata.read_text().replace("cp311-abi3", f"{python}-{python}"))
+        tag = f"{python}-{python}-linux_{os.uname().machine}"
+        metadata.write_text(metadata.read_text().replace("py3-none-any", tag))
         run_tool("wheel", "pack", "--dest-dir", output, unpacked)
     [built] = output.iterdir()
     return built
@@ -122,8 +125,10 @@ def main(output: Path) -> None:
             print(shutil.copy(build_wheel(sdist, headers, platform, folder / platform), output), flush=True)
         [own] = (folder / f"manylinux_2_17_{os.uname().machine}").glob("*.whl")
         (folder / "server").mkdir()
-        (output / "server").mkdir(exist_ok=True)
-        print(shutil.copy(build_server_wheel(own, folder / "server"), output / "server"))
+        shutil.rmtree(output / "server", ignore_errors=True)  # it is installed with a wildcard
+        (output / "server").mkdir()
+        for wheel in (own, build_server_wheel(folder / "server")):
+            print(shutil.copy(wheel, output / "server"))
 
 
 if __name__ == "__main__":

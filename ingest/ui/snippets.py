@@ -45,7 +45,7 @@ pyroscope.configure(
     Snippet(
         "django",
         "Django",
-        "Install phlareweb[agent] and add phlareweb.agent to INSTALLED_APPS. Views and tasks are added as labels.",
+        "Install phlareweb and add phlareweb.agent to INSTALLED_APPS. Views and tasks are added as labels.",
         """export PHLARE_AGENT_URL=@URL@
 export PHLARE_AGENT_APPLICATION=my-service
 export PHLARE_AGENT_TOKEN=@TOKEN@

@@ -29,6 +29,7 @@ import psutil
 
 from tests.bench.bench_end_to_end import show
 from tests.bench.size import sized
+from tests.support.agent.uploaders import uploader_of
 from tests.support.cluster.cluster import clean_environment, free_port
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -227,15 +228,6 @@ def served(name: str, folder: Path, profiles_to: str, profiler: str) -> Iterator
         family = [one.pid for one in (parent, *parent.children(recursive=True))]
         uploader = [uploader_of(parent).pid] if profiler == PHLARE else []
         yield Server(family + uploader, connection)
-
-
-def uploader_of(command: psutil.Process) -> psutil.Process:
-    """Return the uploader of ``phlare run``, which is not a child of the command but has its id as an argument."""
-    return next(
-        one
-        for one in psutil.process_iter(["cmdline"])
-        if "uploader_main.py" in (line := " ".join(one.info["cmdline"] or ())) and f'"pid": {command.pid},' in line
-    )
 
 
 def _connected(port: int) -> socket.socket:

@@ -36,7 +36,7 @@ from typing import NamedTuple
 
 import psutil
 
-from tests.bench.bench_agent import OTHER_PROFILERS, PHLARE, discarding_server, uploader_of
+from tests.bench.bench_agent import OTHER_PROFILERS, PHLARE, discarding_server
 from tests.bench.bench_end_to_end import show
 from tests.bench.profiler_cpu import (
     SAMPLERS,
@@ -50,6 +50,7 @@ from tests.bench.profiler_cpu import (
     wait_for_warm_up,
 )
 from tests.bench.size import sized
+from tests.support.agent.uploaders import uploader_of
 from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import clean_environment
 

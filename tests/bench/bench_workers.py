@@ -23,7 +23,6 @@ from urllib.parse import urlencode
 import psutil
 
 from phlareweb.common.profiles.call_types import CPU_TIME
-from tests.bench.bench_agent import uploader_of
 from tests.bench.bench_end_to_end import running, show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, gunicorn_command, send_requests
 from tests.bench.profiler_cpu import (
@@ -39,6 +38,7 @@ from tests.bench.profiler_cpu import (
     wait_for_warm_up,
 )
 from tests.bench.size import sized
+from tests.support.agent.uploaders import uploader_of
 from tests.support.cluster.cluster import Cluster, clean_environment, free_port, wait_for
 from tests.support.cluster.memory import MIB
 

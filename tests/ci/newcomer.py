@@ -1,4 +1,4 @@
-"""Follows the README as a new user does: ``make newcomer``, or ``make newcomer ARGS=3.12`` for an older Python.
+"""Follows the README as a new user does: ``make newcomer``.
 
 It runs ``make up`` and ``make test`` in a fresh copy of the checkout, without root or caches, in a folder whose name
 has a space, and in a time zone with an odd offset. Only the standard library is imported.
@@ -31,12 +31,6 @@ EXIT_SECONDS = 15.0
 _NOT_INHERITED = ("PHLARE_", "PYTHON", "PYTEST_", "XDG_", "NUMBA_", "MAKE", "MFLAGS", "ARGS", "NO_SKIPS", "NOT_TESTED")
 _WARNING = re.compile(r"Warning\b|warnings summary|Traceback")
 _PROFILE_TYPE = "process_cpu:samples:count::"
-
-
-def supported_pythons() -> list[str]:
-    """Return the versions that requirements.txt names, oldest first."""
-    ((oldest, newest),) = re.findall(r"Python 3\.(\d+) to 3\.(\d+)", (ROOT / "requirements.txt").read_text("utf-8"))
-    return [f"3.{minor}" for minor in range(int(oldest), int(newest) + 1)]
 
 
 def processes_from(folder: Path) -> dict[int, str]:
@@ -178,4 +172,4 @@ def main(version: str) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1] if sys.argv[1:] else supported_pythons()[-1])
+    main((ROOT / ".python-version").read_text("ascii").strip())

@@ -67,8 +67,13 @@ def _below(folder: str, names: str) -> tuple[str, ...]:
 
 #: What every stage is built from.
 SHARED_INPUTS = (
-    *(".ci", "Makefile", "pyproject.toml", "requirements.txt", "requirements-dev.txt", "setup.py"),
+    *(".ci", "Makefile", "pyproject.toml", "requirements.txt", "requirements-dev.txt", "server", "setup.py"),
     *_below("tests", "ci/stages.py conftest.py recordings settings.py support"),
+)
+
+_PROFILER_INPUTS = (
+    *_below("phlareweb", "__init__.py agent attach cli common entry.py host pytest_budget requirements.py"),
+    *_below("ingest", "insights/calls insights/process_state"),
 )
 
 #: In the order in which they run.
@@ -87,6 +92,7 @@ STAGES = (
         inputs=(
             "static",
             "templates",
+            "phlareweb/common",
             "phlareweb/server/web",
             *_below("ingest", "api/access api/rest demo insights ui"),
         ),
@@ -96,20 +102,28 @@ STAGES = (
     Stage(
         "profiler",
         ("tests/integration/agent",),
-        inputs=(
-            *_below("phlareweb", "__init__.py agent config/variables.py entry.py host pytest_budget"),
-            *_below("ingest", "attach cli insights/calls insights/line_costs insights/process_state"),
-        ),
+        inputs=_PROFILER_INPUTS,
         minutes=20,
         is_required=True,
         workers=4,
+    ),
+    # The profiler's tests once more, on the oldest Python that it supports.
+    Stage(
+        "profiler-oldest",
+        inputs=(
+            *_PROFILER_INPUTS,
+            *_below("tests", "integration/agent integration/hooks requirements-oldest.txt unit/phlareweb"),
+        ),
+        minutes=20,
+        is_required=True,
     ),
     Stage(
         "cluster",
         _below("tests/integration", "archive chaos cluster compaction retention worker"),
         inputs=(
             "ring",
-            *_below("phlareweb", "archive celery.py celery_main.py gateway postgresql probes settings.py up"),
+            *_below("phlareweb", "archive celery.py celery_main.py settings.py web_main.py"),
+            *_below("phlareweb/server", "gateway postgresql probes up"),
             *_below("ingest", "adapters application bootsteps.py config.py distributor ingester jobs maintenance"),
             *_below("ingest", "management migrations models operations querier query_executor scheduling storage"),
             *_below("ingest", "tasks.py wiring"),
@@ -125,8 +139,8 @@ STAGES = (
             "clients api/test_openapi_conformance.py cli/test_profiler_files.py otlp/test_go_client_protocols.py",
         ),
         inputs=(
-            *("README.md", "docs/tutorial.md", "phlareweb/agent", "phlareweb/server/gateway"),
-            *_below("ingest", "api cli profiles/formats profiles/pprof"),
+            *("README.md", "docs/tutorial.md", "phlareweb/agent", "phlareweb/cli", "phlareweb/server/gateway"),
+            *_below("ingest", "api profiles/formats profiles/pprof"),
         ),
         minutes=15,
         workers=5,

@@ -1,19 +1,32 @@
-"""The README's commands are tried on every Python, and leftover processes are noticed."""
+"""Every file names the same Python for the server, and leftover processes are noticed."""
 
 import shutil
 import subprocess
 from pathlib import Path
 
-import yaml
+import pytest
 
-from tests.ci.newcomer import processes_from, supported_pythons
+from tests.ci.newcomer import processes_from
 from tests.ci.stages import ROOT
 
 
-def test_the_workflow_has_every_supported_python() -> None:
-    workflow = yaml.safe_load((ROOT / ".github" / "workflows" / "ci.yml").read_text("utf-8"))
-    assert workflow["jobs"]["newcomer"]["strategy"]["matrix"]["python"] == supported_pythons()
-    assert f"Python {supported_pythons()[0]} or later" in (ROOT / "README.md").read_text("utf-8")
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        (".ci/run", "python{major}.{minor}"),
+        (".github/workflows/ci.yml", "image: python:{major}.{minor}-"),
+        ("Makefile", "sys.version_info < ({major}, {minor})"),
+        ("README.md", "Python {major}.{minor}"),
+        ("deploy/compose/Dockerfile", "FROM python:{major}.{minor}-"),
+        ("phlareweb/requirements.py", "_SERVER_PYTHON = ({major}, {minor})"),
+        ("pyproject.toml", 'target-version = "py{major}{minor}"'),
+        ("pyproject.toml", 'python_version = "{major}.{minor}"'),
+        ("server/pyproject.toml", 'requires-python = ">={major}.{minor}"'),
+    ],
+)
+def test_a_file_names_the_python_of_the_server(file: str, text: str) -> None:
+    major, minor = (ROOT / ".python-version").read_text("ascii").strip().split(".")
+    assert text.format(major=major, minor=minor) in (ROOT / file).read_text("utf-8")
 
 
 def test_a_program_of_the_folder_is_found_while_it_runs(tmp_path: Path) -> None:

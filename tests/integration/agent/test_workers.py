@@ -16,9 +16,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.bench.bench_agent import uploader_of
 from tests.integration.agent.receiver import ProfileReceiver, environment
 from tests.support.agent.containers import CONTAINER
+from tests.support.agent.uploaders import uploader_of
 from tests.support.cluster.cluster import free_port, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

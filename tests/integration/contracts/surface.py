@@ -25,7 +25,6 @@ PUBLIC_MODULES = (
     "phlareweb.__main__",
     "phlareweb.celery",
     "phlareweb.celery_main",
-    "phlareweb.home",
     "phlareweb.pytest_budget",
     "phlareweb.settings",
     "phlareweb.web_main",

@@ -6,7 +6,6 @@ throughout, while the ingesters and the worker are replaced one at a time.
 
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -27,6 +26,7 @@ from tests.integration.contracts.player import (
 )
 from tests.integration.contracts.steps import querier, request
 from tests.integration.contracts.transcript import Step, Transcript
+from tests.support.clients.toolchains import python_with_pins
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import ROOT, START_SECONDS, Cluster, wait_for
 from tests.support.cluster.manual_cluster import Auditor, ManualCluster
@@ -51,16 +51,17 @@ SAMPLING = 5
 
 
 class PrecedingCluster(ManualCluster):
-    """Starts the processes from a checkout of the preceding release, with today's packages and kernel cache."""
+    """Starts the processes from a checkout of the preceding release, with its own packages."""
 
     def __init__(self, checkout: Path, folder: Path, redis_url: str, **settings: str) -> None:
         super().__init__(folder, redis_url, NUMBA_CACHE_DIR=str(kernel_cache.root()), **settings)
         self._checkout = checkout
+        self._python = python_with_pins(checkout / "requirements.txt")
 
     def _launch(self, name: str, command: Sequence[str], environment: Mapping[str, str]) -> Any:
         with (self.folder / f"preceding-{name}.log").open("ab") as log:
             return subprocess.Popen(
-                [sys.executable, *command],
+                [self._python, *command],
                 cwd=self._checkout,
                 env=environment,
                 stdin=subprocess.DEVNULL,

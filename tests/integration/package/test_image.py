@@ -1,6 +1,6 @@
 """The Dockerfile is built and started with buildah, whose chroot isolation needs no container engine.
 
-No registry is used: the base is a Debian 12 from debootstrap. Its Python is that of CI, so it can have the checkout's
+No registry is used: the base is a Debian 12 from debootstrap, with conda-forge's Python. It gets the checkout's
 compiled kernels, which saves most of the time. ``make containers`` runs the same steps on the Dockerfile's Debian.
 """
 
@@ -27,7 +27,7 @@ from tests.support.hosts.images import CERTIFICATES, HOST_CERTIFICATES, bootstra
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
-BASE = "debian:bookworm"
+BASE = "python:3.15-slim-bookworm"
 
 
 class Buildah:
@@ -55,7 +55,7 @@ def buildah(tmp_path: Path) -> Iterator[Buildah]:
     buildah("add", base, str(root), "/")
     buildah("add", base, HOST_CERTIFICATES, CERTIFICATES)  # the cached base may come from another machine
     buildah("add", "--chown=10001:10001", base, os.path.realpath(kernel_cache.root()), "/var/cache/phlareweb/kernels")
-    buildah("config", f"--env=PIP_CERT={CERTIFICATES}", "--env=PATH=/usr/sbin:/usr/bin:/sbin:/bin", base)
+    buildah("config", f"--env=PIP_CERT={CERTIFICATES}", "--env=PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
     buildah("commit", "--rm", base, "base")
     dockerfile = "deploy/compose/Dockerfile"
     options = ("--isolation=chroot", "--pull-never", "--from=localhost/base", f"--ignorefile={dockerfile}.dockerignore")

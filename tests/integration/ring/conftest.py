@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.ring.real_redis import Cluster, Server, server
+from tests.support.ring.members import Cluster
+from tests.support.ring.real_redis import Server, server
 
 __all__ = ["server"]
 

@@ -7,7 +7,8 @@ import time
 import pytest
 
 from ring.redis_store import LoadedRing
-from tests.support.ring.real_redis import Cluster, eventually
+from tests.support.ring.members import Cluster
+from tests.support.ring.real_redis import eventually
 
 pytestmark = pytest.mark.integration
 

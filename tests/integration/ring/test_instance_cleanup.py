@@ -9,7 +9,8 @@ import pytest
 from ring.core.states import InstanceState
 from ring.lifecycler import Lifecycler
 from ring.redis_store import RedisRingStore
-from tests.support.ring.real_redis import Cluster, eventually, wait_until_active
+from tests.support.ring.members import Cluster, wait_until_active
+from tests.support.ring.real_redis import eventually
 
 pytestmark = pytest.mark.integration
 

@@ -12,7 +12,8 @@ from ring.core.states import WRITE, InstanceState
 from ring.errors import NotReadyError, RingConfigError
 from ring.lifecycler import Lifecycler
 from ring.redis_store import RedisRingStore
-from tests.support.ring.real_redis import Cluster, Server, eventually, wait_until_active
+from tests.support.ring.members import Cluster, wait_until_active
+from tests.support.ring.real_redis import Server, eventually
 from tests.support.ring.rings import healthy_instances
 
 pytestmark = pytest.mark.integration

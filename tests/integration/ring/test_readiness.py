@@ -8,7 +8,8 @@ import pytest
 
 from ingest.wiring import processes
 from ring.lifecycler import Lifecycler
-from tests.support.ring.real_redis import Cluster, eventually, wait_until_active
+from tests.support.ring.members import Cluster, wait_until_active
+from tests.support.ring.real_redis import eventually
 from tests.support.singletons import override
 
 pytestmark = pytest.mark.integration

@@ -80,6 +80,12 @@ def python_with(*requirements: str) -> Path:
     return cached_build("python", content, install) / "bin" / "python"
 
 
+def python_with_pins(requirements: Path) -> Path:
+    """Return the interpreter of an environment that has the packages of a requirements file."""
+    lines = requirements.read_text("utf-8").splitlines()
+    return python_with("--no-compile", *(line for line in lines if line and not line.startswith("#")))
+
+
 def maven_jar(artifact: str, sha256: str) -> Path:
     """Return the Maven artifact ``group:name:version``, exactly the file that the test was written for."""
     maven = require("mvn")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -18,8 +19,6 @@ from functools import cache
 from importlib.metadata import distribution
 from pathlib import Path
 from urllib.parse import urlencode
-
-from phlareweb.server.launcher.dependencies import read_pins
 
 from ingest.jit import kernel_cache
 from tests.support.clients.toolchains import cached_build
@@ -47,8 +46,9 @@ def copy_of_the_checkout(folder: Path) -> Path:
 
 
 def build_backend() -> Path:
-    """Return the folder of the build backend, which pip would otherwise reinstall for each build."""
-    requires = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["build-system"]["requires"]
+    """Return the folder of the build backends, which pip would otherwise reinstall for each build."""
+    projects = (tomllib.loads((folder / "pyproject.toml").read_text("utf-8")) for folder in (ROOT, ROOT / "server"))
+    requires = [name for project in projects for name in project["build-system"]["requires"]]
 
     def install(folder: Path) -> None:
         subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", f"--target={folder}", *requires], check=True)
@@ -56,11 +56,11 @@ def build_backend() -> Path:
     return cached_build("build-backend", "\n".join([sys.version, *requires]).encode(), install)
 
 
-def wheel(checkout: Path, target: Path) -> Path:
-    """Build the package into ``target``, which has no other wheel."""
+def wheel(project: Path, target: Path) -> Path:
+    """Build the distribution of the folder ``project`` into ``target``, which has no other wheel."""
     options = ["--quiet", "--no-deps", "--no-build-isolation", f"--wheel-dir={target}"]
     variables = {**os.environ, "PYTHONPATH": str(build_backend())}
-    subprocess.run([sys.executable, "-m", "pip", "wheel", *options, str(checkout)], env=variables, check=True)
+    subprocess.run([sys.executable, "-m", "pip", "wheel", *options, str(project)], env=variables, check=True)
     (built,) = target.glob("*.whl")
     return built
 
@@ -104,33 +104,33 @@ class Installation:
         """The server's URL."""
         return f"http://127.0.0.1:{self.port}"
 
-    def install(self, source: str) -> None:
-        """Recreate the environment with ``source`` and the server's largest dependencies.
+    def install(self, *sources: str) -> None:
+        """Recreate the environment with ``sources``.
 
-        Those dependencies and pip are linked from the tests' environment, because unpacking them takes minutes. The
-        first start installs the remaining dependencies.
+        The server's largest dependencies and pip are linked from the tests' environment, because unpacking them takes
+        minutes.
         """
         options = ["--clear", "--without-pip"]
         subprocess.run([sys.executable, "-m", "venv", *options, str(self.folder / "env")], check=True)
         ours = Path(sysconfig.get_path("purelib"))
         for name in _top_level(LINKED_BYTES):
             (self.packages / name).symlink_to(ours / name)
-        self.run("python", "-m", "pip", "install", "--quiet", source)
+        self.run("python", "-m", "pip", "install", "--quiet", *sources)
 
-    def install_again(self, source: str, *options: str, **variables: str) -> None:
-        """Reinstall the project from another source, which must have the same dependencies."""
+    def install_again(self, *arguments: str, **variables: str) -> None:
+        """Reinstall distributions from other sources, which must have the same dependencies."""
         needed = self._requirements()
-        options = ("--quiet", "--no-deps", "--force-reinstall", *options)
-        self.run("python", "-m", "pip", "install", *options, source, **variables)
+        options = ("--quiet", "--no-deps", "--force-reinstall")
+        self.run("python", "-m", "pip", "install", *options, *arguments, **variables)
         assert self._requirements() == needed
 
     def files(self) -> set[str]:
-        """Return the project's files and commands, each with the hash of its content."""
-        (record,) = self.packages.glob("phlareweb-*.dist-info/RECORD")
-        return {line for line in record.read_text(encoding="utf-8").splitlines() if ".dist-info/" not in line}
+        """Return the files and commands of both distributions, each with the hash of its content."""
+        records = (record.read_text("utf-8") for record in self.packages.glob("phlareweb*.dist-info/RECORD"))
+        return {line for record in records for line in record.splitlines() if ".dist-info/" not in line}
 
     def _requirements(self) -> str:
-        code = "from importlib.metadata import requires; print(sorted(requires('phlareweb')))"
+        code = "from importlib.metadata import requires; print(requires('phlareweb'), requires('phlareweb-server'))"
         return self.run("python", "-c", code)
 
     def run(self, program: str, *arguments: str, code: int = 0, **variables: str) -> str:
@@ -202,8 +202,9 @@ class Installation:
 
 def _top_level(larger_than: int) -> set[str]:
     """Return the site-packages entries of pip and of the server's larger dependencies."""
-    pins = read_pins((ROOT / "requirements.txt").read_text(encoding="utf-8"))
-    packages = [distribution(pin.name).files or [] for pin in pins if pin.is_for_all]
+    # A pin with a marker is not installed everywhere.
+    names = re.findall(r"^([\w.-]+)\S*==[^;\s]+$", (ROOT / "requirements.txt").read_text("utf-8"), re.MULTILINE)
+    packages = [distribution(name).files or [] for name in names]
     large = [files for files in packages if sum(file.size or 0 for file in files) > larger_than]
     large.append(distribution("pip").files or [])
     return {file.parts[0] for files in large for file in files if file.parts[0] != ".."}

@@ -21,9 +21,10 @@ from functools import cache
 from pathlib import Path
 from typing import IO
 
-from phlareweb.server.up.forks import WHILE_LOADING
-
 ROOT = Path(__file__).resolve().parents[3]
+#: The profiler's tests also run on a Python that is too old for the server.
+SERVER_PYTHON = sys.executable if sys.version_info >= (3, 15) else str(ROOT / ".venv" / "bin" / "python")
+_PRINT_VARIABLES = "import json; from phlareweb.server.up import forks; print(json.dumps(forks.WHILE_LOADING))"
 #: The first launch waits for the imports, possibly on a busy machine.
 _PATIENCE_SECONDS = 240.0
 #: The developer's own settings, and the variables that identify a pytest-xdist worker.
@@ -126,10 +127,11 @@ def _load(address: str, run: int) -> None:
         listener.listen()
         listener.set_inheritable(True)
         # Not a Popen, which must be waited for: the preloader outlives the worker that starts it.
-        preloader = [sys.executable, "-m", "tests.support.cluster.preloader", str(listener.fileno()), str(run)]
+        while_loading = json.loads(subprocess.check_output([SERVER_PYTHON, "-c", _PRINT_VARIABLES], cwd=ROOT))
+        preloader = [SERVER_PYTHON, "-m", "tests.support.cluster.preloader", str(listener.fileno()), str(run)]
         os.posix_spawnp(
             "env",
             ["env", f"--chdir={ROOT}", *preloader],
-            {**clean_environment(), **WHILE_LOADING},
+            {**clean_environment(), **while_loading},
             file_actions=[(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)],
         )

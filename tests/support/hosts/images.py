@@ -16,8 +16,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from string import Template
 
+from tests.support.agent.interpreters import interpreter
+
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_DEBIAN = re.compile(r"debian:([a-z]+)(-slim)?")
+_BASE = re.compile(r"(?:debian:|python:(?P<python>[\d.]+)-(?:slim-)?)(?P<release>[a-z]+)(?:-slim)?")
 HOST_CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
 #: Their copy in a base image.
 CERTIFICATES = "/etc/host-certificates.crt"
@@ -89,11 +91,18 @@ def build(dockerfile: str, context: Path, root: Path) -> Image:
 
 
 def bootstrap(base: str, root: Path) -> None:
-    """Make the root file system of a Debian image in a new folder."""
-    release = _DEBIAN.fullmatch(base)
-    if release is None:
+    """Make the root file system of a Debian image, or of a Python image on Debian, in a new folder.
+
+    The Python is conda-forge's, which ``make pythons`` installs.
+    """
+    image = _BASE.fullmatch(base)
+    if image is None:
         raise ValueError(f"{base} is not a Debian image")
-    subprocess.run(["debootstrap", "--variant=minbase", release[1], root], check=True)
+    subprocess.run(["debootstrap", "--variant=minbase", image["release"], root], check=True)
+    if image["python"]:
+        shutil.copytree(Path(interpreter(image["python"])).parents[1], root / "opt/python", symlinks=True)
+        for name in ("python3", f"python{image['python']}"):
+            (root / "usr/local/bin" / name).symlink_to(f"/opt/python/bin/{name}")
     # As in Debian's images, packages do not start their services.
     policy = root / "usr/sbin/policy-rc.d"
     policy.write_text("#!/bin/sh\nexit 101\n")

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+from importlib.metadata import version
+
 import pytest
-from django.conf import settings
 
 from phlareweb.agent.config import AgentConfig, Clock, Start, agent_config, doubtful_labels
-from phlareweb.server.config.env import Environment
+from phlareweb.common.variables import Variables
 
 URL = "http://127.0.0.1:4040"
 
 
 def read(**variables: str) -> tuple[AgentConfig, list[str]]:
-    env = Environment({f"PHLARE_AGENT_{name}": value for name, value in variables.items()})
+    env = Variables({f"PHLARE_AGENT_{name}": value for name, value in variables.items()})
     return agent_config(env, "shop"), [problem.variable for problem in env.problems]
 
 
@@ -86,12 +87,12 @@ def test_invalid_value_is_reported_with_its_variable(name: str, value: str):
 
 def test_project_source_is_labelled_with_its_folder() -> None:
     said = {"PHLARE_AGENT_REPOSITORY": "https://github.com/acme/shop", "PHLARE_AGENT_REVISION": "3f2a9c1"}
-    assert agent_config(Environment(said), "shop", "/srv/shop").labels == (
+    assert agent_config(Variables(said), "shop", "/srv/shop").labels == (
         ("service_repository", "https://github.com/acme/shop"),
         ("service_git_ref", "3f2a9c1"),
         ("service_source_folder", "/srv/shop"),
     )
-    assert agent_config(Environment({}), "shop", "/srv/shop").labels == ()
+    assert agent_config(Variables({}), "shop", "/srv/shop").labels == ()
 
 
 def test_credentials_of_a_repository_become_no_label() -> None:
@@ -106,4 +107,4 @@ def test_packages_are_import_names():
 
 
 def test_the_description_has_the_version_of_the_project_and_what_is_measured() -> None:
-    assert read(OUTGOING="0", SQL="1")[0].description == f"{settings.VERSION} (critical_path, queue_time, sql)"
+    assert read(OUTGOING="0", SQL="1")[0].description == f"{version('phlareweb')} (critical_path, queue_time, sql)"

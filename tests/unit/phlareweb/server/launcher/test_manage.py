@@ -116,7 +116,9 @@ def test_help_mentions_up_without_installed_dependencies(tmp_path: Path) -> None
 def test_help_lists_our_commands_and_not_djangos(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     manage.run(["phlareweb", *arguments])
     listed = set(re.findall(r"^  (\w+)  +\w", capsys.readouterr().out, re.MULTILINE))
-    ours = {path.stem for path in manage.HOME.glob("[a-z]*/management/commands/[a-z]*.py")} - {"makemigrations"}
+    apps = ("ingest", "phlareweb/server")
+    commands = [path for app in apps for path in manage.HOME.glob(f"{app}/management/commands/[a-z]*.py")]
+    ours = {path.stem for path in commands} - {"makemigrations"}
     assert listed == ours | {"createsuperuser", "changepassword"}
 
 
