@@ -155,7 +155,7 @@ kubernetes: $(VENV)/dev.stamp  ## Apply the manifests to a real API server with 
 	PHLARE_KUBERNETES=1 $(PYTEST) tests/integration/kubernetes $(ARGS)
 
 contract: $(VENV)/dev.stamp  ## Record what a release promises: make contract CHECKOUT=/folder/with/its/own/.venv
-	$(BIN)/python -m tests.integration.contracts.record $(or $(CHECKOUT),.)
+	$(BIN)/python -m tests.integration.contracts.record $(or $(CHECKOUT),.) $(ARGS)
 
 bench: $(VENV)/dev.stamp  ## Measure speed; prints one JSON line per figure
 	@$(BIN)/python -m tests.bench $(ARGS)

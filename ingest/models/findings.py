@@ -9,7 +9,6 @@ class AttentionRecord(models.Model):
     """The lock for a tenant's findings and incidents."""
 
     tenant = models.CharField(max_length=MAX_TENANT_BYTES, unique=True)
-    state = models.BinaryField(help_text="Always empty. The preceding release still reads this column.")
 
     def __str__(self) -> str:
         return self.tenant

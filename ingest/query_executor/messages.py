@@ -25,7 +25,7 @@ from ingest.storage.parts.deletions import Deletion
 from ingest.storage.parts.totals import Totals
 
 #: Raise this in a release that changes the messages. Processes whose versions differ by more than 1 cannot be mixed.
-PROTOCOL_VERSION = 2
+PROTOCOL_VERSION = 3
 
 
 class ReadOp(StrEnum):
@@ -133,9 +133,9 @@ class ReadRequest(msgspec.Struct, array_like=True, frozen=True):
     #: MERGE: also return function totals per step and instance; ``labels`` identify an instance
     functions: bool = False
     ahead: ReadOp | None = None  #: DIGESTS: also run this operation on all digested rows
-    reserved_1: bool = True  #: otherwise, version 1 does not compress the timestamps of metric samples
+    reserved_1: bool = True
     reserved_2: bytes | None = None
-    reserved_3: bool = True  #: otherwise, version 1 fails instead of sending native histograms
+    reserved_3: bool = True
     costs: CostFilter | None = None  #: MERGE: return costs instead of stacks
     page: Page = ALL_AT_ONCE  #: SAMPLES
     weighting: TimeWeighting | None = None  #: MERGE, POINTS
@@ -286,7 +286,7 @@ class SamplesReply(msgspec.Struct, array_like=True, frozen=True):
     count: bytes  #: int64[series]
     time_ms: bytes  #: int64[n], zstd-compressed because most series share their timestamps
     value: bytes  #: float64[n]
-    reserved_1: bool = True  #: otherwise, version 1 does not decompress ``time_ms``
+    reserved_1: bool = True
     #: Replaces ``value`` for histograms: a zstd frame of ``Histograms.to_bytes``, and its uncompressed size.
     histograms: tuple[bytes, int] | None = None
 
@@ -339,18 +339,18 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     coverage: bytes = b""  #: MERGE with a time weighting: the time that the rows cover
     integrals: list[IntegralReply] = []  #: POINTS with a time weighting; a gauge also has ``points``
     costs: list[CostsReply] = []  #: MERGE, if requested
-    reserved_1: bool = True  #: otherwise, version 1 fails a query with a value band
+    reserved_1: bool = True
     #: SAMPLES, if the page limit is exceeded: (last series, estimated weight) for each run of series.
     weights: list[tuple[bytes, int]] = []
     timestamps: list[TimestampsReply] = []
-    reserved_2: bool = True  #: otherwise, version 1 fails a query with a frame filter
+    reserved_2: bool = True
     totals: list[TotalsReply] = []
     excess: Excess | None = None  #: if set, the reply has no result
     cardinalities: list[LabelCardinality] = []
     #: If the request ``estimates``: the sums of the Python profiler's rows. For MERGE, they are unfiltered, and not in
     #: ``profile`` and ``functions``. For POINTS, they are ``totals``; see :mod:`ingest.query_executor.sampled_rows`.
     sampled: list[ReadReply] = []
-    reserved_3: bool = True  #: otherwise, version 1 repeats the query without ``estimates``
+    reserved_3: bool = True
     #: From an ingester, about profiles: see :func:`parts_version`. Otherwise 0.
     parts_version: int = 0
 

@@ -63,8 +63,7 @@ def build_ingester_process(worker: Any) -> IngesterProcess:
         config.instance_id,
         write_queue(config.instance_id),
         config.zone,
-        # Without the last two, processes of protocol version 1 neither remove tenants nor cache PromQL results.
-        versions=(("read_protocol", PROTOCOL_VERSION), ("tenant_removal", 1), ("write_times", 1)),
+        versions=(("read_protocol", PROTOCOL_VERSION),),
         queue_redis=settings.QUEUE_REDIS,
         before_change=replica.sync,
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Sequence
 from typing import NoReturn
 
@@ -19,7 +18,6 @@ from phlareweb.cli.push import push
 from phlareweb.cli.report import report
 from phlareweb.cli.sql import sql
 from phlareweb.cli.tokens import tokens
-from phlareweb.common.variables import Variables
 
 
 @click.group(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
@@ -30,8 +28,6 @@ def cli() -> None:
     if access control is on, and --json for JSON output. Exit codes: 0 success, 1 rejected, 2 usage error, 3 server
     unreachable.
     """
-    for problem in Variables(os.environ).removed_settings():
-        click.echo(f"Warning: {problem.message} {problem.hint}", err=True)
 
 
 class StandaloneCommand(click.Command):

@@ -26,16 +26,6 @@ PREFIX = "PHLARE_"
 #: A secret file has one line. A larger file means that the path is wrong.
 MAX_SECRET_FILE_BYTES = 64 * 1024
 
-#: What replaces each setting that the preceding release still had.
-REMOVED_SETTINGS = {
-    "PHLARE_AGENT_LOCK_LABEL": "The label lock names the line that uses the lock.",
-    "PHLARE_AGENT_NAMING": "Set PHLARE_AGENT_APPLICATION to the name that the service has had.",
-    "PHLARE_COMPARE_METHOD": "Pass --method to phlare compare.",
-    "PHLARE_CONFIRM_EMPTY_RULES": "Pass --yes to phlareweb rules load.",
-    "PHLARE_QUERY_MINIMIZE_ENABLED": "PHLARE_QUERY_HEDGE_SECONDS=0 sends every query to all zones at once.",
-    "PHLARE_UPLOAD_DEDUPLICATION_ENABLED": "Uploads are deduplicated only by their timestamp or Idempotency-Key.",
-}
-
 #: Placeholders for redacted values. The patterns below match the credentials and secret parameters of a URL.
 _SET, _HIDDEN = "(set)", "(hidden)"
 _SIGN_IN = re.compile(r"(?<=://)[^\s/?#]*(?=@)")
@@ -190,17 +180,10 @@ class Variables:
             found.append(EffectiveVariable(variable.name, shown, variable.default, bool(text)))
         return tuple(found)
 
-    def removed_settings(self) -> Iterator[Problem]:
-        """Yield a warning for each removed setting that is still set, with what replaces it."""
-        for name, hint in REMOVED_SETTINGS.items():
-            if self._get(name):
-                yield Problem(ProblemId.UNKNOWN_VARIABLE, name, f"{name} was removed and has no effect.", hint)
-
     def unknown_variables(self) -> Iterator[Problem]:
-        """Yield a warning for each undeclared ``PHLARE_*`` variable, with its replacement or the closest known name."""
-        yield from self.removed_settings()
+        """Yield a warning for each undeclared ``PHLARE_*`` variable, with the closest known name."""
         for name in sorted(self.variables):
-            if name.startswith(PREFIX) and name not in self.declared and name not in REMOVED_SETTINGS:
+            if name.startswith(PREFIX) and name not in self.declared:
                 near = difflib.get_close_matches(name, self.declared, n=1)
                 hint = f"Did you mean {near[0]}?" if near else "docs/reference/settings.md lists every variable."
                 yield Problem(ProblemId.UNKNOWN_VARIABLE, name, f"{name} is not a setting and has no effect.", hint)

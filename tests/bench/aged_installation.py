@@ -25,7 +25,6 @@ from ingest.adapters.catalogue.deletion_watermarks import position_of
 from ingest.adapters.catalogue.orm_catalogue import block_columns
 from ingest.adapters.catalogue.orm_sums import OrmSums
 from ingest.adapters.catalogue.storages_bucket import BLOCKS_ALIAS, blocks_bucket
-from ingest.adapters.insights.incident_records import encode_incident
 from ingest.insights.incidents.tracking import track
 from ingest.maintenance.compaction.rollups import rollups_folder
 from ingest.maintenance.retention.plan import BlockState
@@ -204,7 +203,7 @@ def _add_incidents(history: range) -> None:
         closed = msgspec.structs.replace(opened, quiet_ms=fired_ms + MINUTE_MS, closed_ms=fired_ms + 30 * MINUTE_MS)
         times = {"since_ms": closed.since_ms, "ended_ms": closed.ended_ms, "closed_ms": closed.closed_ms}
         models.IncidentRecord.objects.create(
-            tenant=DEFAULT_TENANT, key=closed.id, document=encode_incident(closed), **times
+            tenant=DEFAULT_TENANT, key=closed.id, document=msgspec.msgpack.encode(closed), **times
         )
 
 

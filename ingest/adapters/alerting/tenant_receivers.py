@@ -23,8 +23,6 @@ MAX_RECEIVERS: Final = 10
 _NAME: Final = re.compile(r"[\w#@][\w#@ .-]{0,63}")
 #: The names that the receivers in the server's settings get.
 _RESERVED: Final = re.compile(rf"(own-)?({'|'.join(ReceiverKind)})(-\d+)?")
-#: May precede a stored URL. No migration removes it yet, because the preceding release still writes it.
-_STORED_PREFIX: Final = "https://needs-upgrade.invalid/#"
 
 
 def endpoints(tenant: str) -> list[ReceiverEndpoint]:
@@ -43,8 +41,6 @@ def add(tenant: str, name: str, url: str, actor: Actor, incidents: bool = False,
         address, _ = parse_receiver_url(url)
     except InvalidUrlError as error:
         raise ValidationError(f"Invalid webhook: {error}.") from None
-    if url.startswith(_STORED_PREFIX):  # readers remove one prefix
-        url = _STORED_PREFIX + url
     with database(UnavailableError), transaction.atomic():
         _, is_new = TenantReceiver.objects.get_or_create(
             tenant=tenant, name=name, defaults={"url": url, "incidents": incidents, "site_url": site_url}
@@ -82,7 +78,7 @@ def delete(tenant: str, name: str, actor: Actor) -> bool:
 
 
 def _endpoint(row: TenantReceiver) -> ReceiverEndpoint:
-    address, message_format = parse_receiver_url(row.url.removeprefix(_STORED_PREFIX))
+    address, message_format = parse_receiver_url(row.url)
     digest = f"added:{row.tenant}:{row.id}"
     return ReceiverEndpoint(
         ReceiverInfo(

@@ -38,7 +38,7 @@ def tenant_lock(tenant: str) -> Iterator[None]:
     with database(UnavailableError), transaction.atomic():
         # An update is a row lock that works in SQLite too.
         while not AttentionRecord.objects.filter(tenant=tenant).update(tenant=tenant):
-            AttentionRecord.objects.bulk_create([AttentionRecord(tenant=tenant, state=b"")], ignore_conflicts=True)
+            AttentionRecord.objects.bulk_create([AttentionRecord(tenant=tenant)], ignore_conflicts=True)
         yield
 
 

@@ -11,7 +11,6 @@ from django.db.models import Q, QuerySet
 from ingest.adapters.catalogue.deletion_records import deletions_in
 from ingest.adapters.db.database import database
 from ingest.adapters.insights.finding_records import tenant_lock
-from ingest.adapters.insights.incident_documents import decode_incident, encode_incident
 from ingest.adapters.insights.outbox import try_lease
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.evaluation import States
@@ -93,7 +92,7 @@ def save(
         rows.filter(key__in={old.id for old in known} - {new.id for new in updated}).delete()
         for incident in (incident for incident in updated if incident not in known):
             times = {"since_ms": incident.since_ms, "ended_ms": incident.ended_ms, "closed_ms": incident.closed_ms}
-            fields = {**times, "document": encode_incident(incident)}
+            fields = {**times, "document": msgspec.msgpack.encode(incident)}
             rows.update_or_create(tenant=tenant, key=incident.id, defaults=fields)
         firing = rows.filter(key__in=[new.id for new in updated if new.fired_ms and not new.quiet_ms]).only("id")
         outbox = [IncidentDelivery(incident=row, receiver=receiver) for row in firing for receiver in receivers]
@@ -167,4 +166,4 @@ def _unexpired(tenant: str, rows: Iterable[IncidentRecord], periods: Periods, no
 def _decode_incidents(rows: Iterable[IncidentRecord]) -> Iterator[Incident]:
     for row in rows:
         with suppress(msgspec.MsgspecError):  # a later version may store other kinds of symptom
-            yield decode_incident(bytes(row.document))
+            yield msgspec.msgpack.decode(row.document, type=Incident)

@@ -100,8 +100,7 @@ def line_table_lines(document: _Document) -> Iterator[str]:
         means = f"{_duration(outlier['mean_ns'])}, and all others {_duration(outlier['others_ns'])}"
         yield f"The {outlier['label']} {outlier['value']} is slower: its calls last {means}."
     has_baseline = bool(document["baseline_calls"])
-    # A server of the preceding release sends neither.
-    handlers, inclusive = document.get("handlers", []), document.get("inclusive_lines", [])
+    handlers, inclusive = document["handlers"], document["inclusive_lines"]
     if handlers:
         yield f"{BY_HANDLER.capitalize()}:"
         yield from (text for handler in handlers for text in share_row(handler).lines())

@@ -2,10 +2,14 @@
 
 import json
 from dataclasses import replace
+from importlib import import_module
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from django.apps import apps
 from django.core.management import call_command
+from django.db import connection
 
 from ingest.adapters.alerting.receiver_records import NotificationSubject
 from ingest.adapters.alerting.tenant_receivers import MAX_RECEIVERS, endpoints
@@ -106,9 +110,11 @@ def test_a_silence_needs_no_alertmanager(site: Site, is_expired_early: bool) -> 
     "url",
     [URL, f"ntfy+{URL}", "smtp://mail.example?from=a@example.com&to=b@example.com", "https://needs-upgrade.invalid/#x"],
 )
-def test_a_stored_url_keeps_its_format_with_or_without_the_prefix(site: Site, url: str) -> None:
+def test_a_stored_url_keeps_its_format_also_if_it_was_stored_with_the_prefix(site: Site, url: str) -> None:
     assert post(site, "receivers", name="ops", url=url).status_code == 204
     [endpoint] = endpoints("ours")
     assert (endpoint.address, endpoint.message_format) == parse_receiver_url(url)
     TenantReceiver.objects.update(url=f"https://needs-upgrade.invalid/#{url}")
+    migration = import_module("ingest.migrations.0047_without_forms_of_0_15")
+    migration.remove_url_prefixes(apps, SimpleNamespace(connection=connection))
     assert endpoints("ours") == [endpoint]

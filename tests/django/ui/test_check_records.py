@@ -1,20 +1,25 @@
 """The stored rows of checks, with several workers and across an upgrade."""
 
 import lzma
+from functools import cache
 from importlib import import_module
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 from django.apps import apps
+from django.db import connection
+from django.db.migrations.loader import MigrationLoader
 from django.test import Client
 
 from ingest.adapters.insights import destination_records, finding_records, incident_records
 from ingest.alerting.rules.notifier import Receiver
 from ingest.insights.findings.briefs import brief_site
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
+from ingest.insights.incidents.incident import Incident
 from ingest.jobs import incidents
-from ingest.models import AttentionRecord, CheckRecord, IncidentDelivery, IncidentRecord
+from ingest.models import CheckRecord, IncidentDelivery, IncidentRecord
 from phlareweb.common.time_units import MS_PER_DAY
 from tests.support.querying.memory_sources import MemorySources
 from tests.support.singletons import override
@@ -71,16 +76,26 @@ def test_a_check_fails_everywhere_unless_it_has_lately_succeeded_for_a_subject()
     assert [finding_records.failing_everywhere(["down"], since) for since in (70, 90, 110)] == [[], ["down"], []]
 
 
+@cache
+def apps_of_the_migration():
+    return MigrationLoader(None).project_state(("ingest", "0042_findings_by_check")).apps
+
+
+def attention_records():
+    return apps_of_the_migration().get_model("ingest", "AttentionRecord").objects
+
+
 def store_and_migrate(now_ms: int = STORED["now_ms"]) -> None:
     """Store the findings and incidents as 0.11.0 did, beside damaged ones of another tenant, and convert them."""
-    AttentionRecord.objects.update_or_create(tenant=TENANT, defaults={"state": STORED["state"]})
-    AttentionRecord.objects.create(tenant="damaged", state=b"?")
+    tenants = attention_records()
+    tenants.update_or_create(tenant=TENANT, defaults={"state": STORED["state"]})
+    tenants.create(tenant="damaged", state=b"?")
     times = {"since_ms": 1, "ended_ms": 0, "closed_ms": 0}
     IncidentRecord.objects.create(tenant="damaged", key="a", document=b"?", **times)
     for document in STORED["incidents"]:
         key = msgspec.msgpack.decode(document)["id"]
         IncidentRecord.objects.create(tenant=TENANT, key=key, document=document, **times)
-    MIGRATION.convert_findings(apps, now_ms)
+    MIGRATION.convert_findings(apps_of_the_migration(), now_ms)
     MIGRATION.convert_incidents(apps)
 
 
@@ -88,7 +103,7 @@ def test_migrated_findings_keep_their_ids_and_texts_and_their_checks_replace_the
     store_and_migrate()
     known = finding_records.read_state(TENANT)
     assert {finding.id: finding.text for finding in known.findings} == STORED["texts"]
-    assert not any(AttentionRecord.objects.values_list("state", flat=True))
+    assert not any(attention_records().values_list("state", flat=True))
 
     save(known, *(CheckRow(key, tried_ms=1) for key in known.rows))
     assert CheckRecord.objects.count() == len(known.rows)
@@ -147,3 +162,20 @@ def test_an_upgrade_during_open_incidents_neither_repeats_nor_loses_a_message(cl
             tick(seconds, [])
 
     assert sorted(received[1:]) == sorted([(sent, "resolved"), (unsent, "resolved")])
+
+
+def test_a_symptom_that_was_stored_with_a_coarser_kind_gets_its_exact_one() -> None:
+    store_and_migrate()
+    rows = IncidentRecord.objects.filter(tenant=TENANT)
+    kinds = {}
+    for row in rows:
+        document = msgspec.msgpack.decode(row.document)
+        kinds[row.key] = [symptom["exact_kind"] for symptom in document["symptoms"]]
+        document["symptoms"] = [symptom | {"kind": "coarser"} for symptom in document["symptoms"]]
+        rows.filter(id=row.id).update(document=msgspec.msgpack.encode(document))
+
+    migration = import_module("ingest.migrations.0047_without_forms_of_0_15")
+    migration.store_exact_kinds(apps, SimpleNamespace(connection=connection))
+
+    incidents = [msgspec.msgpack.decode(row.document, type=Incident) for row in rows.all()]
+    assert {incident.id: [symptom.kind for symptom in incident.symptoms] for incident in incidents} == kinds != {}

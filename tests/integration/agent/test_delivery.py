@@ -15,7 +15,6 @@ import pytest
 from phlareweb.agent.delivery.protocol import LOCAL_URL_VARIABLE
 from phlareweb.agent.delivery.spool import spool_folder
 from phlareweb.common.proto import push_pb2
-from phlareweb.common.variables import REMOVED_SETTINGS
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import wait_for
@@ -190,13 +189,6 @@ def test_mistyped_settings_are_reported_once(receiver: ProfileReceiver) -> None:
     label, variable = notices(done.stderr)
     assert "repeat the option" in label
     assert variable.endswith("Did you mean PHLARE_AGENT_LABELS?")
-
-
-@pytest.mark.parametrize("name", [name for name in REMOVED_SETTINGS if name.startswith("PHLARE_AGENT_")])
-def test_a_removed_setting_is_named(receiver: ProfileReceiver, name: str) -> None:
-    lines = notices(receiver.profile(python("work('one')"), **{name: "1"}).stderr)
-
-    assert f"phlare: {name} was removed and has no effect. {REMOVED_SETTINGS[name]}" in lines
 
 
 @pytest.mark.parametrize(

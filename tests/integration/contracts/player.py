@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.integration.contracts.transcript import Step
+from tests.integration.contracts.transcript import Step, Transcript
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, clean_environment, wait_for
 
 HERE = Path(__file__).parent
@@ -35,6 +35,14 @@ def read_surface(programs: Path, root: Path, data_dir: Path) -> str:
     settings = {"DJANGO_SETTINGS_MODULE": "phlareweb.settings", "PHLARE_DATA_DIR": str(data_dir)}
     environment = {**clean_environment(), **settings, "PYTHONPATH": str(root)}
     return subprocess.check_output([programs / "python", "-P", HERE / "surface.py"], env=environment, text=True)
+
+
+def expected_reads(release: Path) -> Transcript:
+    """Return the recorded queries of a release. Where its result was wrong, a later release's takes its place."""
+    steps = Transcript.load(release / "reads.json.xz").steps
+    corrections = release / "corrected.json.xz"
+    corrected = {step.name: step for step in Transcript.load(corrections).steps} if corrections.exists() else {}
+    return Transcript([corrected.get(step.name, step) for step in steps])
 
 
 def unpack_data(release: Path, folder: Path) -> Path:

@@ -5,8 +5,8 @@ cluster then opens the archive, as the tests do, and its results become the tran
 in ``preceding``.
 """
 
+import argparse
 import subprocess
-import sys
 import tarfile
 import tempfile
 import time
@@ -19,6 +19,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from tests.integration.contracts import scenario
+from tests.integration.contracts.deviations import unexplained
 from tests.integration.contracts.player import PRECEDING, RELEASES, SERVER_SETTINGS, Player, read_surface, unpack_data
 from tests.integration.contracts.steps import CPU, request
 from tests.integration.contracts.stored_data import Timetable, capture_uploads, fill
@@ -87,6 +88,17 @@ def record(checkout: Path, folder: Path) -> None:
     print(f"recorded {len(reads) + len(session)} steps in {release}")
 
 
+def record_corrections(checkout: Path, folder: Path, version: str) -> None:
+    """Record the checkout's results for the queries of an earlier release, where they differ without a deviation."""
+    release, programs = RELEASES / version, checkout / ".venv" / "bin"
+    steps = Transcript.load(release / "reads.json.xz").steps
+    cluster = ReleasedCluster(unpack_data(release, folder), environment=SERVER_SETTINGS, programs=programs)
+    with cluster.running() as player:
+        corrected = list(_recorded(player, [step for step in steps if unexplained(version, player.breaks(step))]))
+    Transcript(corrected).save(release / "corrected.json.xz")
+    print(*(step.name for step in corrected), sep="\n")
+
+
 def _recorded(player: Player, steps: Iterable[Step]) -> Iterator[Step]:
     """Yield the steps with their results, without those that the release does not support."""
     for step in steps:
@@ -101,5 +113,12 @@ def _recorded(player: Player, steps: Iterable[Step]) -> Iterator[Step]:
 
 
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("checkout", type=Path)
+    parser.add_argument("--correct", metavar="VERSION", help="record corrected results for this release instead")
+    arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as temporary:
-        record(Path(sys.argv[1]).absolute(), Path(temporary))
+        if arguments.correct:
+            record_corrections(arguments.checkout.absolute(), Path(temporary), arguments.correct)
+        else:
+            record(arguments.checkout.absolute(), Path(temporary))

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from phlareweb.common.variables import REMOVED_SETTINGS, Variables
 from tests.integration.contracts import surface
 from tests.integration.contracts.deviations import unexplained
 from tests.integration.contracts.player import (
@@ -18,6 +17,7 @@ from tests.integration.contracts.player import (
     RELEASES,
     SERVER_SETTINGS,
     Player,
+    expected_reads,
     read_surface,
     unpack_data,
 )
@@ -41,19 +41,9 @@ def test_names_flags_settings_and_fields_remain(current_surface: dict[str, list[
     assert not found, "\n".join(found)
 
 
-def test_each_removed_setting_gets_a_warning_with_its_replacement(current_surface: dict[str, list[str]]) -> None:
-    gone = RECORDED_SURFACE.keys() - current_surface.keys()
-    removed = sorted(subject.removeprefix("setting ") for subject in gone if subject.startswith("setting "))
-
-    warnings = Variables(dict.fromkeys(removed, "1")).unknown_variables()
-
-    assert sorted(REMOVED_SETTINGS) == removed
-    assert {(one.message.split()[0], one.hint) for one in warnings} == REMOVED_SETTINGS.items()
-
-
 @pytest.mark.parametrize("release", sorted(RELEASES.iterdir()), ids=lambda path: path.name)
 def test_stored_data_requests_and_programs_give_the_same_results(release: Path, tmp_path: Path) -> None:
-    reads = Transcript.load(release / "reads.json.xz")
+    reads = expected_reads(release)
     cluster = Cluster(unpack_data(release, tmp_path), environment=SERVER_SETTINGS)
     player = Player(cluster, CURRENT_PROGRAMS)
     found = []

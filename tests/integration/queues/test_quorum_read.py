@@ -96,7 +96,8 @@ def test_a_query_stops_waiting_for_an_ingester_that_has_shut_down(server: Server
     ("trailer", "rejected_version"),
     [
         pytest.param([], 0, id="before version 1"),
-        pytest.param([0.5], None, id="version 1, which sends no number"),
+        pytest.param([0.5], 1, id="version 1, which sends no number"),
+        pytest.param([0.5, PROTOCOL_VERSION - 1], None, id="the preceding version"),
         pytest.param([0.5, PROTOCOL_VERSION + 1, "a new field"], None, id="the next version"),
         pytest.param([0.5, PROTOCOL_VERSION + 2], PROTOCOL_VERSION + 2, id="two versions ahead"),
     ],

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from ingest.adapters.insights.incident_documents import decode_incident, encode_incident
+import msgspec
+
 from ingest.alerting.rules.alerts import Alert
 from ingest.insights.findings.checks import CHECKS, Lane
 from ingest.insights.findings.state import FindingsState
@@ -37,7 +38,7 @@ class SimulatedWorker:
         updated = update_incidents(
             self._reader, TENANT, self.incidents, self.state.findings, self._sources.links(), now_ms
         )
-        self.incidents = [decode_incident(encode_incident(incident)) for incident in updated]
+        self.incidents = msgspec.msgpack.decode(msgspec.msgpack.encode(updated), type=list[Incident])
         assert self.incidents == updated
         for incident in updated:
             if incident.fired_ms and now_ms in (incident.fired_ms, *incident.escalations_ms, incident.closed_ms):

@@ -64,13 +64,6 @@ def test_the_method_is_sent(sent_parameters: dict[str, str]) -> None:
     assert sent_parameters["method"] == "shares"
 
 
-def test_the_removed_variable_for_the_method_gets_a_warning(sent_parameters: dict[str, str]) -> None:
-    arguments = ["compare", "--base", 'v="1"', "--head", 'v="2"']
-    ended = CliRunner().invoke(cli, arguments, env={"PHLARE_COMPARE_METHOD": "shares"})
-    assert "PHLARE_COMPARE_METHOD was removed and has no effect. Pass --method" in ended.stderr
-    assert sent_parameters["method"] == "auto"
-
-
 def test_a_change_that_may_be_load_says_so_first_and_gets_no_tick() -> None:
     result, limit = comparison(finding("cart", 20), verdict="load"), Limit("+", 1)
     assert as_text(result, limit).startswith("Cannot tell a change of load from a regression.")
