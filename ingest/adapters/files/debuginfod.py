@@ -21,6 +21,7 @@ _REDIRECTS: Final = urllib3.Retry(
     redirect=3,
     raise_on_redirect=False,
     respect_retry_after_header=False,
+    retry_after_max=0,  # urllib3 would wait for the Retry-After of a redirect, despite the option above
 )
 _NOT_THERE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
