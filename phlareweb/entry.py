@@ -40,6 +40,9 @@ def phlare() -> None:
 
         print("phlare", version("phlareweb"))
         return
+    from phlareweb.host.lazy_imports import defer_imports
+
+    defer_imports(["phlareweb.cli"])
     try:
         from phlareweb.cli.main import cli
 

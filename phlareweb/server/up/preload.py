@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
+from phlareweb.host.lazy_imports import defer_imports
 from phlareweb.host.user_folders import create_private_folder, user_cache_folder
 
 #: The garbage collector's allocation threshold. Imports create hundreds of thousands of long-lived objects, and with
@@ -21,6 +22,15 @@ from phlareweb.host.user_folders import create_private_folder, user_cache_folder
 LOADING_THRESHOLD = 50_000
 #: A sample of libraries. The state of their bytecode is taken as representative of all installed packages.
 _LIBRARIES = ("django", "celery", "numba", "pyarrow")
+#: The commands that an operator waits for. They use models and Redis, but no forms, templates, views or kernels.
+_SHORT_COMMANDS = frozenset({"ring", "tenant", "tokens"})
+_LAZY_IMPORTERS = (
+    "ingest.adapters", "ingest.management", "ingest.operations", "ingest.profiles", "ingest.text", "ring",
+    "phlareweb.agent", "phlareweb.cli", "phlareweb.host", "phlareweb.server.config", "phlareweb.server.up",
+    "django.conf", "django.contrib.admin", "django.contrib.auth", "django.contrib.staticfiles", "django.core.management",
+    "django.db.backends", "django.db.models.fields", "django.forms", "django.http", "django.template", "django.urls",
+    "django.utils", "django.views", "asgiref", "redis", "structlog", "unfold",
+)  # fmt: skip
 
 
 def rarely_collect() -> None:
@@ -32,6 +42,8 @@ def prepare(arguments: Sequence[str]) -> None:
     """Configure fast imports for a command, and for the child processes of ``up``."""
     rarely_collect()
     atexit.register(gc.freeze)  # the collections at exit would visit every imported object
+    if not _SHORT_COMMANDS.isdisjoint(arguments[:1]):
+        defer_imports(_LAZY_IMPORTERS)
     if arguments[:1] != ["up"]:
         return
     if data_dir := _option(arguments, "--data-dir"):
