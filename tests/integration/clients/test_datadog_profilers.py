@@ -46,9 +46,9 @@ class Client:
 
 def python() -> list[str]:
     interpreter = python_with(
-        "ddtrace==4.16.1",
+        "ddtrace==4.18.1",
         "bytecode==0.19.3",
-        "ddtrace-internal==0.1.0",
+        "ddtrace-internal==0.3.0",
         "envier==0.6.1",
         "opentelemetry-api==1.46.2",
         "typing_extensions==4.16.0",

@@ -70,7 +70,7 @@ def test_hours_older_than_a_day_are_neither_shown_nor_retained(client: redis.Red
         process.now_ms = hour * HOUR_MS
         process.push(1)
         assert process.writer.write()
-        assert client.hlen(inbox_hours_key("team-a")) <= 2 * RETAINED_HOURS + 2
+        assert client.hlen(inbox_hours_key("team-a")) <= 2 * RETAINED_HOURS + len(("hour", "since"))
     hours = [hour for hour, *_ in counted(process)]
     assert hours == list(range(100 + 2 * RETAINED_HOURS, 100 + 3 * RETAINED_HOURS))
     process.now_ms += 10 * HOUR_MS  # nothing was pushed meanwhile

@@ -1,7 +1,7 @@
 module shop/catalog
 
-go 1.25.0
+go 1.27.0
 
-require github.com/grafana/pyroscope-go/godeltaprof v0.1.12
+require github.com/grafana/pyroscope-go/godeltaprof v0.1.13
 
-require github.com/klauspost/compress v1.18.6 // indirect
+require github.com/klauspost/compress v1.20.2 // indirect

@@ -1,10 +1,10 @@
 module clients/goapp
 
-go 1.25.0
+go 1.27.0
 
-require github.com/grafana/pyroscope-go v1.5.0
+require github.com/grafana/pyroscope-go v1.5.1
 
 require (
-	github.com/grafana/pyroscope-go/godeltaprof v0.1.12 // indirect
+	github.com/grafana/pyroscope-go/godeltaprof v0.1.13 // indirect
 	github.com/klauspost/compress v1.20.2 // indirect
 )

@@ -1,7 +1,7 @@
 module phlareweb.test/connect_go
 
-go 1.25.0
+go 1.27.0
 
-require connectrpc.com/connect v1.19.2
+require connectrpc.com/connect v1.21.1
 
-require google.golang.org/protobuf v1.36.9 // indirect
+require google.golang.org/protobuf v1.36.11 // indirect

@@ -1,6 +1,6 @@
 module phlareweb-test-datadog
 
-go 1.26.0
+go 1.27.0
 
 require github.com/DataDog/dd-trace-go/v2 v2.12.0
 
