@@ -26,7 +26,7 @@ STACKS: dict[str, tuple[str, ...]] = {
     "aiohttp_server": (),
     "asyncpg_pool": (),
     "litestar_events": ("litestar==2.25.0",),
-    "openai_stream": ("openai==3.77.0",),
+    "openai_stream": ("openai==3.80.0",),
 }
 #: What ``served_waits.py`` needs for every stack.
 _SERVER_PACKAGES = ("anyio", "httpx2", "starlette", "uvicorn", "uvloop")
