@@ -36,9 +36,9 @@ def phlare() -> None:
 
         show(sys.argv[2:])
     if sys.argv[1:] == ["--version"]:
-        from importlib.metadata import version
+        from phlareweb.agent.config import VERSION
 
-        print("phlare", version("phlareweb"))
+        print("phlare", VERSION)
         return
     from phlareweb.host.lazy_imports import defer_imports
 

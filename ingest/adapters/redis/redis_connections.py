@@ -75,12 +75,7 @@ class _ServerCheckMixin:
         """Authenticate and return the server's version. Return "" if the Redis user may not query the version."""
         connection: Any = self
         connection.handshake_metadata = None
-        try:
-            super().on_connect_check_health(check_health)  # type: ignore[misc]
-        except redis.ResponseError as error:
-            if "unknown command" in str(error).lower() and "HELLO" in str(error).upper():
-                raise OutdatedServerError("5 or older, or a proxy that needs ?protocol=2 in the URL") from error
-            raise
+        super().on_connect_check_health(check_health)  # type: ignore[misc]
         return version_of(connection.handshake_metadata) or self._query_version()
 
     def send_packed_command(self, command: Any, check_health: bool = True) -> None:

@@ -58,7 +58,7 @@ class GatewayClient:
             method=method, path=path, query_string="", http_version="1.1", scheme="http", headers={},
             server="127.0.0.1:4040", client="127.0.0.1:5000", authority="localhost",
         )  # fmt: skip
-        protocol = SimpleNamespace(response_bytes=lambda _status, _headers, content: responses.put(content))
+        protocol = SimpleNamespace(write_bytes=lambda _status, _headers, content: responses.put(content))
         _InlineTask(self._gateway(scope, protocol)).resume()
         return responses.get(timeout=60).decode()
 

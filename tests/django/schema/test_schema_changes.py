@@ -35,4 +35,4 @@ def test_the_migration_of_a_new_field_omits_help_text_and_verbose_name() -> None
 
 
 def test_makemigrations_and_migrate_are_overridden_by_the_project() -> None:
-    assert {get_commands()[name] for name in ("makemigrations", "migrate")} == {"phlareweb"}
+    assert {get_commands()[name] for name in ("makemigrations", "migrate")} == {"phlareweb.server"}

@@ -116,7 +116,8 @@ class OldServer(socketserver.StreamRequestHandler):
     def handle(self) -> None:
         while count := self.rfile.readline():  # "*2", then a length and a word for each
             words = [self.rfile.readline() for _ in range(2 * int(count[1:]))][1::2]
-            self.wfile.write(self.greeting if words[0] == b"HELLO\r\n" else b"-ERR not known here\r\n")
+            responses = {b"HELLO\r\n": self.greeting, b"INFO\r\n": b"$20\r\nredis_version:5.0.14\r\n"}
+            self.wfile.write(responses.get(words[0], b"-ERR not known here\r\n"))
 
 
 @contextmanager
@@ -133,7 +134,7 @@ REDIS_6_0 = b"%2\r\n$7\r\nversion\r\n$6\r\n6.0.16\r\n$5\r\nproto\r\n:3\r\n"
 REDIS_5 = b"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n"
 
 
-@pytest.mark.parametrize(("greeting", "version"), [(REDIS_6_0, "6.0.16"), (REDIS_5, "5 or older")], ids=["6.0", "5"])
+@pytest.mark.parametrize(("greeting", "version"), [(REDIS_6_0, "6.0.16"), (REDIS_5, "5.0.14")], ids=["6.0", "5"])
 @pytest.mark.quick
 def test_a_server_that_is_too_old_is_rejected_with_its_version(greeting: bytes, version: str) -> None:
     message = rf"too old: Redis 6.2 or later, or Valkey, is required.*{version}"

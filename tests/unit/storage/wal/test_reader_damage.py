@@ -250,9 +250,9 @@ def test_damage_never_fabricates_a_record_or_stops_the_replay(
     offsets = write_log(directory)
     path = segment_path(directory)
     content = Bytes(path.read_bytes())
-    start = data.draw(st.integers(0, len(content) - 1), "start")
-    end = data.draw(st.integers(start, min(len(content), start + 120)), "end")
-    new = data.draw(st.binary(max_size=120), "new")
+    start = data.draw(st.integers(0, len(content) - 1), label="start")
+    end = data.draw(st.integers(start, min(len(content), start + 120)), label="end")
+    new = data.draw(st.binary(max_size=120), label="new")
     touched = content[start:end] != new
     assume(new or (start, end) != (0, SEGMENT_HEADER_BYTES))  # then the first record stands in the place of the header
     content[start:end] = new
