@@ -229,7 +229,7 @@ class RingClient:
 
     def _follow(self) -> None:
         """Load the ring and follow its changes until the client is closed."""
-        with self.store.client.pubsub(ignore_subscribe_messages=True) as pubsub:  # type: ignore[no-untyped-call]
+        with self.store.client.pubsub(ignore_subscribe_messages=True) as pubsub:
             pubsub.subscribe(self.store.channel)
             self.refresh()
             next_poll = self._clock_seconds() + self._poll_seconds

@@ -61,7 +61,7 @@ def has_several_senders(time_ms: I64) -> bool:
     if gaps.mean() < _MIN_INTERVAL_MS:
         return True
     irregularity = _deviation(gaps)
-    return irregularity >= _IRREGULAR * gaps.mean() and any(
+    return bool(irregularity >= _IRREGULAR * gaps.mean()) and any(
         _MORE_REGULAR * _deviation(time_ms[senders:] - time_ms[:-senders]) <= irregularity
         for senders in range(2, min(_MAX_PROCESSES, len(time_ms) // _MIN_ROUNDS) + 1)
     )

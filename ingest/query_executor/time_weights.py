@@ -7,7 +7,7 @@ corresponding code in the querier.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -130,7 +130,8 @@ class IntegralTimeline:
             since_ns = (step - first[row]) * request.step_ns - lead_ns[row]
             overlap_ns = np.minimum(since_ns + request.step_ns, length_ns[row]) - np.maximum(since_ns, 0)
             more = group[row], step, total[row] * (overlap_ns / timed.unit_ns[row])
-            self._integrals = _summed(*map(np.concatenate, zip(self._integrals, more, strict=True)))
+            columns: list[Any] = [np.concatenate(pair) for pair in zip(self._integrals, more, strict=True)]
+            self._integrals = _summed(*columns)
         covered = group, timed.start_ns, timed.end_ns
         self._covered = union_by_key(*map(np.concatenate, zip(self._covered, covered, strict=True)))
 

@@ -137,9 +137,10 @@ def _read_endpoint(scope: ServiceScope, handler: Handler) -> EndpointContext:
     )
     if not (stats.calls and stats.total(Measure.DURATION)):
         return context
-    (before, earlier), context["outlier"] = page.reader.querier.both(
+    baseline, context["outlier"] = page.reader.querier.both(
         lambda: baseline_calls(scope, handler, timeline.summary(scope.baseline)), lambda: _outlier(scope, handler, sel)
     )
+    before, earlier = baseline
     show = page.given["show"] if page.given.get("show") in _VIEWS else ""
     figures, earlier_figures = call_figures(stats), call_figures(earlier) if before else {}
     slowdowns = _slowdowns(stats, earlier)
@@ -204,10 +205,11 @@ def _table(
     earlier: CallSummary,
 ) -> EndpointLines:
     reader = scope.page.reader
-    (now, old), changes = reader.querier.both(
+    sides, changes = reader.querier.both(
         lambda: breakdowns(scope, sel, stats, before, earlier),
         lambda: read_version_changes(reader.querier, reader.log, before, sel),
     )
+    now, old = sides
     titles = scope.subject or "Per call", scope.baseline_label
     table = LineTable(scope, sel, WALL_TIME, shown_duration, titles, is_per_call=True, changes=changes)
     driver_cpu = shown_duration(now.driver_cpu_ns) if now.driver_cpu_ns else ""

@@ -168,9 +168,10 @@ def _overview(scope: ServiceScope, is_script: bool) -> OverviewTab:
     stats = CallSummary() if is_script else scope.service.summary(scope.release)
     if "verdicts" in scope.page.given:  # a comparison takes longer than the page, so fleet.js requests it afterwards
         return {**OverviewTab(), **endpoint_table(scope, read_outside_work(scope), may_compare=True)}
-    charts, (running, workers) = reader.querier.both(
+    charts, panels = reader.querier.both(
         lambda: [*_charts(scope, is_script), *_memory_chart(scope)], lambda: (running_panel(scope), worker_panel(scope))
     )
+    running, workers = panels
     context: OverviewTab = {
         "charts": [*charts, *workers["charts"]],
         "workers": workers["figures"],

@@ -257,4 +257,4 @@ def _resample(activity: ServiceActivity, edges_ms: NDArray[np.int64]) -> NDArray
     """Return the totals between the edges. Each step of the activity is spread evenly over its length."""
     ends = np.cumsum([total for _, total in activity.totals], dtype=np.float64)
     times_ms, sums = np.ravel([step for step, _ in activity.totals]), np.repeat(np.append(0, ends), 2)[1:-1]
-    return np.diff(np.interp(edges_ms, times_ms, sums))
+    return np.asarray(np.diff(np.interp(edges_ms, times_ms, sums)), np.float64)

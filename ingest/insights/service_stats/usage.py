@@ -191,4 +191,5 @@ def read_usage(
 def _cores_by_step(period: Period, totals_ns: Mapping[tuple[int, int], int]) -> Steps:
     line = np.full(period.steps, np.nan)
     line[[period.step_of(start_ms) for start_ms, _ in totals_ns]] = list(totals_ns.values())
-    return line / (period.step_ms * NS_PER_MS)
+    cores: NDArray[np.float64] = line / (period.step_ms * NS_PER_MS)
+    return cores

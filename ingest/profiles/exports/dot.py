@@ -66,7 +66,7 @@ def call_graph(profile: StackProfile, max_functions: int) -> CallGraph:
     dotted = np.ones(len(numbers), np.bool_)
     dotted[call_of_node[~is_skipping & (node_sums != 0)]] = False
     calls = [
-        (*divmod(key - 1, len(ranked)), weight, bool(is_dotted))
+        (*divmod(int(key) - 1, len(ranked)), weight, bool(is_dotted))
         for key, weight, is_dotted in zip(numbers.tolist(), weights.tolist(), dotted.tolist(), strict=True)
         if key and weight
     ]

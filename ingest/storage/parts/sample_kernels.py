@@ -53,7 +53,7 @@ def cell_totals(node: U32, value: I64, offset: I64, count: I64, cell: I64) -> I6
         for j in range(offset[i], offset[i] + count[i]):
             low, high = min(low, np.int64(node[j])), max(high, np.int64(node[j]))
     nodes = max(0, int(high - low + 1))
-    found, entry = np.empty((3, min(count.sum(), len(head) * nodes)), np.int64), np.full(nodes, -1, np.int64)
+    found, entry = np.empty((3, min(int(count.sum()), len(head) * nodes)), np.int64), np.full(nodes, -1, np.int64)
     used = 0
     for current in range(len(head)):
         first, row = used, head[current]

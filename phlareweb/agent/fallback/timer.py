@@ -100,4 +100,4 @@ class MainThreadTimer:
 
         set_wakeup_fd = wrapper(_signal.set_wakeup_fd, before=disarm, after=note_descriptor)
         for module in filter(None, (_signal, sys.modules.get("signal"))):
-            module.set_wakeup_fd = set_wakeup_fd
+            module.set_wakeup_fd = set_wakeup_fd  # type: ignore[union-attr]

@@ -80,7 +80,8 @@ def _count_failure(profiler: ProcessProfiler, system: str, address: str, status:
 def libpq_servers(parse: Callable[[Any], dict[str, Any]], conninfo: object, **keywords: object) -> list[HostAndPort]:
     """Return the servers of a connection string, or none if it is invalid."""
     with suppress_own(Exception):  # the driver reports an invalid string itself
-        options = parse(conninfo) | {name: value for name, value in keywords.items() if type(value) in (str, int)}
+        overrides = {name: value for name, value in keywords.items() if type(value) in (str, int)}
+        options: dict[str, Any] = {**parse(conninfo), **overrides}
         hosts = (options.get("host") or options.get("hostaddr") or os.environ.get("PGHOST", "")).split(",")
         ports = str(options.get("port") or os.environ.get("PGPORT", "")).split(",")
         # With an unescaped slash in a URL's password, the user and the password become the host and the port.

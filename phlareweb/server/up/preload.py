@@ -27,7 +27,7 @@ _SHORT_COMMANDS = frozenset({"ring", "tenant", "tokens"})
 _LAZY_IMPORTERS = (
     "ingest.adapters", "ingest.management", "ingest.operations", "ingest.profiles", "ingest.text", "ring",
     "phlareweb.agent", "phlareweb.cli", "phlareweb.host", "phlareweb.server.config", "phlareweb.server.up",
-    "django.conf", "django.contrib.admin", "django.contrib.auth", "django.contrib.staticfiles", "django.core.management",
+    "django.conf", "django.contrib.admin", "django.contrib.auth", "django.core.management",
     "django.db.backends", "django.db.models.fields", "django.forms", "django.http", "django.template", "django.urls",
     "django.utils", "django.views", "asgiref", "redis", "structlog", "unfold",
 )  # fmt: skip

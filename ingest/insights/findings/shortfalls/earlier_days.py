@@ -176,7 +176,8 @@ def _was_as_low(calls: F64, fall: RateFall, days: _EarlierDays) -> bool:
 
 def _means(values: F64, length: int) -> F64:
     sums = np.concatenate(([0.0], values.cumsum()))
-    return (sums[length:] - sums[:-length]) / length
+    means: F64 = (sums[length:] - sums[:-length]) / length
+    return means
 
 
 def _fades(calls: F64, low: float) -> bool:

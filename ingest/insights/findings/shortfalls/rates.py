@@ -1,6 +1,7 @@
 """Statistics of counts per minute. ``observed`` is the fraction of each minute for which the counts are known."""
 
 import math
+from typing import Any
 
 import numpy as np
 
@@ -14,8 +15,11 @@ def mean_rate(counts: F64, observed: F64, steps: slice) -> float:
     return float(counts[steps].sum() / max(observed[steps].sum(), 1e-9))
 
 
-def _deviance(before: F64, before_minutes: F64, after: F64, after_minutes: F64) -> F64:
-    """Return twice the log-likelihood ratio of two Poisson rates to one, or 0 where the later rate is not lower."""
+def _deviance(before: Any, before_minutes: Any, after: Any, after_minutes: Any) -> F64:
+    """Return twice the log-likelihood ratio of two Poisson rates to one, or 0 where the later rate is not lower.
+
+    The arguments are numbers or arrays.
+    """
 
     def term(count: F64, minutes: F64) -> F64:
         return count * np.log(np.maximum(count, 1e-9) / np.maximum(minutes, 1e-9))

@@ -22,7 +22,7 @@ def moved_import_share(function: str, smaller: StackProfile, larger: StackProfil
 def _module_shares(profile: StackProfile, function: str) -> tuple[dict[FunctionKey, float], dict[FunctionKey, float]]:
     """Return the shares of the outermost modules below a function, and of all modules that are not below it."""
     parents = profile.symbols.node_parent.tolist()
-    shares = (profile.node_self / max(profile.node_self.sum(), 1)).tolist()
+    shares = (profile.node_self / max(int(profile.node_self.sum()), 1)).tolist()
     for node in range(len(parents) - 1, 0, -1):
         shares[parents[node]] += shares[node]
     inside, elsewhere = defaultdict[FunctionKey, float](float), defaultdict[FunctionKey, float](float)

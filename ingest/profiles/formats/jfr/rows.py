@@ -20,7 +20,8 @@ def rows_of(starts: I64, ends: I64) -> I64:
     """Return the concatenation of ``range(start, end)`` for each pair of start and end."""
     sizes = ends - starts
     offsets = np.repeat(starts - np.cumsum(sizes) + sizes, sizes)
-    return offsets + np.arange(len(offsets))
+    rows: I64 = offsets + np.arange(len(offsets))
+    return rows
 
 
 def distinct(keys: I64) -> tuple[I64, I64]:
