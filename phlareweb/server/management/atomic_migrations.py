@@ -27,4 +27,4 @@ def record_interrupted_migrations() -> None:
             migration = graph.nodes[key]
             migration.initial = True  # Django compares only initial migrations with the schema
             if executor.detect_soft_applied(None, migration)[0]:
-                executor.record_migration(migration)
+                executor.recorder.record_applied(*key)
