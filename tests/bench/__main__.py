@@ -20,6 +20,7 @@ from typing import Any
 MODULES = (
     "start",
     "first_start",
+    "footprint",
     "decode",
     "jfr",
     "symbols",

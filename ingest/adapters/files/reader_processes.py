@@ -38,7 +38,7 @@ class ReaderProcesses:
     """Calls functions in a bounded pool of subprocesses."""
 
     def __init__(self, folder: Path, limits: ReaderLimits, program: str = "ingest.adapters.files.file_reader") -> None:
-        """Create the pool. ``folder`` contains the project's packages, and the subprocesses run the module
+        """Create the pool. ``folder`` is the working directory of the subprocesses, which run the module
         ``program``.
         """
         self._folder = folder
