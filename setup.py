@@ -52,7 +52,7 @@ class ExtensionBuild(build_ext):
         if not self._compiles("int probe;"):
             self.extensions = []
             return
-        if not self._compiles("constexpr int probe = 1;", C_STANDARD):
+        if not self._compiles("constexpr int size = 1; int probe[size];", C_STANDARD):
             raise SetupError(
                 f"The profiler's extension is written in C23, and {self.compiler.compiler_so[0]} is too old for it. "
                 f"Set CC to GCC 14, Clang 19 or later. {_ALTERNATIVES}"
