@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl
 
 from ingest.insights.findings.findings import difference
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
-from ingest.insights.releases.analysis.call_summary import describe_discounted, describe_handler
+from ingest.insights.releases.analysis.call_summary import describe_discounted, describe_handler, describe_undecided
 from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict, verdict_of
 from ingest.insights.releases.analysis.summary import blamed_upgrades, caveat, further_causes, summary_lines
 from ingest.insights.releases.analysis.upgrades import Upgrade
@@ -190,13 +190,20 @@ def handler_verdicts(
     else:
         stored = verdict.comparison
         found = CallComparison(
-            stored.handlers, stored.not_compared, stored.why_not_per_call, discounted=stored.discounted
+            stored.handlers,
+            stored.not_compared,
+            stored.why_not_per_call,
+            discounted=stored.discounted,
+            undecided=stored.undecided,
         )
     tab = scope.link(tab="releases")
     verdicts = {skipped.handler: _remark("not compared", skipped.reason, tab) for skipped in found.not_compared}
     for increase in found.discounted:
         [text] = describe_discounted([increase], str)
         verdicts[increase.handler] = _remark("slower, cause unclear", text, tab)
+    for undecided in found.undecided:
+        [text] = describe_undecided([undecided], str)
+        verdicts[undecided.handler] = _remark("undecided", text, tab)
     verdicts |= {change.handler: _change(scope, change, verdict) for change in found.changes or ()}
     brief = "not compared" if found.changes is None else "no significant change"
     usual = verdicts.get(WHOLE_SERVICE, _remark(brief, found.problem, tab))

@@ -108,7 +108,7 @@ def compare(
     between --from and --until. If a release has that name, the release is meant.
 
     Exit codes: 0 passed, 1 a significant change exceeds --fail-if after adjusting for load, or the release only
-    crashed, 2 usage error or failed request, 4 inconclusive (the verdict is `unsure` or `load`).
+    crashed, 2 usage error or failed request, 4 inconclusive (such a change cannot be ruled out).
     """
     fails = _limit(limit)
     server = context.server()
@@ -123,7 +123,7 @@ def compare(
         parameters.append(("profile_type", selection["profile_type"]))
     parameters.append(("method", method))
     result = server.get("/api/v1/compare", [*parameters, ("smallest_change", str(max(fails.points, _MIN_POINTS)))])
-    is_inconclusive = why_inconclusive(result) is not None and not fails.violations(result)
+    is_inconclusive = why_inconclusive(result, fails) is not None and not fails.violations(result)
     if context.as_json or format_name == "json":
         print_json({**result, "failed": bool(fails.violations(result)), "inconclusive": is_inconclusive})
     else:

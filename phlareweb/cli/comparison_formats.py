@@ -52,10 +52,15 @@ class Limit:
         return f"{self.sign}{self.points:g}pp"
 
 
-def why_inconclusive(result: Mapping[str, Any]) -> str | None:
-    """Return why a comparison can neither show a regression nor rule one out, or None if it has a verdict."""
-    reasons: dict[str, str] = {"unsure": result["why_unsure"], "load": _LOAD}
-    return reasons.get(result["verdict"])
+def why_inconclusive(result: Mapping[str, Any], limit: Limit) -> str | None:
+    """Return why a comparison cannot rule out a change that ``limit`` forbids, or None if it can."""
+    if result["verdict"] == "load":
+        return _LOAD
+    # The preceding release's server sends no `may_be_worse`.
+    if limit.sign == "+" and not result.get("may_be_worse", True):
+        return None
+    why_unsure: str = result["why_unsure"]
+    return why_unsure if why_unsure or result["verdict"] == "unsure" else None
 
 
 def as_text(result: Mapping[str, Any], _limit: Limit) -> str:
@@ -84,9 +89,10 @@ def _is_listed(finding: Mapping[str, Any], result: Mapping[str, Any]) -> bool:
 
 def as_markdown(result: Mapping[str, Any], limit: Limit) -> str:
     """Return the result as a Markdown comment for a pull request."""
-    has_open_handlers = result.get("not_compared") or result.get("discounted")
-    is_open = why_inconclusive(result) is not None or has_open_handlers
-    passed = "❔" if is_open else "⚠️" if result["verdict"] == "slower" else "✅"
+    has_open_handlers = result.get("not_compared") or result.get("discounted") or result.get("undecided")
+    is_open = result["verdict"] in ("unsure", "load") or result["why_unsure"] or has_open_handlers
+    is_worse = result["verdict"] == "slower" or any(handler["points"] > 0 for handler in result.get("handlers", ()))
+    passed = "❔" if is_open else "⚠️" if is_worse else "✅"
     mark = "❌" if limit.violations(result) else passed
     first, *others = result.get("lines") or [result["sentence"]]
     lead = f"{_LOAD} " if result["verdict"] == "load" else ""
@@ -118,8 +124,9 @@ def as_junit(result: Mapping[str, Any], limit: Limit) -> str:
     One test case fails if the threshold is exceeded, and has an error if the comparison is inconclusive. Routes without
     a verdict are skipped.
     """
-    exceeded, skipped = limit.violations(result), result.get("not_compared", ())
-    why_open = why_inconclusive(result)
+    exceeded = limit.violations(result)
+    skipped = {_title(skip): skip for name in ("not_compared", "undecided") for skip in result.get(name, ())}.values()
+    why_open = why_inconclusive(result, limit)
     counts = {
         "tests": str(1 + len(skipped)),
         "failures": str(int(bool(exceeded))),
@@ -226,7 +233,8 @@ def _marked_sentence(text: str, result: Mapping[str, Any]) -> str:
     """Return the summary with the function name and its caller formatted as Markdown code."""
     first = next((finding for finding in result["findings"] if text.startswith(f"{finding['function']} ")), None)
     if first is None or result.get("per_call") or result.get("handlers") or result["verdict"] == "load":
-        return printable(text) if result["verdict"] in ("equal", "unsure") else _code(text)
+        has_names = result["verdict"] not in ("equal", "unsure") or result.get("undecided")
+        return _code(text) if has_names else printable(text)
     rest = text[len(first["function"]) :]
     within = first.get("within")
     before, called, after = rest.partition(f" in {within['caller']}" if within else "called from ")

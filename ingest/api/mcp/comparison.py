@@ -53,7 +53,7 @@ def compare(caller: Caller, args: Compare) -> TextBuilder:
     report = TextBuilder(_link(caller, before, after))
     report.add(
         first,
-        f"Verdict: {found.verdict}. {found.why_unsure or caveat(found, one_line)}".rstrip(),
+        " ".join(filter(None, (f"Verdict: {found.verdict}.", found.why_unsure, caveat(found, one_line)))),
         f"Before: {about(before)}: {amount(before, found.left.total, found.left.profiles)}",
         f"After: {about(after)}: {amount(after, found.right.total, found.right.profiles)}",
     )

@@ -219,14 +219,18 @@ class CompareResponse(ValuesResponse):
     )
     verdict = serializers.ChoiceField(choices=[verdict.value for verdict in ComparisonVerdict])
     why_unsure = serializers.CharField(
-        help_text="Why the result is inconclusive. Empty unless the verdict is `unsure`."
+        help_text="Why the verdict is `unsure`. Beside another verdict: why a further regression cannot be ruled out."
     )
+    may_be_worse = serializers.BooleanField(help_text="Whether a regression that is not reported cannot be ruled out.")
     caveat = serializers.CharField(help_text="What the comparison could not judge or rule out.")
     per_call = serializers.BooleanField(help_text="Whether routes and tasks were compared by their cost per call.")
     why_not_per_call = serializers.CharField(help_text="Why CPU time could not be compared per call, if it could not.")
     handlers = HandlerChangeResponse(many=True, help_text="Up to 50 changed routes and tasks, the worst first.")
     not_compared = UncomparedHandlerResponse(many=True)
     discounted = UncomparedHandlerResponse(many=True, help_text="Their time at least doubled, but that does not count.")
+    undecided = UncomparedHandlerResponse(
+        many=True, help_text="They differ widely, and that was neither confirmed nor explained."
+    )
     scripts = ScriptCostsResponse(many=True, help_text="Up to 50 scripts that have runs on both sides.")
     left = SizeResponse()
     right = SizeResponse()

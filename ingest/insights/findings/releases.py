@@ -184,7 +184,7 @@ def judge_releases(
                     profiles=profiles,
                     finding=findings[0] if findings else None,
                     further=tuple(findings[1:]),
-                    is_waiting=comparison.verdict is ComparisonVerdict.UNSURE,
+                    is_waiting=not comparison.is_final,
                 )
         has_stopped = bool(last.finding or last.is_waiting) and any(
             status(every, release).is_withdrawn for every in recent

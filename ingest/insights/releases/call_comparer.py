@@ -24,6 +24,8 @@ from ingest.insights.releases.analysis.code_lines import PathValues, compared_st
 from ingest.insights.releases.analysis.counted import HandlerCpu
 from ingest.insights.releases.analysis.discounts import with_discounted
 from ingest.insights.releases.analysis.killed_calls import with_killed_calls
+from phlareweb.common.line_costs.wait_reasons import RUNNABLE
+from ingest.insights.releases.analysis.large_differences import IncidentalTimes, LargeDifferences
 from ingest.insights.releases.analysis.machines import HOST_LABELS, across_machines, are_different_machines
 from ingest.insights.releases.analysis.mixtures import without_mix_changes
 from ingest.insights.releases.analysis.new_work import WorkSpread
@@ -73,6 +75,7 @@ _MIN_STACK_NS: Final = 10e6
 _HOOK_NS: Final = {Measure.QUERIES: MAX_QUERY_HOOK_NS, Measure.OUTGOING_CALLS: MAX_HOOK_NS}
 #: Every import of a module that is not loaded yet passes through this function.
 _IMPORT: Final = "_find_and_load"
+_COLLECTION: Final = "[garbage collection]"
 _ONE_SIDED: Final = "{} were not compared, because the profiler of one side may not count them."
 
 
@@ -126,7 +129,8 @@ class CallComparer:
             left, right = map(self._with_instances, self._sides, self._selections, self._counted, strict=True)
             proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
         self._outside_service = proposal.outside_service
-        proposal = self._with_killed_calls(self._with_runs(proposal))
+        differences = LargeDifferences(self._handlers, self._sides, self._kinds, smallest_change, self._incidental_ns)
+        proposal = self._with_killed_calls(self._with_runs(differences.with_clear_changes(proposal)))
         stacks = cache(self._stacks)
         read = cache(lambda handler, measure: list(map(path_values, stacks(handler, measure))))
         proposal = with_new_work(proposal, read, self.stack_ns, self._spread)
@@ -139,7 +143,7 @@ class CallComparer:
         comparison = without_mix_changes(comparison, proposal.mixtures, stacks)
         if self._has_different_machines():
             comparison = across_machines(comparison, self._handlers, self._sides)
-        comparison = with_discounted(comparison, self._handlers, self._sides, self._kinds)
+        comparison = differences.with_undecided(with_discounted(comparison, self._handlers, self._sides, self._kinds))
 
         def follow(change: HandlerChange) -> HandlerChange:
             return with_growth(self._without_unsure_lines(change), stacks, lambda: self._packages.upgrades)
@@ -159,12 +163,7 @@ class CallComparer:
 
     def function_cpu(self, function: str) -> F64:
         """Return a function's estimated CPU time, in the layout of :attr:`HandlerCpu.cpu_ns`."""
-        totals = np.zeros((2, len(self._handlers) + 1))
-        for at, sel in enumerate(self._selections):
-            point = replace(_with_function(sel, function), start_ms=sel.end_ms)  # it covers the step that ends at it
-            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
-                totals[at, self._column_of(line.labels)] += sum(line.values)
-        return totals
+        return self._function_totals(function, self._cpu)
 
     def outside_cpu(self, cpu: HandlerCpu, smallest_change: float) -> OutsideCpu | None:
         """Return the work outside calls, or None if it is that of scripts or its share is below ``smallest_change``."""
@@ -228,6 +227,21 @@ class CallComparer:
             operations_ns = max(operations_ns, hooks_ns / max(1.0, sum(total.calls.sum() for total in totals)))
         is_script = CallKind.RUN in map(self._kinds.get, handlers)
         return MAX_HOOK_NS + operations_ns + (WARM_UP_NS if is_script else 0.0)
+
+    def _function_totals(self, function: str, profile_type: ProfileType) -> F64:
+        totals = np.zeros((2, len(self._handlers) + 1))
+        for at, sel in enumerate(self._selections):
+            # A point covers the step that ends at it.
+            point = replace(_with_function(sel, function), profile_type=profile_type, start_ms=sel.end_ms)
+            for line in self._log.value(self._querier.select_series(point, _length(sel), HANDLER_LABELS, None, False)):
+                totals[at, self._column_of(line.labels)] += sum(line.values)
+        return totals
+
+    def _incidental_ns(self) -> IncidentalTimes:
+        cpu_ns = (self.function_cpu(_IMPORT) + self.function_cpu(_COLLECTION))[:, :-1]
+        all_cpu_ns = np.array([side.steps[Measure.CPU].sum(axis=0) for side in self._sides])
+        queued_ns = np.maximum(self._function_totals(RUNNABLE, THREAD_STATES)[:, :-1] - all_cpu_ns, 0.0)
+        return {Measure.CPU: cpu_ns, Measure.DURATION: cpu_ns + queued_ns}
 
     def _comparable_measures(self) -> tuple[list[Measure], list[Measure]]:
         """Return the measures that both sides have, and the counts that only one side is known to have."""

@@ -157,7 +157,7 @@ def _changes(
     """
     left, right = sides
     significant = {change.handler: change for change in compared.changes or ()}
-    skipped = {handler for handler, _ in compared.not_compared}
+    skipped = {handler for handler, *_ in (*compared.not_compared, *compared.undecided)}
     earlier, costs = by_handler(left.series), {}
     for handler, series in by_handler(right.series).items():
         before, after = summary_of(earlier.get(handler, ())), summary_of(series)

@@ -101,7 +101,10 @@ class PerCallComparer:
                 return replace(comparison, why_not_per_call=calls)
             return with_calls(comparison, calls.compare(smallest_change), calls, smallest_change)
         except QueryRejectedError as error:
-            return replace(comparison, why_not_per_call=str(error))
+            unread = replace(comparison, why_not_per_call=str(error))
+            if comparison.verdict is not ComparisonVerdict.EQUAL:
+                return unread
+            return replace(unread, verdict=ComparisonVerdict.UNSURE, why_unsure=f"The calls were not compared: {error}")
 
     def _run_ratio(self, comparison: Comparison, sides: Sequence[Selection], log: QueryLog) -> float | None:
         """Return :func:`run_ratio`. Runs are read only if a function changed."""

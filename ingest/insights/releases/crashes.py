@@ -49,7 +49,7 @@ def with_crashes(
     if before - {CallKind.RUN}:  # a migration that succeeds does not show that the server starts
         after.discard(CallKind.RUN)
     # A program that never counts calls has worked if it has enough profiles for a verdict.
-    if after or (not before and comparison.verdict is not ComparisonVerdict.UNSURE):
+    if after or (not before and comparison.is_final):
         return comparison
     return Comparison(*sizes, ComparisonVerdict.SLOWER, crashes=crashes, upgrades=comparison.upgrades)
 

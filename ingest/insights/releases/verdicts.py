@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
+from ingest.insights.releases.analysis.comparison import Comparison
 from ingest.insights.releases.comparer import Comparer
 from ingest.profiles.calls import HANDLER_LABELS, Handler, handler_of
 from ingest.querier.query_log import QueryLog
@@ -30,7 +30,7 @@ _DELIVERY_MS: Final = 2 * MS_PER_MINUTE
 
 
 class ReleaseVerdict(msgspec.Struct, frozen=True):
-    """A comparison of two releases in one range. It is never ``unsure``, and no source was missing."""
+    """A comparison of two releases in one range. It is final, and no source was missing."""
 
     first_seen_ms: int
     start_ms: int
@@ -96,7 +96,7 @@ class ReleaseVerdicts:
         deletions = self.store.count_deletions(after)
         profiles = log.value(self._count_profiles(before, after, judged_ms))
         comparison = log.value(self.comparer.compare(before, after, SMALLEST_CHANGE))
-        if comparison.verdict is ComparisonVerdict.UNSURE:
+        if not comparison.is_final:
             return None
         handlers: frozenset[Handler] = frozenset()
         if comparison.handlers is not None:

@@ -79,6 +79,22 @@ class DiscountedChange(NamedTuple):
     reason: str = "it may be chance, or confined to a short period or a few instances"
 
 
+class UndecidedChange(NamedTuple):
+    """A large difference in a handler's mean that was neither confirmed nor explained. A side may have no calls."""
+
+    handler: Handler
+    measure: Measure
+    left_mean: float
+    right_mean: float
+    left_calls: int
+    right_calls: int
+
+    @property
+    def may_be_worse(self) -> bool:
+        """Whether it may be a regression, or hide one."""
+        return self.right_mean > self.left_mean or not self.right_calls
+
+
 class ScriptCosts(NamedTuple):
     """The runs of a script on both sides, whether or not they differ."""
 
@@ -99,3 +115,4 @@ class CallComparison:
     scripts: tuple[ScriptCosts, ...] = ()
     discounted: tuple[DiscountedChange, ...] = ()
     why_unsure: str = ""  #: why a regression cannot be ruled out, even if no handler got worse
+    undecided: tuple[UndecidedChange, ...] = ()

@@ -4,7 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from ingest.insights.releases.analysis.call_changes import Cause, DiscountedChange, HandlerChange, UncomparedHandler
+from ingest.insights.releases.analysis.call_changes import (
+    Cause,
+    DiscountedChange,
+    HandlerChange,
+    UncomparedHandler,
+    UndecidedChange,
+)
 from ingest.insights.releases.analysis.code_lines import IMPORT
 from ingest.insights.releases.analysis.comparison import FunctionCost
 from ingest.insights.releases.analysis.growth import Growth, library_name
@@ -13,7 +19,7 @@ from ingest.profiles.calls import LABEL_TASK, Handler
 from ingest.text.chat_text import Escape
 from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from phlareweb.common.profiles.call_sites import MODULE, NO_SITE, CallSite
-from phlareweb.common.text.units import quantity
+from phlareweb.common.text.units import counted, quantity
 from phlareweb.common.time_units import NS_PER_MS, NS_PER_SECOND
 
 #: Maximum number of handlers that one sentence names.
@@ -90,6 +96,39 @@ def describe_discounted(changes: Sequence[DiscountedChange], escape: Escape) -> 
         yield f"{subject} {predicate}, was {was}. That does not count, because {reason}.{more}"
 
 
+def describe_undecided(changes: Sequence[UndecidedChange], escape: Escape) -> Iterator[str]:
+    """Yield one line for each of the first changes, one for the others, and one for the handlers that are gone."""
+    called = [change for change in changes if change.right_calls]
+    for handler, measure, before, after, left_calls, right_calls in called[:_MAX_NAMED]:
+        subject = escape(handler.title) if handler.name else "The service"
+        now, was = _figures(measure, after, before)
+        predicate = f"{_predicate(measure, now, 'call')} ({counted(right_calls, 'call')})"
+        if left_calls:
+            yield f"Undecided: {subject} {predicate}, was {was} ({counted(left_calls, 'call')})."
+        else:
+            yield f"Undecided: {subject} is new, and {predicate}."
+    if others := [change.handler for change in called[_MAX_NAMED:]]:
+        yield f"Also undecided: {_format_list(others, escape)}."
+    if gone := [change.handler for change in changes if not change.right_calls]:
+        yield f"Undecided: much of the baseline's work is no longer called: {_format_list(gone, escape)}."
+
+
+def _figures(measure: Measure, now: float, was: float) -> tuple[str, str]:
+    """Format a measure's new and old mean."""
+    match MEASURE_TABLE[measure].kind:
+        case MeasureKind.OUTCOME:
+            return f"{_number(100 * now)} %", f"{_number(100 * was)} %"
+        case MeasureKind.COUNT:
+            return _number(now), _number(was)
+        case _:
+            return _times(now, was)
+
+
+def _predicate(measure: Measure, mean: str, noun: str) -> str:
+    endings = {"s": "", "ies": "y"} if mean == "1" else {"s": "s", "ies": "ies"}
+    return MEASURE_TABLE[measure].phrase.format(mean=mean, calls=f"{noun}s", **endings)
+
+
 def _describe_measures(change: HandlerChange) -> list[Measure]:
     """Return the measures that changed, those that grew first, without a duration that only repeats the CPU time."""
     added_ns = change.right.mean(Measure.DURATION) - change.left.mean(Measure.DURATION)
@@ -106,21 +145,17 @@ def _clause(change: HandlerChange, measure: Measure, noun: str, escape: Escape) 
     left, right, cause, info = change.left, change.right, change.causes.get(measure), MEASURE_TABLE[measure]
     more = f", from {escape(cause.site.position)}" if cause and cause.site.position else ""
     more += f" via {escape(cause.caller.position)}" if cause and cause.caller else ""
-    now, was = _times(right.mean(measure), left.mean(measure))
+    now, was = _figures(measure, right.mean(measure), left.mean(measure))
     match info.kind:
         case MeasureKind.OUTCOME:
-            now, was = (f"{_number(100 * side.mean(measure))} %" for side in (right, left))
             more = f": {escape(cause.detail)}{more}" if cause else ""
-        case MeasureKind.COUNT:
-            now, was = _number(right.mean(measure)), _number(left.mean(measure))
         case MeasureKind.DURATION:
             pairs = ("median", right.median_ns, left.median_ns), ("p95", right.p95_ns, left.p95_ns)
             more = "; ".join(f"{name} {', was '.join(_times(new, old))}" for name, new, old in pairs if new and old)
             more = more and f" ({more})"
         case MeasureKind.CPU:
             more = ""
-    endings = {"s": "", "ies": "y"} if now == "1" else {"s": "s", "ies": "ies"}
-    return info.phrase.format(mean=now, calls=f"{noun}s", **endings), was, more
+    return _predicate(measure, now, noun), was, more
 
 
 def _time_causes(change: HandlerChange) -> Iterator[tuple[Measure, Cause]]:

@@ -15,6 +15,7 @@ from ingest.insights.releases.analysis.call_changes import (
     HandlerChange,
     ScriptCosts,
     UncomparedHandler,
+    UndecidedChange,
 )
 from ingest.insights.releases.analysis.causes import causes, is_relocated
 from ingest.insights.releases.analysis.equal_load import EqualLoad, equal_load, plain_shares
@@ -35,6 +36,9 @@ from ingest.profiles.function_sums import by_instance, by_step
 from phlareweb.common.profiles.call_sites import CallSite
 
 MAX_FINDINGS: Final = 50
+UNDECIDED: Final = (
+    "A large difference could be neither confirmed nor explained. Make the same calls on both sides, or more of them."
+)
 _MAX_CALLERS: Final = 3
 
 
@@ -125,7 +129,7 @@ class Comparison:
     right: SideSize
     verdict: ComparisonVerdict
     findings: tuple[FunctionChange, ...] = ()
-    why_unsure: str = ""
+    why_unsure: str = ""  #: also set beside another verdict, if a further regression cannot be ruled out
     moved: tuple[tuple[str, str], ...] = ()  #: (old, new) pairs in which one function replaced another
     #: The routes and tasks that changed, the worst first. None if the sides were not compared per call.
     handlers: tuple[HandlerChange, ...] | None = None
@@ -139,6 +143,19 @@ class Comparison:
     function_upgrade: Upgrade | None = None  #: contains the function of ``memory``, or else the first further cause
     discounted: tuple[DiscountedChange, ...] = ()
     has_moved_work: bool = False  #: a function grew, but is no cause because it only took over other work
+    undecided: tuple[UndecidedChange, ...] = ()
+
+    @property
+    def is_final(self) -> bool:
+        """Whether the sides were judged, although perhaps not all their handlers. Otherwise more data is needed."""
+        return self.verdict is not ComparisonVerdict.UNSURE or self.why_unsure == UNDECIDED
+
+    @property
+    def may_be_worse(self) -> bool:
+        """Whether something may have got worse beyond what is reported."""
+        if self.why_unsure == UNDECIDED:
+            return any(change.may_be_worse for change in self.undecided)
+        return bool(self.why_unsure) or self.verdict is ComparisonVerdict.LOAD
 
 
 def compare(

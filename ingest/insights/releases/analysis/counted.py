@@ -15,6 +15,7 @@ from ingest.insights.calls.arrays import F64
 from ingest.insights.releases.analysis.call_changes import CallComparison
 from ingest.insights.releases.analysis.code_lines import IMPORT, PathValues, cause_at, grown_line
 from ingest.insights.releases.analysis.comparison import (
+    UNDECIDED,
     ChangeKind,
     Comparison,
     ComparisonVerdict,
@@ -116,6 +117,7 @@ def with_calls(
         limits=calls.limits,
         scripts=calls.scripts,
         discounted=calls.discounted,
+        undecided=calls.undecided,
     )
     is_undecided = comparison.verdict in (ComparisonVerdict.UNSURE, ComparisonVerdict.LOAD)
     if is_undecided and calls.changes is None:
@@ -135,7 +137,10 @@ def with_calls(
     causes = [_with_module(cause, source) for cause in _without(confirmed, moved_work)]
     has_moved_work = any(change.code_points > 0 for change in (*moved_imports, *moved_work))
     comparison = _with_verdict(replace(comparison, has_moved_work=has_moved_work), causes, cpu_signs)
-    return _with_doubt(comparison, calls.why_unsure)
+    # An undecided decrease says nothing new about a release that has changed anyway.
+    is_equal = comparison.verdict is ComparisonVerdict.EQUAL
+    is_open = any(is_equal or change.may_be_worse for change in calls.undecided)
+    return _with_doubt(comparison, calls.why_unsure or (UNDECIDED if is_open else ""))
 
 
 def _with_doubt(comparison: Comparison, why_unsure: str) -> Comparison:
@@ -144,7 +149,7 @@ def _with_doubt(comparison: Comparison, why_unsure: str) -> Comparison:
         return comparison
     has_worse_handler = any(change.is_worse for change in comparison.handlers or ())
     if has_worse_handler or any(finding.is_cause and finding.code_points > 0 for finding in comparison.findings):
-        return comparison
+        return replace(comparison, why_unsure=why_unsure)
     # Beside a cause that shrank, the shares of all other functions have grown.
     findings = tuple(replace(finding, is_certain=finding.is_cause) for finding in comparison.findings)
     return replace(comparison, verdict=ComparisonVerdict.UNSURE, why_unsure=why_unsure, findings=findings, moved=())

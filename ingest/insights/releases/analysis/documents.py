@@ -4,6 +4,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
+from ingest.insights.releases.analysis.call_summary import describe_undecided
 from ingest.insights.releases.analysis.comparison import MAX_FINDINGS, ChangeKind, Comparison, FunctionChange
 from ingest.insights.releases.analysis.growth import SiteGrowth
 from ingest.insights.releases.analysis.memory import MemoryChange
@@ -24,12 +25,17 @@ def comparison_document(found: Comparison, profile_type: ProfileType, smallest_c
         "named": functions_named(found),
         "verdict": found.verdict,
         "why_unsure": found.why_unsure,
+        "may_be_worse": found.may_be_worse,
         "caveat": caveat(found),
         "per_call": found.handlers is not None,
         "why_not_per_call": found.why_not_per_call,
         "handlers": [handler_document(change) for change in (found.handlers or ())[:MAX_FINDINGS]],
         "not_compared": [{**handler._asdict(), "reason": reason} for handler, reason in found.not_compared],
         "discounted": [{**increase.handler._asdict(), "reason": increase.reason} for increase in found.discounted],
+        "undecided": [
+            {**change.handler._asdict(), "reason": "".join(describe_undecided([change], str))}
+            for change in found.undecided
+        ],
         "scripts": [
             {**handler._asdict(), "left": _side_document(left), "right": _side_document(right)}
             for handler, left, right in found.scripts[:MAX_FINDINGS]

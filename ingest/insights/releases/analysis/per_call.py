@@ -39,6 +39,7 @@ _MAX_SUSPECTS: Final = 3
 
 _OTHER_PROFILER: Final = "only one side's profiler measures whole requests by method"
 _SHORT_RUN: Final = "The run is short: queries and failures are exact, but only large changes in time can be found."
+_RARE_HANDLERS: Final = "Routes and tasks with so few calls that only large changes in time can be found: {}."
 _COMMON_RISE: Final = "Most routes and tasks take {:.0f} % more CPU time per call; a slower machine can cause that too."
 _COMMON_FALL: Final = (
     "Most routes and tasks take {:.0f} % less CPU time per call; "
@@ -217,6 +218,8 @@ def _limits(compared: _Sides, changes: Sequence[HandlerChange]) -> Iterator[str]
         yield _COMMON_FALL.format(-100 * common_change)
     if not (left.has_steps & right.has_steps).any():
         yield _SHORT_RUN
+    elif rare := int((~(_has_enough_calls(left) & _has_enough_calls(right))).sum()):
+        yield _RARE_HANDLERS.format(rare)
     if left.has_outcomes.any() != right.has_outcomes.any():
         yield _NO_OUTCOMES
 
@@ -277,7 +280,9 @@ def _stream_changes(sides: _Sides) -> Iterator[HandlerChange]:
     measures = (*measures_of(MeasureKind.OUTCOME), Measure.FIRST_BYTE_TIME)
     signs = {measure: mean_signs(left, right, measure, is_replayed) for measure in measures}
     for at, handler in enumerate(handlers):
-        if sizes := {measure: float(_points(left, right, measure)[at]) for measure in signs if signs[measure][at]}:
+        if sizes := {
+            measure: float(change_points(left, right, measure)[at]) for measure in signs if signs[measure][at]
+        }:
             yield HandlerChange(handler, left.summary(at), right.summary(at), sizes, {})
 
 
@@ -288,7 +293,7 @@ def _suspects(
     changes: Sequence[HandlerChange],
     smallest_change: float,
 ) -> Iterator[HandlerChange]:
-    before, after, points = left.mean(Measure.CPU), right.mean(Measure.CPU), _points(left, right, Measure.CPU)
+    before, after, points = left.mean(Measure.CPU), right.mean(Measure.CPU), change_points(left, right, Measure.CPU)
     known = {
         change.handler for change in changes if change.sizes.keys() & {Measure.CPU, *measures_of(MeasureKind.COUNT)}
     }
@@ -361,14 +366,14 @@ def _cpu_factor(left: CallSide, right: CallSide, is_reference: Mask) -> float:
 
 
 def _handler_points(left: CallSide, right: CallSide, is_compared: Mask, is_frequent: Mask) -> dict[Measure, F64]:
-    """Return :func:`_points` of the compared handlers, and 0 for the others.
+    """Return :func:`change_points` of the compared handlers, and 0 for the others.
 
     If a frequent handler's cost has multiplied, the total excludes rare handlers, whose one long call could dwarf it.
     """
     compared = left.of(is_compared), right.of(is_compared)
     points = {measure: np.zeros(len(is_compared)) for measure in Measure}
     for measure, column in points.items():
-        column[is_compared] = _points(*compared, measure)
+        column[is_compared] = change_points(*compared, measure)
     if not is_frequent.any():
         return points
     is_rare = ~is_frequent & (np.maximum(left.calls, right.calls) < MIN_CALLS)
@@ -380,11 +385,11 @@ def _handler_points(left: CallSide, right: CallSide, is_compared: Mask, is_frequ
     before, after = without_rare(left), without_rare(right)
     for measure, column in points.items():
         has_multiplied = after.mean(measure) >= CLEAR_FACTOR * before.mean(measure)
-        column[is_frequent] = np.where(has_multiplied, _points(before, after, measure), column[is_frequent])
+        column[is_frequent] = np.where(has_multiplied, change_points(before, after, measure), column[is_frequent])
     return points
 
 
-def _points(left: CallSide, right: CallSide, measure: Measure) -> F64:
+def change_points(left: CallSide, right: CallSide, measure: Measure) -> F64:
     """Return the size of each handler's change, see :attr:`HandlerChange.sizes`.
 
     The change is weighted by the handler's traffic. Each side gives its own weight, and the larger of the two is used.

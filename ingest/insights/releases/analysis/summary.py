@@ -9,9 +9,11 @@ from ingest.insights.releases.analysis.call_summary import (
     describe_discounted,
     describe_handler,
     describe_uncompared,
+    describe_undecided,
     described_functions,
 )
 from ingest.insights.releases.analysis.comparison import (
+    UNDECIDED,
     ChangeKind,
     Comparison,
     ComparisonVerdict,
@@ -71,6 +73,9 @@ def summary_lines(
     if (memory := comparison.memory) is not None:
         process, function = (text and escape(text) for text in (memory.process, memory.function))
         return [memory_sentence(replace(memory, process=process, function=function), lead)]
+    if _leads_with_undecided(comparison):
+        lines = [describe_handler(change, release, escape) for change in comparison.handlers or ()]
+        return [*lines, *describe_undecided(comparison.undecided, escape)]
     if comparison.verdict is ComparisonVerdict.UNSURE:
         is_of_machines = comparison.why_unsure == OTHER_MACHINES
         return ["CPU time cannot be compared." if is_of_machines else "There is too little data to compare."]
@@ -123,9 +128,15 @@ def blamed_upgrades(comparison: Comparison) -> set[Upgrade]:
 def caveat(comparison: Comparison, escape: Escape = str) -> str:
     """Return the limitations of the comparison, or "" if it has none."""
     notes = [*comparison.limits, *describe_uncompared(comparison.not_compared, escape)]
+    if not _leads_with_undecided(comparison):
+        notes += describe_undecided(comparison.undecided, escape)
     if comparison.verdict is not ComparisonVerdict.EQUAL:  # otherwise the summary has them
         notes += describe_discounted(comparison.discounted, escape)
     return " ".join([*_load_caveat(comparison, escape), *notes])
+
+
+def _leads_with_undecided(comparison: Comparison) -> bool:
+    return comparison.verdict is ComparisonVerdict.UNSURE and comparison.why_unsure == UNDECIDED
 
 
 def _load_caveat(comparison: Comparison, escape: Escape) -> Iterator[str]:

@@ -46,6 +46,8 @@ MIN_FAILURE_CHANGE: Final = 0.5
 MIN_DURATION_NS: Final = 10e6
 MIN_DELAY_NS: Final = 100e6
 MIN_UNTESTED_DELAY_NS: Final = 1e9
+#: Of any time that was not tested, in all calls of a handler together. The scheduler or a cold cache can add less.
+MIN_UNTESTED_TOTAL_NS: Final = 100e6
 #: Of the CPU time of a script, because the interpreter's start varies.
 MIN_RUN_CPU_CHANGE_NS: Final = 20e6
 #: Of the CPU time of a handler, as a fraction relative to the other handlers, which show the machine's speed. At least

@@ -1,6 +1,6 @@
 """Uses the stacks of changed handlers to confirm changes in duration, and to find the responsible lines."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -88,7 +88,8 @@ def confirm_changes(
     for proposed in sorted(_worst_first(proposal.comparison.changes), key=_tracing_order):
         sign, change = proposed.signs.get(Measure.DURATION, 0), None
         host_factor = max(1.0, proposal.host_factors.get(proposed.handler, 1.0) ** sign)
-        if sign and _stands_out(proposed, sign, host_factor) and not _is_sum_of(proposed, found):
+        parts = (other for other in found if other.handler not in proposal.outside_service)
+        if sign and _stands_out(proposed, sign, host_factor) and not _is_sum_of(proposed, parts):
             traced += 1
             has_budget = traced <= _MAX_TRACED or proposed.handler == WHOLE_SERVICE
             change = _with_duration(
@@ -177,7 +178,7 @@ def _is_only_much_longer(one: HandlerChange, host_factor: float) -> bool:
     return one.sizes.keys() <= {*_TIMES} and after >= CLEAR_FACTOR * host_factor * before
 
 
-def _is_sum_of(one: HandlerChange, others: Sequence[HandlerChange]) -> bool:
+def _is_sum_of(one: HandlerChange, others: Iterable[HandlerChange]) -> bool:
     """Return whether ``one`` is the whole service, and single handlers account for much of its change in duration."""
     explained = sum(other.sizes.get(Measure.DURATION, 0.0) for other in others)
     return one.handler == WHOLE_SERVICE and explained / one.sizes[Measure.DURATION] >= 0.5

@@ -36,7 +36,7 @@ def test_the_same_code_at_another_speed_is_unsure(site: Site, speed: float, on_o
     ids=["twenty times", "one route of two", "queries", "failures", "a wait"],
 )
 def test_what_no_machine_explains_is_still_slower(base: Site, head: Site) -> None:
-    assert verdict(base, head, "runner-2") == ("slower", "")
+    assert verdict(base, head, "runner-2") == ("slower", OTHER_MACHINES)
 
 
 @pytest.mark.parametrize(

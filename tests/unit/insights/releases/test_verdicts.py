@@ -99,7 +99,9 @@ def test_a_harmless_release_passes(kind: str) -> None:
 @pytest.mark.parametrize(("seconds", "busy"), [(30, 3), (30, 10), (SECONDS, 2), (SECONDS, 50)])
 def test_a_busy_host_is_not_blamed_on_the_release(views: Sequence[View], seconds: int, busy: float) -> None:
     found = [verdict(released(views, views, seconds, seed, busy=busy, replay=True)) for seed in range(2)]
-    assert [one["sentence"] for one in found if one["verdict"] != "equal"] == []
+    # Without thread states, nothing shows that the host alone has made the calls last many times as long.
+    verdicts = ("equal",) if busy == 2 else ("equal", "unsure")
+    assert [one["sentence"] for one in found if one["verdict"] not in verdicts or one["handlers"]] == []
 
 
 def test_a_longer_wait_is_found_on_a_busy_host() -> None:
