@@ -24,7 +24,6 @@ from ingest.insights.releases.analysis.code_lines import PathValues, compared_st
 from ingest.insights.releases.analysis.counted import HandlerCpu
 from ingest.insights.releases.analysis.discounts import with_discounted
 from ingest.insights.releases.analysis.killed_calls import with_killed_calls
-from phlareweb.common.line_costs.wait_reasons import RUNNABLE
 from ingest.insights.releases.analysis.large_differences import IncidentalTimes, LargeDifferences
 from ingest.insights.releases.analysis.machines import HOST_LABELS, across_machines, are_different_machines
 from ingest.insights.releases.analysis.mixtures import without_mix_changes
@@ -60,6 +59,7 @@ from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from phlareweb.common.calls.summary import CallSummary
+from phlareweb.common.line_costs.wait_reasons import RUNNABLE
 from phlareweb.common.profiles.call_sites import CallSite
 from phlareweb.common.profiles.call_types import (
     FAILURES,

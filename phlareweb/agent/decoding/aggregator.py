@@ -31,10 +31,11 @@ from phlareweb.agent.decoding.thread_states import activity_of, state_stack
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.endings import LastStacks
-from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Samples, Stack
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
 from phlareweb.agent.delivery.running_calls import RunningCall
 from phlareweb.agent.delivery.timeline import Strand, label_pairs, slots_before
+from phlareweb.agent.delivery.truncation import fitting
 from phlareweb.agent.queries import operation_samples, outcome_samples
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.stacks import cut
@@ -65,7 +66,9 @@ class EventAggregator:
         self._with_tasks: set[CallName] = set()  #: the handlers whose tasks have been sampled
         self._latest, self._run_path = LatestStacks(), RunPath()
         self._has_calls = False
-        self._beside_path: Samples = {}  #: the main thread's wall time that the run's path has lost to calls
+        self._beside_path: Counter[Stack] = (
+            Counter()
+        )  #: the main thread's wall time that the run's path has lost to calls
         self._first_ns = self._start_ns = self._end_ns = 0
 
     def feed(self, log: bytes) -> None:
@@ -123,7 +126,7 @@ class EventAggregator:
             self._waiting.append((interval, self._calls.preview(interval)))
         self.flush()
         self._profiles[schemas.RUN_PATH] = self._run_path.samples()
-        add_samples(self._profiles[schemas.RUN_PATH], self._beside_path)
+        add_samples(self._profiles[schemas.RUN_PATH], {(stack, ()): [ns] for stack, ns in self._beside_path.items()})
         self._calls.report_inherited({slot.call for slot in slots})
 
     def last_stacks(self, running: Mapping[int, RunningCall]) -> LastStacks:
@@ -289,9 +292,8 @@ class EventAggregator:
         on_path = {id(step.sample) for step in interval.steps if step.call == events.RUN_ID} if self._has_calls else ()
         for event in samples if self._has_calls else ():
             if self._strand_of(event) is Strand.MAIN_THREAD and id(event) not in on_path:
-                is_known = (event.stack, ()) in self._beside_path or len(self._beside_path) < _MAX_STACKS_BESIDE_PATH
-                stack = (event.stack or (schemas.NO_PYTHON_FRAME,)) if is_known else (schemas.TRUNCATED,)
-                self._beside_path.setdefault((stack, ()), [0])[0] += event.value
+                stack = event.stack or (schemas.NO_PYTHON_FRAME,)
+                self._beside_path[fitting(stack, self._beside_path, _MAX_STACKS_BESIDE_PATH)] += event.value
 
     def _add_stalls(self, samples: list[SamplerEvent]) -> None:
         for event in samples:

@@ -39,6 +39,7 @@ from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.backlog import Backlog
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.profiles import LabelPairs, ProfileSchema, Samples, Stack
+from phlareweb.agent.delivery.truncation import fitting
 from phlareweb.agent.labels import with_defaults
 from phlareweb.agent.schemas import STILL_RUNNING, SampleKey, SamplesBySchema, add_sample
 from phlareweb.agent.spans import NO_SPAN
@@ -79,9 +80,7 @@ class _SampledCall:
         self.is_interleaved = False  #: its meter and its samples disagreed
 
     def add(self, stack: Stack, span: bytes, wall_ns: int, cpu_ns: int) -> None:
-        if len(self.stacks) >= _MAX_STACKS_PER_CALL and stack not in self.stacks:
-            stack = (schemas.TRUNCATED,)
-        weights = self.stacks.setdefault(stack, [0, 0])
+        weights = self.stacks.setdefault(fitting(stack, self.stacks, _MAX_STACKS_PER_CALL), [0, 0])
         weights[0] += wall_ns
         weights[1] += cpu_ns
         self.span = max(self.span, span)
@@ -196,9 +195,7 @@ class CallLedger:
         """Add a CPU sample to its call, if it has one."""
         if self.state_of(event.call):
             weights = self._long[event.call].cpu_weights
-            weights[stack if stack in weights or len(weights) < _MAX_CPU_STACKS else (schemas.TRUNCATED,)] += (
-                event.weight
-            )
+            weights[fitting(stack, weights, _MAX_CPU_STACKS)] += event.weight
         if event.call:
             self._sampled[event.call].add(stack, event.span, 0, self._weight_in_call(event, event.weight))
         if event.call != event.reference:

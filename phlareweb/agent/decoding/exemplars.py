@@ -10,7 +10,8 @@ from phlareweb.agent.decoding.estimator import divide
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.call_profiles import bucket_bound, bucket_frame
 from phlareweb.agent.delivery.profiles import SPAN_ID, TRACE_ID, LabelPairs, Samples, Stack
-from phlareweb.agent.schemas import NOT_SAMPLED, TRUNCATED
+from phlareweb.agent.delivery.truncation import fitting
+from phlareweb.agent.schemas import NOT_SAMPLED
 
 #: Per upload of one process, for slow calls and again for failed calls.
 MAX_EXEMPLARS, MAX_EXEMPLARS_PER_HANDLER = 10, 3
@@ -91,9 +92,11 @@ def _samples_of(call: Exemplar, labels: LabelPairs) -> Samples:
     wall_ns = min(call.duration_ns, min(_MAX_WALL_SCALE * sum(wall), sum(wall) + _MAX_MISSED_NS) or call.cpu_ns)
     wall, cpu = divide(wall_ns, wall if any(wall) else cpu), divide(call.cpu_ns, cpu)
     samples: Samples = {}
+    retained: set[Stack] = set()
     for rank, (stack, _) in enumerate(ranked):
-        frames = (*stack, root) if rank < MAX_EXEMPLAR_STACKS else (TRUNCATED, root)
-        add_samples(samples, {(frames, labels): [wall[rank], cpu[rank], 0]})
+        frames = fitting(stack, retained, MAX_EXEMPLAR_STACKS)
+        retained.add(frames)
+        add_samples(samples, {((*frames, root), labels): [wall[rank], cpu[rank], 0]})
     if any(rest := [call.duration_ns - sum(wall), call.cpu_ns - sum(cpu), 0]) or not samples:
         add_samples(samples, {((NOT_SAMPLED, root), labels): rest})
     max(samples.values())[2] = 1

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from phlareweb.agent.decoding.events import NO_SAMPLE, TASK, PathStep
 from phlareweb.agent.delivery.profiles import LabelPairs, Stack
-from phlareweb.agent.schemas import TRUNCATED
+from phlareweb.agent.delivery.truncation import StackDetail, reduced, shortened
 
-#: A path with more stacks loses the smaller half of them, but not their time.
+#: A path with more stacks loses the callers of the smaller ones.
 _MAX_STACKS = 10_000
 #: A trail refers to a sample of the last cycle or two, because every strand is sampled in every cycle.
 _RETAINED_CYCLES = 3
@@ -180,12 +180,9 @@ def _merge_chains(retained: set[_Node]) -> None:
             _add_path_samples(larger, smaller)
             node.samples, node.previous = larger, previous.previous
         if len(node.samples) > _MAX_STACKS:
-            node.samples = _truncated(node.samples)
+            node.samples = reduced(node.samples, _MAX_STACKS // 2, _shortened_key)
 
 
-def _truncated(samples: PathSamples) -> PathSamples:
-    ranked = sorted(samples.items(), key=lambda item: item[1], reverse=True)
-    result = dict(ranked[: _MAX_STACKS // 2])
-    for key, values in ranked[_MAX_STACKS // 2 :]:
-        add_path_sample(result, key._replace(stack=(TRUNCATED,), state=key.state[:1]), values)
-    return result
+def _shortened_key(key: PathKey, detail: StackDetail) -> PathKey:
+    state = key.state if detail is StackDetail.LEAF else key.state[:1]  # its second frame is the stack's leaf
+    return key._replace(stack=shortened(key.stack, detail), state=state)

@@ -14,7 +14,8 @@ from phlareweb.agent.decoding.events import HAS_BUSY_THREAD, NO_SAMPLE, TASK, WA
 from phlareweb.agent.decoding.paths import PathKey, PathTree
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.profiles import Samples, Stack
-from phlareweb.agent.schemas import NO_PYTHON_FRAME, TRUNCATED
+from phlareweb.agent.delivery.truncation import fitting
+from phlareweb.agent.schemas import NO_PYTHON_FRAME
 from phlareweb.agent.waits import OWN_WAIT, wait_rank
 
 #: Among many tasks, each is sampled only in some cycles, and its trail refers to an old sample meanwhile.
@@ -56,10 +57,8 @@ class RunPath:
             self._tree.add(step, key, [sample.value, 1], blocker_key)
         for chosen in (most_specific(samples) for cycle, samples in thinned.items() if cycle not in explained):
             for sample in chosen:
-                has_room = sample.stack in self._guessed or len(self._guessed) < _MAX_GUESSED_STACKS
-                self._guessed[sample.stack if has_room else (TRUNCATED,)] += (
-                    sample.value // sample.weight // len(chosen)
-                )
+                stack = fitting(sample.stack, self._guessed, _MAX_GUESSED_STACKS)
+                self._guessed[stack] += sample.value // sample.weight // len(chosen)
         if end is not None:
             self._last = end
         self._tree.end_threads(ended_threads)

@@ -6,10 +6,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from operator import add
 
-from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, ProfileSchema, Samples, without_span
-
-#: Replaces the callers in the smallest samples of a profile that has too many.
-TRUNCATED: Frame = ("(truncated)", "", 0)
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, Samples, Stack, without_span
+from phlareweb.agent.delivery.truncation import StackDetail, reduced, shortened
 
 
 class ProfileAccumulator:
@@ -74,15 +72,10 @@ def add_samples(total: Samples, samples: Samples) -> None:
 
 
 def truncate(samples: Samples, limit: int) -> Samples:
-    """Reduce the samples to at most ``limit`` + 1, without changing the totals.
+    """Reduce the samples to at most ``limit`` + 1, see :func:`reduced`. They lose their labels before their line."""
+    return reduced(samples, limit, _shortened_key)
 
-    The largest samples are unchanged. Smaller samples lose their callers and labels, and retain only their innermost
-    function. Self values therefore stay exact, unless the number of functions exceeds half of ``limit``.
-    """
-    ranked = sorted(samples.items(), key=lambda item: max(item[1]), reverse=True)
-    result = dict(ranked[: limit // 2])
-    for (stack, _), values in ranked[limit // 2 :]:
-        leaf = tuple((function, file, 0) for function, file, _ in stack[:1] if function != TRUNCATED[0])
-        key = ((*leaf, TRUNCATED), ())
-        add_samples(result, {key if key in result or len(result) < limit else ((TRUNCATED,), ()): values})
-    return result
+
+def _shortened_key(key: tuple[Stack, LabelPairs], detail: StackDetail) -> tuple[Stack, LabelPairs]:
+    stack, labels = key
+    return shortened(stack, detail), without_span(labels) if detail < StackDetail.LINE else ()

@@ -40,7 +40,8 @@ def test_an_exemplar_adds_up_to_one_call_of_its_duration(duration_ns: int, count
 
     assert [sum(column) for column in zip(*samples.values(), strict=True)] == [duration_ns, 777, 1]
     assert {stack[-1] for stack, _ in samples} == {bucket_frame(duration_ns)}
-    assert len(samples) <= MAX_EXEMPLAR_STACKS + 2
+    assert len(samples) <= 4 * MAX_EXEMPLAR_STACKS + 2
+    assert {stack[0] for stack, _ in samples} >= {line for (line,) in stacks}
 
 
 def test_one_short_sample_does_not_explain_a_long_call() -> None:
