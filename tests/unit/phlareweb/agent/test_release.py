@@ -66,6 +66,36 @@ def test_two_trees_have_the_same_digest_exactly_if_they_have_the_same_code(tmp_p
     assert len(pairs) == len(dict(pairs)) == len({digest for _, digest in pairs}) > 8
 
 
+@pytest.mark.external
+def test_templates_and_the_code_of_submodules_are_edits_but_reports_are_not(tmp_path: Path) -> None:
+    core, shop = tmp_path / "core", tmp_path / "shop"
+    files = {"core/prices.py": "", "core/rates.csv": "", "shop/page.html": "{{ total }}", "shop/report.html": "<p>1"}
+    for name, text in {**files, "shop/templates/mail.txt": "Hello"}.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    for words in ("init", "add .", "commit -m one"):
+        git(core, words)
+    for words in ("init", f"-c protocol.file.allow=always submodule add {core} core", "add .", "commit -m one"):
+        git(shop, words)
+
+    def digest_after_editing(name: str) -> str:
+        with (shop / name).open("a") as file:
+            file.write("edit")
+        return edit_digest(str(shop))
+
+    assert [digest_after_editing(name) for name in ("report.html", "new.html", "core/rates.csv")] == [""] * 3
+    code = ("page.html", "templates/mail.txt", "templates/new.html", "core/new.py", "core/prices.py", "core/prices.py")
+    digests = [digest_after_editing(name) for name in code]
+    assert len({"", *digests}) == len(code) + 1
+
+    git(shop, "stash --include-untracked")
+    git(shop / "core", "add .")
+    git(shop / "core", "commit -m two")
+    assert (unstaged := edit_digest(str(shop))) not in ("", *digests)
+    git(shop, "add core")
+    assert edit_digest(str(shop)) == unstaged
+
+
 def test_a_process_keeps_its_release_while_the_tree_is_edited() -> None:
     digests = iter(["", "abc123"])
     releases = CheckoutReleases(lambda _folder: next(digests))
