@@ -68,9 +68,9 @@ class RingReader:
         """Return the process to the full rate."""
         self._header[_PLAN] = 0
 
-    def mark_as_server(self) -> None:
-        """Let the process be sampled rarely while it is idle, which would be too imprecise for a script."""
-        self._header[_IS_SERVER] = 1
+    def set_server(self, is_server: bool) -> None:
+        """A server is sampled rarely while it is idle, which would be too imprecise for a script."""
+        self._header[_IS_SERVER] = is_server
 
     def acknowledge_crash(self) -> None:
         """Let a process 1 end, which waits in its signal handler for the upload."""

@@ -56,10 +56,10 @@ class EventLog:
         if self._ring is not None:
             self._ring.acknowledge_crash()
 
-    def mark_as_server(self) -> None:
-        """See :meth:`RingReader.mark_as_server`."""
+    def set_server(self, is_server: bool) -> None:
+        """See :meth:`RingReader.set_server`."""
         if self._ring is not None:
-            self._ring.mark_as_server()
+            self._ring.set_server(is_server)
 
     def running_calls(self) -> dict[int, RunningCall]:
         """Return the calls that are running, by id."""

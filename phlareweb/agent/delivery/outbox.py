@@ -231,8 +231,8 @@ class Outbox:
             self.add(process, _profiles(cut_off_calls(running, failures, now_ns), now_ns, now_ns))
         self.close_log(process, failures)
         last = LastStacks() if log is None else log.last_stacks(running)
-        if process.run is not None and process.run.has_port and process.is_run and not ending.is_success:
-            process.run.note_serving()  # a server that was stopped or has crashed
+        if process.run is not None and process.is_run:
+            process.run.note_ending(ending, last.threads[0][0] if last.threads else ())
         for child in self._processes if process.own_run else ():  # their calls would show that it is not counted
             if child.run is process.run and child.log is not None:
                 self.add(child, child.log.drain(is_flush=True))

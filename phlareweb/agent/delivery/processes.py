@@ -117,7 +117,10 @@ class ProfiledProcess:
             return not follows_worker
         if ending.exception:
             return not self.is_run
-        return self.run is not None and self.run.has_port and self.run.pid == self.message.pid and not follows_worker
+        run = self.run
+        if run is None or run.pid != self.message.pid or follows_worker:
+            return False
+        return run.has_ended_as_server or run.waits_for_connections
 
     def running_calls(self) -> list[RunningCall]:
         """Return the calls that are running, with their latest stacks."""
@@ -264,8 +267,8 @@ class ProcessTable:
         resident: Counter[Run] = Counter()
         for process in running:
             run = process.run
-            if process.log is not None and (run is None or run.has_port or not run.is_open):
-                process.log.mark_as_server()
+            if process.log is not None:
+                process.log.set_server(run is None or run.waits_for_connections or not run.is_open)
             if run is None or not run.is_open:
                 continue
             resident[run] += sum(process.memory.parts.values())
@@ -273,8 +276,9 @@ class ProcessTable:
             if now_ns >= process.next_port_search_ns:
                 process.next_port_search_ns = now_ns + min((now_ns - process.first_seen_ns) // 10, _MAX_PORT_SEARCH_NS)
                 run.has_port = run.has_port or listens_on_tcp(process.message.pid)
-                # A server that handles its stop exits with 0, as if it had ended by itself.
-                if not run.is_counted or (run.has_port and process.is_run and handles_sigterm(process.message.pid)):
+                if run.has_port and process.is_run:
+                    run.handles_sigterm = bool(handles_sigterm(process.message.pid))
+                if not run.is_counted or (run.waits_for_connections and run.handles_sigterm):
                     run.note_serving()
 
     def sample_subprocesses(self) -> float:

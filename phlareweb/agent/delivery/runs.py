@@ -18,11 +18,11 @@ from phlareweb.agent.delivery.meanwhile import Meanwhile
 from phlareweb.agent.delivery.process_waits import ProcessWaits
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import InterpreterExit, RunStart
+from phlareweb.agent.delivery.serving import MAIN_THREAD, ServingTime, is_serving
 from phlareweb.agent.delivery.subprocesses import unprofiled_executables
 from phlareweb.agent.delivery.timeline import SlotLabels, Strand, slot_labels, slots_before
 from phlareweb.agent.schemas import SamplesBySchema
 
-_MAIN_THREAD = ("thread", "MainThread")
 _STATE_PROFILES = (schemas.RUN_STATES.name, schemas.THREAD_STATES.name)
 _MAX_STATES = 20_000
 #: Subprocesses are sampled this often in a run's age, within these bounds of the interval.
@@ -37,7 +37,10 @@ class Run:
         self.pid, self._start, self._has_report = pid, start, has_report
         self.is_open = True  #: False once it has ended, or nothing needs its costs
         self.is_counted = True  #: False once the program has turned out to be a server, or to have calls
-        self.has_port = False  #: one of its processes listens, so that it counts as a server unless it ends by itself
+        self.has_port = False  #: one of its processes has listened
+        self.handles_sigterm = False  #: as of the latest search for a port
+        self.has_ended_as_server = False
+        self._serving = ServingTime(start.start_ns)
         self.peak_bytes = 0
         self._costs, self._process_waits, self._meanwhile = Backlog(), ProcessWaits(), Meanwhile()
         self._path: Counter[Stack] = Counter()
@@ -51,6 +54,21 @@ class Run:
         pause_ns = (self._subprocesses_at_ns - self._start.start_ns) // _SUBPROCESS_SAMPLES
         return min(max(pause_ns, _MIN_SUBPROCESS_PAUSE_NS), _MAX_SUBPROCESS_PAUSE_NS)
 
+    @property
+    def waits_for_connections(self) -> bool:
+        """Whether the program behaves as a server, although it may have had no call."""
+        return self.has_port and self._serving.is_prevailing
+
+    def note_ending(self, ending: Ending, last_stack: Stack) -> None:
+        """Stop counting the run if it is a server that was stopped or has crashed. ``last_stack`` is its main thread's.
+
+        A server that handles its stop exits with 0, as if it had ended by itself.
+        """
+        was_serving = self.waits_for_connections or (self.has_port and is_serving(ending.exception or last_stack))
+        if was_serving and (self.handles_sigterm or not ending.is_success):
+            self.has_ended_as_server = True
+            self.close()
+
     def close(self) -> None:
         """Stop collecting, and free the samples."""
         self.is_open = self.is_counted = False
@@ -60,10 +78,10 @@ class Run:
     def note_serving(self) -> None:
         """Note that the program has calls or runs a server, so that only those are uploaded.
 
-        A report still shows the whole of a script that has no port, and of a test suite.
+        A report still shows the whole of a script that does not wait for connections, and of a test suite.
         """
         self.is_counted = False
-        if not self._has_report or (self.has_port and not self._start.is_test_suite):
+        if not self._has_report or (self.waits_for_connections and not self._start.is_test_suite):
             self.close()
 
     def add(
@@ -72,11 +90,13 @@ class Run:
         """Add profiles of the process ``pid``. Unless ``has_cpu_time``, its CPU profile contains wall time."""
         for profile in profiles if self.is_open else ():
             name, add = profile.schema.name, self._costs.add
+            if name == schemas.WALL.name and pid == self.pid:
+                self._serving.add(profile)
             for (stack, labels), values in profile.samples.items():
                 if name == schemas.CPU.name and has_cpu_time:
                     add(stack, backlog.CPU, values[0])
                     self._descendants_cpu_ns += values[0] * (pid != self.pid)
-                elif name == schemas.WALL.name and pid == self.pid and _MAIN_THREAD in labels:
+                elif name == schemas.WALL.name and pid == self.pid and MAIN_THREAD in labels:
                     add(stack, backlog.WALL, values[0])
                 elif name == schemas.RUN_PATH.name and pid == self.pid:
                     self._path[stack] += values[0]

@@ -179,6 +179,8 @@ def test_a_worker_that_calls_sys_exit_with_an_error_is_a_death(receiver: Profile
 ROLES = {
     "script": "END",
     "listens": "import socket; port = socket.create_server(('127.0.0.1', 0)); wait_for_uploads(); END",
+    "waits for connections": "import socket; port = socket.create_server(('127.0.0.1', 0)); port.settimeout(2.5)\n"
+    "try: port.accept()\nexcept TimeoutError: END",
     "has served": "serve(); END",
     "its child has served": "os.fork() or (serve(), os._exit(0)); os.wait(); END",
     "fork": "os.fork() or END; os.wait()",
@@ -326,20 +328,47 @@ def test_the_last_resident_memory_is_from_before_the_interpreter_frees_its_objec
     assert max(anonymous, key=lambda sample: sample.time_ns).value > 100 << 20
 
 
-@pytest.mark.parametrize(("handler", "status"), [("signal.SIG_DFL", 143), ("lambda *_: sys.exit()", 0)])
-def test_a_server_that_gets_no_request_is_no_run(receiver: ProfileReceiver, handler: str, status: int) -> None:
-    code = (
-        f"import socket; signal.signal(signal.SIGTERM, {handler}); server = socket.create_server(('127.0.0.1', 0)); "
-        "print(flush=True); sys.stdin.read(); signal.raise_signal(signal.SIGTERM)"
-    )
-    command = [*receiver.phlare_run("--init"), *python(code)]
-    variables = environment(PHLARE_AGENT_UPLOAD_SECONDS="1")
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables) as server:
-        server.stdout.readline()
-        listening_ns = time.time_ns()
-        wait_for(lambda: any(sample.time_ns > listening_ns + 2e9 for sample in receiver.samples), 60, "uploads pass")
+HTTP_SERVER = "http.server.HTTPServer(('127.0.0.1', 0), None).serve_forever"
+START_SERVER = "asyncio.start_server(print, '127.0.0.1', 0)"
+#: Programs that have a port open until they are stopped, and whether that makes them servers.
+WITH_PORTS = {
+    "accept": ("socket.create_server(('127.0.0.1', 0)).accept()", True),
+    "socketserver": (f"{HTTP_SERVER}()", True),
+    "asyncio": (f"async def main(): await (await {START_SERVER}).serve_forever()\nasyncio.run(main())", True),
+    "uvicorn": ("import uvicorn; uvicorn.run(print, port=0, lifespan='off', log_level='error')", True),
+    "job with metrics": (f"threading.Thread(target={HTTP_SERVER}, daemon=True).start(); time.sleep(99)", False),
+    "asyncio job with metrics in a thread": (
+        f"async def export(): await (await {START_SERVER}).serve_forever()\n"
+        "threading.Thread(target=asyncio.run, args=[export()], daemon=True).start(); asyncio.run(asyncio.sleep(99))",
+        False,
+    ),
+    "asyncio job with metrics": (
+        f"async def main():\n task = asyncio.create_task((await {START_SERVER}).serve_forever())\n"
+        " await asyncio.sleep(99)\nasyncio.run(main())",
+        False,
+    ),
+}
 
-    assert (server.returncode, receiver.select("runs"), receiver.select("calls")) == (status, [], [])
+
+@pytest.mark.parametrize(("handler", "status"), [("signal.SIG_DFL", 143), ("lambda *_: sys.exit()", 0)])
+@pytest.mark.parametrize("program", WITH_PORTS)
+def test_a_program_is_a_server_if_its_main_thread_waits_for_connections(
+    receiver: ProfileReceiver, program: str, handler: str, status: int
+) -> None:
+    code, is_server = WITH_PORTS[program]
+    start = f"import asyncio, http.server, socket, threading; signal.signal(signal.SIGTERM, {handler})\n"
+    command = [*receiver.phlare_run("--init"), *python(start + code)]
+    with subprocess.Popen(command, env=environment(PHLARE_AGENT_UPLOAD_SECONDS="1")) as process:
+        # The uploader searches for ports once per second.
+        waits = ("accept", "serve_forever", "run_forever", "run")
+        try:
+            wait_for(lambda: max(receiver.total("wall", name) for name in waits) > 3e9, 60, "it has waited for long")
+        finally:
+            process.terminate()
+
+    runs = 0 if is_server else 1
+    assert (process.returncode, receiver.total("runs"), receiver.total("deaths")) == (status, runs, 0)
+    assert receiver.total("failures") == runs * bool(status)
 
 
 @pytest.mark.parametrize("end", ["os.kill(os.getpid(), signal.SIGKILL)", "os._exit(0)"])

@@ -13,10 +13,11 @@ from tests.support.cluster.cluster import wait_for
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 WAKE_UPS = """
-import asyncio, glob, json, socket, time
+import asyncio, glob, json, time
 from phlareweb import agent
 
-port = socket.create_server(("127.0.0.1", 0))  # which makes it a server before its first call
+with agent.call("start"):  # which makes it a server
+    pass
 
 def wake_ups(name):
     [thread] = [path[:-4] for path in glob.glob("/proc/self/task/*/comm") if name in open(path).read()]
@@ -71,7 +72,9 @@ asyncio.run(main())
 """
 
 SCRIPT = """
-import asyncio, time
+import asyncio, socket, time
+
+metrics = socket.create_server(("127.0.0.1", 0))  # an open port does not make it a server
 
 def short_sleep():
     began = time.monotonic()
