@@ -11,13 +11,14 @@ from ingest.insights.calls.reader import CallReader
 from ingest.insights.calls.series import CallSource, CountedCalls
 from ingest.insights.calls.steps import step_length_ms, with_profiles
 from ingest.insights.releases.analysis.call_changes import CallComparison
-from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict
-from ingest.insights.releases.analysis.counted import with_calls
+from ingest.insights.releases.analysis.comparison import UNDECIDED, Comparison, ComparisonVerdict
+from ingest.insights.releases.analysis.counted import with_calls, with_doubt
 from ingest.insights.releases.analysis.profilers import MOVED_WAITS
 from ingest.insights.releases.analysis.script_runs import run_ratio
+from ingest.insights.releases.analysis.thresholds import CLEAR_FACTOR, MIN_UNDECIDED_BYTES
 from ingest.insights.releases.call_comparer import CallComparer, runs_by_script
 from ingest.insights.releases.crashes import with_crashes
-from ingest.insights.releases.function_comparer import FunctionComparer
+from ingest.insights.releases.function_comparer import FunctionComparer, largest_process_bytes
 from ingest.insights.releases.packages import Packages, with_upgrades
 from ingest.querier.observations import STEPS, refined_step_ms
 from ingest.querier.query_log import QueryLog
@@ -35,6 +36,7 @@ _MIN_STEP_MS: Final = 5 * MS_PER_SECOND
 _MARGIN_MS: Final = 60 * MS_PER_SECOND
 #: Steps of the timeline that finds when a gauge has a value.
 _SEARCH_STEPS: Final = 1000
+_NO_MEMORY: Final = "Memory was not compared, because its query exceeds a limit."
 _WALL_TYPES: Final = (WALL_TIME, SAMPLED_WALL, BACKLOG_WALL, THREAD_STATES)
 
 
@@ -73,6 +75,7 @@ class PerCallComparer:
         comparison, packages = log.value(by_function), Packages(self._querier, log, left, right)
         if is_cpu_time:
             comparison = self._with_calls(comparison, sides, log, smallest_change, packages)
+            comparison = self._with_memory(comparison, sides, log)
         elif right.profile_type in _WALL_TYPES and comparison.findings and packages.profilers.have_moved_waits:
             comparison = _with_moved_waits(comparison)
         comparison = with_upgrades(self._querier, log, comparison, sides[1], packages.upgrades)
@@ -105,6 +108,21 @@ class PerCallComparer:
             if comparison.verdict is not ComparisonVerdict.EQUAL:
                 return unread
             return replace(unread, verdict=ComparisonVerdict.UNSURE, why_unsure=f"The calls were not compared: {error}")
+
+    def _with_memory(self, comparison: Comparison, sides: Sequence[Selection], log: QueryLog) -> Comparison:
+        """Keep a comparison of CPU time from passing a release whose processes have multiplied in size.
+
+        A decrease says nothing: the baseline's processes may only be older.
+        """
+        if not comparison.is_final:
+            return comparison
+        try:
+            before, after = (largest_process_bytes(self._querier, log, sel) for sel in sides)
+        except QueryRejectedError:  # more processes than a query may return
+            return replace(comparison, limits=(*comparison.limits, _NO_MEMORY))
+        if not before or after < max(CLEAR_FACTOR * before, before + MIN_UNDECIDED_BYTES):
+            return comparison
+        return with_doubt(replace(comparison, undecided_memory=(before, after)), comparison.why_unsure or UNDECIDED)
 
     def _run_ratio(self, comparison: Comparison, sides: Sequence[Selection], log: QueryLog) -> float | None:
         """Return :func:`run_ratio`. Runs are read only if a function changed."""

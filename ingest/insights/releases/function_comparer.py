@@ -8,9 +8,11 @@ from ingest.insights.releases.analysis.memory import memory_change, responsible_
 from ingest.profiles.processes import process_matchers
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.step_series import StepSeries
+from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
+from phlareweb.common.profiles.process_state import RESIDENT
 
 #: Number of steps per side.
 _STEPS: Final = 120
@@ -44,6 +46,12 @@ class FunctionComparer:
         comparison = compare(before.value, after.value, smallest_change, by_shares, run_ratio)
         result = QueryResult(comparison, together([before.sources, after.sources]), before.profiles + after.profiles)
         return result if by_shares else _with_memory_change(querier, left, right, result)
+
+
+def largest_process_bytes(querier: Querier, log: QueryLog, sel: Selection) -> int:
+    """Return the most resident memory that a process of a selection had, or 0 if that is unknown."""
+    processes = log.value(_processes(querier, replace(sel, profile_type=RESIDENT)))
+    return round(max((float(process.values.max()) for process in processes), default=0))
 
 
 def _with_memory_change(

@@ -109,7 +109,7 @@ def message_of(
     """Build the notification. Chat services display its ``text`` field, so names in that field are escaped."""
     service, version, before = map(escape, (release.service_name, release.value, release.before))
     summary = sentence(found, profile_type, SMALLEST_CHANGE, escape=escape)
-    unjudged = f" {caveat(found, escape)}".rstrip() if found.not_compared or found.undecided else ""
+    unjudged = f" {caveat(found, escape)}".rstrip() if found.not_compared or found.why_unsure else ""
     note = " (no longer running)" if status.is_withdrawn else " (a rollback)" if status.is_rollback else ""
     return {
         "text": f"{service} {version}{note}, compared with {before}: {summary}{unjudged}",

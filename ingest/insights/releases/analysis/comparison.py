@@ -37,7 +37,7 @@ from phlareweb.common.profiles.call_sites import CallSite
 
 MAX_FINDINGS: Final = 50
 UNDECIDED: Final = (
-    "A large difference could be neither confirmed nor explained. Make the same calls on both sides, or more of them."
+    "A large difference could be neither confirmed nor explained. Give both sides the same work, or more of it."
 )
 _MAX_CALLERS: Final = 3
 
@@ -144,6 +144,8 @@ class Comparison:
     discounted: tuple[DiscountedChange, ...] = ()
     has_moved_work: bool = False  #: a function grew, but is no cause because it only took over other work
     undecided: tuple[UndecidedChange, ...] = ()
+    #: In a comparison of CPU time: the resident bytes of each side's largest process, if they have grown widely.
+    undecided_memory: tuple[int, int] | None = None
 
     @property
     def is_final(self) -> bool:
@@ -154,7 +156,7 @@ class Comparison:
     def may_be_worse(self) -> bool:
         """Whether something may have got worse beyond what is reported."""
         if self.why_unsure == UNDECIDED:
-            return any(change.may_be_worse for change in self.undecided)
+            return self.undecided_memory is not None or any(change.may_be_worse for change in self.undecided)
         return bool(self.why_unsure) or self.verdict is ComparisonVerdict.LOAD
 
 

@@ -140,10 +140,10 @@ def with_calls(
     # An undecided decrease says nothing new about a release that has changed anyway.
     is_equal = comparison.verdict is ComparisonVerdict.EQUAL
     is_open = any(is_equal or change.may_be_worse for change in calls.undecided)
-    return _with_doubt(comparison, calls.why_unsure or (UNDECIDED if is_open else ""))
+    return with_doubt(comparison, calls.why_unsure or (UNDECIDED if is_open else ""))
 
 
-def _with_doubt(comparison: Comparison, why_unsure: str) -> Comparison:
+def with_doubt(comparison: Comparison, why_unsure: str) -> Comparison:
     """Make the verdict ``unsure`` if there is a reason for it, unless something got worse regardless."""
     if not why_unsure:
         return comparison

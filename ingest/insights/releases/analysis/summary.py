@@ -29,7 +29,7 @@ from ingest.text.chat_text import Escape
 from phlareweb.common.calls.measures import MeasureKind, measures_of
 from phlareweb.common.profiles.call_sites import IMPORT_FUNCTIONS, MODULE
 from phlareweb.common.profiles.profile_type import ProfileType
-from phlareweb.common.text.units import counted
+from phlareweb.common.text.units import counted, quantity
 
 #: Maximum number of routes and tasks that a paragraph describes.
 MAX_DESCRIBED: Final = 5
@@ -75,7 +75,7 @@ def summary_lines(
         return [memory_sentence(replace(memory, process=process, function=function), lead)]
     if _leads_with_undecided(comparison):
         lines = [describe_handler(change, release, escape) for change in comparison.handlers or ()]
-        return [*lines, *describe_undecided(comparison.undecided, escape)]
+        return [*lines, *_undecided_lines(comparison, escape)]
     if comparison.verdict is ComparisonVerdict.UNSURE:
         is_of_machines = comparison.why_unsure == OTHER_MACHINES
         return ["CPU time cannot be compared." if is_of_machines else "There is too little data to compare."]
@@ -129,10 +129,17 @@ def caveat(comparison: Comparison, escape: Escape = str) -> str:
     """Return the limitations of the comparison, or "" if it has none."""
     notes = [*comparison.limits, *describe_uncompared(comparison.not_compared, escape)]
     if not _leads_with_undecided(comparison):
-        notes += describe_undecided(comparison.undecided, escape)
+        notes += _undecided_lines(comparison, escape)
     if comparison.verdict is not ComparisonVerdict.EQUAL:  # otherwise the summary has them
         notes += describe_discounted(comparison.discounted, escape)
     return " ".join([*_load_caveat(comparison, escape), *notes])
+
+
+def _undecided_lines(comparison: Comparison, escape: Escape) -> Iterator[str]:
+    yield from describe_undecided(comparison.undecided, escape)
+    if comparison.undecided_memory is not None:
+        before, after = (quantity(size, "bytes") for size in comparison.undecided_memory)
+        yield f"Undecided: the largest process has {after} of resident memory, was {before}. Compare that profile type."
 
 
 def _leads_with_undecided(comparison: Comparison) -> bool:

@@ -191,6 +191,8 @@ MIN_WORK_FRACTION: Final = 0.2
 #: The smallest change of a process, as a fraction and in bytes. Allocators and caches cause less.
 MIN_MEMORY_CHANGE: Final = 0.1
 MIN_MEMORY_BYTES: Final = 8 << 20
+#: A comparison of CPU time is undecided if the largest process has grown by ``CLEAR_FACTOR`` and by these bytes.
+MIN_UNDECIDED_BYTES: Final = 64 << 20
 #: A change must be at least this factor of the noise between adjacent intervals.
 MEMORY_NOISE_FACTOR: Final = 3.0
 #: The points of a process on one side. Fewer cannot show the noise.

@@ -6,7 +6,9 @@ from random import Random
 import pytest
 
 from phlareweb.cli.comparison_formats import Limit, as_junit, as_markdown, as_text, why_inconclusive
+from phlareweb.common.profiles.process_state import RESIDENT
 from tests.support.comparing.requests import View, Work, serve
+from tests.support.comparing.runs import compared, runs
 from tests.support.comparing.shop_releases import CART, LIMIT, SITE, plus, released, verdict
 from tests.support.comparing.traffic import Traffic
 
@@ -122,6 +124,18 @@ def test_imports_collections_and_a_busy_core_are_named_but_decide_nothing(work: 
     assert document["verdict"] == "equal"
     assert "imports, garbage collection or waiting for a core" in document["sentence"]
     assert as_markdown(document, LIMIT).startswith("❔")
+
+
+@pytest.mark.parametrize(("mib", "expected"), [(20, "equal"), (150, "equal"), (1000, "unsure")])
+def test_a_process_that_has_multiplied_in_size_does_not_pass(mib: int, expected: str) -> None:
+    sides = [runs(version, (1, 1.1, 0.9)) for version in "12"]
+    for side, start_s, size in zip(sides, (-19_000, -9000), (100, mib), strict=True):
+        for at_s in range(start_s, start_s + 100, 10):
+            side.send(RESIDENT, at_s, (("[anonymous memory]", "", 0),), size << 20)
+    document = compared(*sides)
+
+    assert (document["verdict"], bool(why_inconclusive(document, LIMIT))) == (expected, expected == "unsure")
+    assert ("of resident memory, was 100 MiB" in document["sentence"]) is (expected == "unsure")
 
 
 def test_a_rare_route_that_has_not_changed_gets_a_tick() -> None:
