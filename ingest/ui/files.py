@@ -25,6 +25,7 @@ CREATED_BY = {
     FileFormat.GECKO: "Firefox Profiler, samply, vernier, Python's profiling.sampling --gecko",
     FileFormat.JFR: "async-profiler, the JDK, pyroscope-java",
     FileFormat.OTLP: "OpenTelemetry Collector and eBPF profiler",
+    FileFormat.PHLARE_RUN: "phlare run --save",
 }
 
 

@@ -5,20 +5,17 @@ from __future__ import annotations
 import sys
 import uuid
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 import click
 from tqdm import tqdm
 
-from phlareweb.agent.delivery.accumulator import add_samples
-from phlareweb.agent.delivery.pprof import encode_pprof
-from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
-from phlareweb.agent.delivery.run_profile import CPU_TIME_SCHEMA
 from phlareweb.cli.context import Context, server_options
 from phlareweb.cli.output import print_json, printable
-from phlareweb.cli.run_summary.saved_run import SavedRun, SavedRunError, decode_run, is_saved_run
+from phlareweb.cli.run_summary.saved_run import SavedRun, SavedRunError, decode_run, encode_run, is_saved_run
+from phlareweb.cli.run_summary.tables import Summary
 from phlareweb.cli.server import WHILE_BUSY, RejectedError, Server, ServerResponse
 from phlareweb.cli.typed_options import COUNT
 from phlareweb.common.text.units import counted
@@ -78,7 +75,7 @@ def push(
 ) -> None:
     """Upload profile FILES to the server. Use - for standard input.
 
-    Supported formats include pprof, JFR, collapsed stacks, speedscope, pstats, and the CPU time in a file of phlare run
+    Supported formats include pprof, JFR, collapsed stacks, speedscope, pstats, and the files of phlare run
     --save. A rejected file does not affect the other files. A file without a timestamp is stored each time that you
     push it; automatic retries count once.
     """
@@ -106,22 +103,16 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
         return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
     if is_saved_run(body):
         try:
-            body, parameters = _converted_run(decode_run(body), parameters)
+            body = encode_run(_without_source_text(decode_run(body)))
         except SavedRunError as error:
             return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error))
     headers = {"Idempotency-Key": uuid.uuid4().hex}  # makes the retries safe for a file without a timestamp
     return verdict(str(path), server.request("POST", "/api/v1/upload", parameters, body, headers, WHILE_BUSY))
 
 
-def _converted_run(run: SavedRun, parameters: list[tuple[str, str]]) -> tuple[bytes, list[tuple[str, str]]]:
-    """Return a run's CPU profile, without its source text. The run's service is the default."""
-    samples: Samples = {}
-    for time in run.stacks:
-        if time.cpu_ns:
-            add_samples(samples, {(time.stack, ()): [time.cpu_ns]})
-    profile = ProcessProfile(CPU_TIME_SCHEMA, run.start_ns, run.start_ns + run.duration_ns, samples)
-    service = [] if "service_name" in dict(parameters) else [("service_name", run.service)]
-    return encode_pprof(profile, packages=run.own_code.packages), [*service, *parameters]
+def _without_source_text(run: SavedRun) -> SavedRun:
+    """The rows of the tables have source text too."""
+    return replace(run, sources={}, summary=Summary([], []), long_summary=Summary([], []))
 
 
 def verdict(file: str, response: ServerResponse) -> FileResult:
@@ -138,7 +129,7 @@ def verdict(file: str, response: ServerResponse) -> FileResult:
     stored: list[dict[str, Any]] = document.get("stored", [])
     rejected = document.get("rejected", [])
     first = rejected[0] if rejected else {}
-    if not stored and not first:
+    if not stored and not first and document.get("empty", True):
         first = {"reason": "empty_profile", "message": "No sample has a value, so nothing was stored."}
     return FileResult(
         file,
@@ -172,6 +163,8 @@ def _show(result: FileResult) -> None:
     if result.stored:
         stored, samples = counted(result.stored, "profile"), counted(result.samples, "sample")
         parts.append(f"{stored} in {result.series} series, {samples}, as {result.format}")
+    elif not result.reason:
+        parts.append("nothing to store")
     if result.dropped:
         parts.append(f"left out: {', '.join(f'{count} {what}' for what, count in result.dropped.items())}")
     if result.reason:

@@ -26,10 +26,12 @@ from ingest.api.rest.function import MAX_LINES, ListingResponse, listing_documen
 from ingest.api.rest.parameter_aliases import normalize_parameters, service_name_in
 from ingest.api.rest.push import push_response
 from ingest.api.rest.view import ApiView
+from ingest.api.sources import check_complete
 from ingest.api.upload_retries import IDEMPOTENCY_KEY, UploadClock, upload_clock
 from ingest.application.files import UNANNOUNCED_BYTES, read_file, reserve_upload
 from ingest.distributor.types import RawSeries
 from ingest.profiles.formats.convert import TEXT_BYTES_PER_BYTE, file_too_large
+from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.cumulative import declares_deltas
 from ingest.profiles.formats.detect import FileFormat
 from ingest.profiles.formats.flame_chart import MAX_BARS, FlameChart, ThreadChart, flame_chart_of_file
@@ -37,13 +39,18 @@ from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.import_file import import_file
 from ingest.profiles.formats.inspection import InspectedGraph, inspect_file, inspect_function
 from ingest.profiles.formats.kinds import KIND_OF_SUFFIX
+from ingest.profiles.labels.labels import LABEL_NAME
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.querier.types import QueryRejectedError, Selection
 from ingest.wiring import processes
 from phlareweb.common.text.units import no_time, parse_time_ns
+from phlareweb.common.time_units import NS_PER_MS
 
 _ERRORS = {400: shapes.ErrorResponse, 413: shapes.ErrorResponse}
 _FILE = "file"
+_ALREADY_STORED = "The server has this run already, so it was not stored again."
 
 
 class FormatQuery(serializers.Serializer):
@@ -297,8 +304,9 @@ class UploadView(_FileView):
 
         Supported formats: pprof, collapsed stacks (py-spy, austin, Python's own sampling profiler), the text of perf
         script, speedscope, pstats, the binary and JSONL files of Python's profiler, memray's CSV and gprof2dot JSON,
-        pyinstrument sessions, V8's CPU and heap profiles, Chrome's Performance recordings, the Firefox Profiler, JFR
-        and OTLP. Profiles that are too old are rejected, as in a push; use `time` to store them with another timestamp.
+        pyinstrument sessions, V8's CPU and heap profiles, Chrome's Performance recordings, the Firefox Profiler, JFR,
+        OTLP and the files of `phlare run --save`. Profiles that are too old are rejected, as in a push; use `time` to
+        store them with another timestamp. A saved run that the server has already is not stored again.
 
         A file without a timestamp is stored each time that it is uploaded. To retry safely, send the same
         `Idempotency-Key` in every attempt, within 30 minutes.
@@ -313,12 +321,33 @@ class UploadView(_FileView):
             self.reject(upload.tenant, imported)
         if not imported.profiles:
             self.reject(upload.tenant, Rejection(Reason.NO_PROFILES, "The file contains no profile."))
+        if self._has_profiles_of(upload, imported.profiles[0]):
+            nothing = {"push_id": "", "stored": [], "rejected": [], "empty": False, "dropped": {}}
+            return json_response({**nothing, "notes": [_ALREADY_STORED], "format": imported.format.value})
         series = [
             RawSeries(tuple({**dict(profile.labels), **upload.labels}.items()), profile.stored)
             for profile in imported.profiles
         ]
         result = store(self._origin(upload.tenant), series)
         return push_response(result, imported.dropped, [*upload.notes, *imported.notes], format=imported.format.value)
+
+    def _has_profiles_of(self, upload: _UploadedFile, profile: ConvertedProfile) -> bool:
+        """Return whether the profiler that saved a file has also uploaded its samples. Raises UnavailableError.
+
+        No two processes have the same labels at one time, so any profile with them is of the same run.
+        """
+        if profile.uploaded_range_ns is None:
+            return False
+        labels = {**dict(profile.labels), **upload.labels}
+        matchers = tuple(Matcher(name, "=", value) for name, value in labels.items() if name != LABEL_NAME)
+        start_ms, end_ms = (max(1, time_ns // NS_PER_MS) for time_ns in profile.uploaded_range_ns)
+        try:
+            stored = processes.get_querier().count(Selection((upload.tenant,), matchers, None, start_ms, end_ms))
+        except QueryRejectedError:  # what no query may read cannot count twice
+            return False
+        if not stored.value:
+            check_complete(stored.sources, False)
+        return bool(stored.value)
 
     def clock(self, tenant: str, data: bytes, parameters: dict[str, str], limits: Limits) -> UploadClock:
         """Return the time of the first attempt if this request is a retry."""

@@ -16,6 +16,8 @@ class ConvertedProfile:
     """Messages for the user about figures that are estimated, incomplete or easy to misread."""
     alternates: tuple[bytes, ...] = ()
     """The same samples under other profile types. They are stored too, but left out when the file is only viewed."""
+    uploaded_range_ns: tuple[int, int] | None = None
+    """The Unix times between which the file's own profiler may have uploaded the same samples, with these labels."""
 
     @property
     def stored(self) -> tuple[bytes, ...]:

@@ -12,6 +12,7 @@ from ingest.profiles.formats.json_file import closed_array, fault_of
 from ingest.profiles.formats.memray import TITLE_LINES, is_memray_header
 from ingest.profiles.formats.otlp.decode import decode_request
 from ingest.profiles.formats.perf_script import SAMPLE_LINE
+from ingest.profiles.formats.phlare_run import FORMAT_NAME
 from ingest.profiles.formats.python_sampler import BYTE_ORDERS
 from ingest.profiles.formats.speedscope import SCHEMA
 from ingest.profiles.formats.text import SNIFF_BYTES, is_text, reject_wide_text
@@ -40,6 +41,7 @@ class FileFormat(StrEnum):
     GECKO = "gecko"
     JFR = "jfr"
     OTLP = "otlp"
+    PHLARE_RUN = "phlare_run"
 
 
 _COUNT = re.compile(rb"[0-9]{1,19}(?:\.[0-9]*)?")
@@ -61,6 +63,7 @@ class _Keys(msgspec.Struct):
     """The top-level keys by which JSON formats are recognized. The values of these keys are not decoded."""
 
     schema: msgspec.Raw = msgspec.field(default=msgspec.Raw(b""), name="$schema")
+    format: msgspec.Raw = msgspec.Raw(b"")
     frame_records: msgspec.Raw = msgspec.Raw(b"")
     root_frame: msgspec.Raw = msgspec.Raw(b"")
     events: msgspec.Raw = msgspec.Raw(b"")
@@ -153,6 +156,7 @@ def _detect_json(data: bytes) -> FileFormat:
     if SCHEMA.encode() in bytes(keys.schema):
         return FileFormat.SPEEDSCOPE
     for is_present, file_format in (
+        (bytes(keys.format) == msgspec.json.encode(FORMAT_NAME), FileFormat.PHLARE_RUN),
         (keys.frame_records, FileFormat.PYINSTRUMENT),
         (keys.events and keys.functions, FileFormat.MEMRAY_JSON),
         (keys.trace_events, FileFormat.CHROME_TRACE),

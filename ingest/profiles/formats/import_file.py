@@ -17,6 +17,7 @@ from ingest.profiles.formats.jfr.convert import convert_jfr_file
 from ingest.profiles.formats.memray import convert_memray_csv, convert_memray_json
 from ingest.profiles.formats.otlp.convert import convert_otlp
 from ingest.profiles.formats.perf_script import convert_perf_script
+from ingest.profiles.formats.phlare_run import convert_phlare_run
 from ingest.profiles.formats.pprof_file import convert_pprof_file
 from ingest.profiles.formats.pstats_file import convert_pstats
 from ingest.profiles.formats.pyinstrument import convert_pyinstrument
@@ -126,4 +127,5 @@ _CONVERTERS: dict[FileFormat, Callable[[bytes, ImportHints, Limits], list[Conver
     FileFormat.GECKO: convert_gecko,
     FileFormat.JFR: convert_jfr_file,
     FileFormat.OTLP: _otlp,
+    FileFormat.PHLARE_RUN: convert_phlare_run,
 }

@@ -9,13 +9,13 @@ from ingest.profiles.stacks.columns import I64, StackProfile, Symbols
 from phlareweb.common.profiles.call_sites import INSTALLED_PACKAGE, NO_SITE, CallSite, is_dispatcher, is_own_file
 
 #: The mapping in which the Python profiler sends the locations of an application that is itself installed.
-_APPLICATION_MAPPING: Final = "[application]"
+APPLICATION_MAPPING: Final = "[application]"
 
 
 def own_packages(symbols: Symbols) -> frozenset[str]:
     """Return the installed packages that the profiler marked as the application."""
     is_marked = np.array(
-        [symbols.string(filename) == _APPLICATION_MAPPING for filename in symbols.mapping_filename], np.bool_
+        [symbols.string(filename) == APPLICATION_MAPPING for filename in symbols.mapping_filename], np.bool_
     )
     if not is_marked.any():
         return frozenset()

@@ -114,6 +114,12 @@ def _pyinstrument(tree: CallTree) -> bytes:
     return encode({"start_time": 0, "duration": sum(seconds for _, seconds in records), "frame_records": records})
 
 
+def _phlare_run(tree: CallTree) -> bytes:
+    stacks = [(node.stack[::-1], *[node.samples * INTERVAL_MS * 10**6] * 2, 0) for node in tree.nodes]
+    run = {"format": "phlareweb run", "version": 1, "service": "job", "start_ns": 0, "duration_ns": 0}
+    return encode(run | {"frames": [(*function, 7) for function in tree.functions], "stacks": stacks})
+
+
 def _speedscope(tree: CallTree) -> bytes:
     profile = {
         "type": "sampled",
@@ -296,4 +302,5 @@ WRITERS: dict[FileFormat, Callable[[CallTree], bytes]] = {
     FileFormat.GECKO: _gecko,
     FileFormat.JFR: _jfr,
     FileFormat.OTLP: _otlp,
+    FileFormat.PHLARE_RUN: _phlare_run,
 }

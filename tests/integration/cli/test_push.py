@@ -1,6 +1,7 @@
 """``phlare push`` and ``phlare limits`` against a real cluster."""
 
 import json
+import sys
 import time
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -97,6 +98,21 @@ def test_a_saved_run_is_pushed_as_the_cpu_time_of_its_service(phlare: Run, tmp_p
 
     assert phlare("push", str(file)).returncode == 0
     assert total(phlare, "saved-run") == 3 * 10**9
+
+
+def test_a_saved_run_that_the_server_has_counts_once(phlare: Run, tmp_path: Path) -> None:
+    file, code = tmp_path / "job.run", "sum(range(10**7))"
+    options = "--service", "uploaded-run", "--release", "1.0", "--save", str(file)
+    assert phlare("run", *options, "--", sys.executable, "-c", code).returncode == 0
+    wait_for(lambda: total(phlare, "uploaded-run"), 60, "the run arrives")
+    uploaded = total(phlare, "uploaded-run")
+
+    for more in ((), ("--time", "now")):
+        assert "has this run already" in "".join(push(phlare, file, "uploaded-run", *more)["notes"])
+    assert total(phlare, "uploaded-run") == uploaded
+
+    assert [push(phlare, file, "copied-run")["stored"] for _ in range(2)] == [2, 0]
+    assert phlare("top", '{service_name="copied-run", version="1.0"}').returncode == 0
 
 
 def test_push_reads_standard_input(phlare: Run) -> None:

@@ -44,6 +44,7 @@ JSONL = [
     {"type": "agg", "entries": [{"frame_id": 1, "self": 5}]},
     {"type": "end"},
 ]
+SAVED_RUN = {"format": "phlareweb run", "version": 1, "service": "job", "start_ns": 1, "duration_ns": 12}
 FILES = [
     (FileFormat.COLLAPSED, "main;a 5\nmain;b 7\n"),
     (FileFormat.AUSTIN, "# mode: wall\nP1;T1;m.py:a:1 5\nP1;T1;m.py:b:2 7\n"),
@@ -59,6 +60,7 @@ FILES = [
     (FileFormat.HEAPPROFILE, {"head": node(1, "(root)", selfSize=0, children=[node(2, "a", selfSize=64)])}),
     (FileFormat.CHROME_TRACE, SPANS),
     (FileFormat.GECKO, {"meta": {"interval": 1}, "threads": [GECKO_THREAD]}),
+    (FileFormat.PHLARE_RUN, {**SAVED_RUN, "frames": [["a", "m.py", 1]], "stacks": [[[0], 5, 3, 2], [[0, 0], 7, 7, 0]]}),
 ]
 #: Their values cannot be edited as text. Their own tests cover negative samples, pruned frames and skipped events.
 BINARY = {FileFormat.PPROF, FileFormat.PSTATS, FileFormat.PYTHON_BINARY, FileFormat.JFR, FileFormat.OTLP}
