@@ -23,6 +23,7 @@ from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.program_name import (
     application_package,
     command_package,
+    is_server,
     isolating_flag,
     launcher_name,
     program_name,
@@ -79,6 +80,7 @@ def run(arguments: Sequence[str]) -> NoReturn:
             "output": "",
             **files,
             "is_wrapper": unwrap(command) != command,
+            "is_server": is_server(unwrap(command)),
             "has_url": bool(url),
             "against": against,
             "history_key": history_key,

@@ -18,8 +18,9 @@ from phlareweb.cli.run_summary.documents import Document, comparison_document, n
 from phlareweb.cli.run_summary.layout import comparison_lines, neighbour_lines, report_lines
 from phlareweb.cli.run_summary.neighbours import NoMatchError, find_neighbours
 from phlareweb.cli.run_summary.page import run_page
+from phlareweb.cli.run_summary.regrouping import with_own_code
 from phlareweb.cli.run_summary.run_history import LAST
-from phlareweb.cli.run_summary.saved_run import SavedRunError, read_run
+from phlareweb.cli.run_summary.saved_run import SavedRun, SavedRunError, read_run
 
 SUMMARY = "Print a run that phlare run has saved, or compare two: phlare show last"
 
@@ -64,7 +65,7 @@ def _parser() -> argparse.ArgumentParser:
 
 def _output(options: argparse.Namespace) -> list[str] | Document:
     """Return the lines or the document to print. Raises SavedRunError and NoMatchError."""
-    run = read_run(_latest_path() if options.run == LAST else Path(options.run))
+    run = _read(_latest_path() if options.run == LAST else Path(options.run))
     if options.name:
         found = find_neighbours(run, options.name)
         return neighbours_document(run, found) if options.json else neighbour_lines(run, found)
@@ -73,7 +74,7 @@ def _output(options: argparse.Namespace) -> list[str] | Document:
         path = run_history.preceding(run.history_key, run.start_ns) if options.against == LAST else options.against
         if path is None:
             raise SavedRunError(f"no earlier run of this command is saved, so {run.title} has no baseline")
-        comparison = compare_runs(run, read_run(Path(path)))
+        comparison = compare_runs(run, _read(Path(path)))
     if options.html:
         try:
             Path(options.html).write_text(run_page(run, comparison), encoding="utf-8")
@@ -82,6 +83,13 @@ def _output(options: argparse.Namespace) -> list[str] | Document:
     if comparison is not None:
         return comparison_document(comparison) if options.json else comparison_lines(comparison)
     return run_document(run) if options.json else report_lines(run) or [f"{run.title} ended before the first sample."]
+
+
+def _read(path: Path) -> SavedRun:
+    """Read a run, and count the packages that are configured now as the user's code, if any are."""
+    run = read_run(path)
+    packages = tuple(filter(None, map(str.strip, os.environ.get("PHLARE_AGENT_PACKAGES", "").split(","))))
+    return with_own_code(run, run.own_code._replace(packages=packages)) if packages else run
 
 
 def _latest_path() -> Path:

@@ -126,9 +126,11 @@ def _show_false_claims(project: Project, packages: Sequence[str], comparisons: i
         for before, after in pairwise(files)
     ]
     ratios = [result["cpu_ns"] / result["baseline"]["cpu_ns"] for result in results]
-    claims = sum(result["has_changed"] for result in results)
+    claims = sum(bool(result["has_changed"]) for result in results)
     note = f"{claims} of {len(results)}; ratios of CPU time from {min(ratios):.2f} to {max(ratios):.2f}"
     show("comparisons of unchanged code that claim a change", 100 * claims / len(results), "%", "<= 5", note)
+    unsure = sum(result["verdict"] == "unsure" for result in results)
+    show("comparisons of unchanged code that are unsure", 100 * unsure / len(results), "%")
 
 
 def _show_exit(project: Project, repetitions: int) -> None:

@@ -31,6 +31,7 @@ _SEND_SECONDS = 1.0
 _REPORT_SECONDS = 1.0
 #: Minimum interval between two starts of an uploader.
 _RESPAWN_SECONDS = 5.0
+_PYTHON = sys.version.partition(" ")[0] + sys.abiflags
 _TIMEOUT_REPORT_SECONDS = 0.1
 #: How long a notebook waits for the uploader, which may first have to start and to load the code of the tables.
 _TABLE_SECONDS = 20.0
@@ -290,6 +291,7 @@ class Channel:
             is_server=self.server_pid == _getpid(),
             pool=self._pools.get(_getpid()),
             profiler=config.description,
+            python=_PYTHON,
             exit_call=self._exit_call if request is Request.EXIT else (0, ()),
             checkout=None if self._checkout is None else self._checkout[:],
         )._replace(**fields)

@@ -30,7 +30,7 @@ from phlareweb.agent.delivery.profiles import (
 )
 from phlareweb.agent.delivery.protocol import Destination, InterpreterExit
 from phlareweb.agent.delivery.push_client import PushClient
-from phlareweb.agent.delivery.reporter import Reporter
+from phlareweb.agent.delivery.reporter import EndedProcess, Reporter
 from phlareweb.agent.delivery.running_calls import RunningCall, cut_off_calls, running_samples
 from phlareweb.agent.delivery.source_text import SourceReader, SystemNames
 from phlareweb.agent.delivery.spool import Spool, spool_folder
@@ -163,6 +163,10 @@ class Outbox:
         """Add the last profiles of a process, and remove it. Without ``ending``, it runs on but is not profiled."""
         if not process.has_called_exec:
             process.measure()
+        is_root, has_extension = process.ancestor is None, process.log is not None
+        self._reporter.record_end(
+            EndedProcess(process.message, process.labels, is_root, has_extension, process.memory.peak)
+        )
         if ending is None:
             self.close_log(process)
             self.add_stop(process)

@@ -182,9 +182,13 @@ class ProcessTable:
     """The processes that are being profiled."""
 
     def __init__(
-        self, host: Mapping[str, str], slots: ProcessSlots, unread_senders: Callable[[], set[int]], has_report: bool
+        self,
+        host: Mapping[str, str],
+        slots: ProcessSlots,
+        unread_senders: Callable[[], set[int]],
+        has_report: Callable[[], bool],
     ) -> None:
-        """``has_report`` says that ``phlare run`` will show the program's tables."""
+        """``has_report`` returns whether ``phlare run`` will show the program's tables."""
         self._host, self._slots, self._has_report = host, slots, has_report
         self._unread_senders = unread_senders
         self._by_pid: dict[int, ProfiledProcess] = {}

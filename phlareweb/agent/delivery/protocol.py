@@ -124,6 +124,7 @@ class ProcessMessage(NamedTuple):
     sampling: SamplingSettings = SamplingSettings()
     packages: tuple[str, ...] = ()  #: see ``AgentConfig.packages``
     profiler: str = ""  #: see ``AgentConfig.description``
+    python: str = ""  #: the interpreter's version
     run: RunStart | None = None  #: only in the program's first message
     #: The fields of each ``RunningCall``, from a process that has no event log.
     running_calls: tuple[tuple[LabelPairs, int, Stack], ...] | None = None

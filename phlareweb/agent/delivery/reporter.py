@@ -7,8 +7,10 @@ import threading
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import NamedTuple
 
-from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
+from phlareweb.agent.delivery.protocol import ProcessMessage
 from phlareweb.agent.delivery.push_client import (
     NoOwnServerError,
     PushError,
@@ -41,6 +43,17 @@ class RunOptions:
     against: str = ""  #: the absolute path of the saved run to compare with, or empty
     history_key: str = ""  #: equal for the runs of one command in one folder
     command_package: str = ""  #: the installed package behind the command, if it counts as the user's code
+    is_server: bool = False  #: the command is a known server or queue worker
+
+
+class EndedProcess(NamedTuple):
+    """A process that has ended, or is no longer profiled."""
+
+    message: ProcessMessage  #: its last
+    labels: LabelPairs
+    is_root: bool  #: it has no profiled ancestor
+    has_extension: bool
+    peak_bytes: int  #: of its resident memory
 
 
 def say(*lines: str) -> None:
@@ -65,9 +78,8 @@ class Reporter:
         self._notices: set[str] = set()
         self._error: PushError | None = None  #: of the latest attempt
 
-    @property
     def has_report(self) -> bool:
-        """Whether the program's tables will be shown or saved."""
+        """Return whether the program's tables will be shown or saved."""
         return False
 
     def notice(self, text: str) -> None:
@@ -78,6 +90,9 @@ class Reporter:
 
     def record(self, labels: Mapping[str, str], profiles: Sequence[ProcessProfile], source: SourceRequest) -> None:
         """Called for each message from a profiled process."""
+
+    def record_end(self, process: EndedProcess) -> None:
+        """Called when a process ends, before its last profiles are recorded."""
 
     def record_cell(self, path: str, text: str) -> None:
         """Called before a notebook runs a cell."""

@@ -7,7 +7,7 @@ the run's labels, and their sum follows at the end as the run's backlog.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable
 
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery import backlog
@@ -32,8 +32,8 @@ _SUBPROCESS_SAMPLES, _MIN_SUBPROCESS_PAUSE_NS, _MAX_SUBPROCESS_PAUSE_NS = 50, 10
 class Run:
     """The costs of a process and of all its profiled descendants."""
 
-    def __init__(self, start: RunStart, pid: int, has_report: bool = False) -> None:
-        """``has_report`` says that ``phlare run`` will show the program's tables."""
+    def __init__(self, start: RunStart, pid: int, has_report: Callable[[], bool] = bool) -> None:
+        """``has_report`` returns whether ``phlare run`` will show the program's tables."""
         self.pid, self._start, self._has_report = pid, start, has_report
         self.is_open = True  #: False once it has ended, or nothing needs its costs
         self.is_counted = True  #: False once the program has turned out to be a server, or to have calls
@@ -81,7 +81,7 @@ class Run:
         A report still shows the whole of a script that does not wait for connections, and of a test suite.
         """
         self.is_counted = False
-        if not self._has_report or (self.waits_for_connections and not self._start.is_test_suite):
+        if not self._has_report() or (self.waits_for_connections and not self._start.is_test_suite):
             self.close()
 
     def add(

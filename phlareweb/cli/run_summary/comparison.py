@@ -13,12 +13,16 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Final, NamedTuple
 
+from phlareweb.cli.run_summary.handler_totals import HandlerDifference, handler_differences
 from phlareweb.cli.run_summary.line_paths import LinePaths, PathTimes, inclusive_times, line_paths, self_times
+from phlareweb.cli.run_summary.memory_changes import MemoryComparison, compare_memory
 from phlareweb.cli.run_summary.own_code import LinePath
+from phlareweb.cli.run_summary.regrouping import with_common_code
+from phlareweb.cli.run_summary.run_history import is_same_command
 from phlareweb.cli.run_summary.saved_run import SavedRun
 from phlareweb.cli.run_summary.source_edits import Edit, SourceEdits, moved_lines
 from phlareweb.common.line_costs.breakdown import NOT_SAMPLED
@@ -31,6 +35,8 @@ _CPU_SCORE, _WAIT_SCORE = 3.6, 2.5
 _EDITED_SCORE: Final = 0.7
 #: A line must change by this share of the shorter run, and by this many nanoseconds.
 _MIN_SHARE, _MIN_CHANGE_NS = 0.03, 50e6
+#: A total must change by this much, because the start of an interpreter varies.
+_MIN_TOTAL_CHANGE_NS: Final = 100e6
 #: The standard deviation of the machine's speed between the phases of a run, as a fraction.
 _PHASE_NOISE: Final = 0.15
 #: The factor by which the same work may take longer on an idle machine, and on a busy one. Caches and cores are shared.
@@ -48,6 +54,14 @@ class TimeKind(StrEnum):
 
     CPU = "cpu"
     WAIT = "wait"
+
+
+class RunVerdict(StrEnum):
+    """Whether the code of two runs differs in its costs."""
+
+    EQUAL = "equal"
+    CHANGED = "changed"
+    UNSURE = "unsure"
 
 
 class RunLine(NamedTuple):
@@ -76,13 +90,31 @@ class Comparison(NamedTuple):
     changes: list[LineChange]
     moved: Mapping[CallSite, CallSite]  #: the run's lines by the baseline's
     was_busy: bool  #: whether either run has waited for a core
+    handlers: list[HandlerDifference]
+    memory: MemoryComparison | None
+    unexplained: list[str]  #: the totals that have changed widely without a line: "duration" and "CPU time"
+    obstacles: list[str]  #: a clause for each reason why the runs are not comparable
+
+    @property
+    def has_changes(self) -> bool:
+        """Whether any cost differs by more than noise."""
+        return bool(self.changes or self.handlers or (self.memory and self.memory.has_changed))
+
+    @property
+    def verdict(self) -> RunVerdict:
+        """The result in one word. ``equal`` covers every cost that the runs have."""
+        if self.obstacles or (self.unexplained and not self.has_changes):
+            return RunVerdict.UNSURE
+        return RunVerdict.CHANGED if self.has_changes else RunVerdict.EQUAL
 
 
 def compare_runs(run: SavedRun, baseline: SavedRun) -> Comparison:
     """Compare a run with a baseline."""
+    run, baseline = with_common_code(run, baseline)
     paths, old_paths = (line_paths(side.stacks, side.own_code) for side in (run, baseline))
     moved = moved_lines(run, paths, baseline, old_paths)
-    was_busy = _is_busy(paths) or _is_busy(old_paths)
+    held_back_ns, old_held_back_ns = _held_back_ns(paths), _held_back_ns(old_paths)
+    was_busy = held_back_ns > _BUSY_SHARE * run.cpu_ns or old_held_back_ns > _BUSY_SHARE * baseline.cpu_ns
     edits, old_edits = SourceEdits(run, baseline), SourceEdits(baseline, run)
 
     def edit_at(line: CallSite) -> Edit:
@@ -104,7 +136,46 @@ def compare_runs(run: SavedRun, baseline: SavedRun) -> Comparison:
         )
         changes += _changes(now, _renamed(before, moved), noise, edit_at)
     changes.sort(key=lambda change: -abs(change.time_ns - change.baseline_ns))
-    return Comparison(run, baseline, changes[:MAX_CHANGES], moved, was_busy)
+    return Comparison(
+        run,
+        baseline,
+        changes[:MAX_CHANGES],
+        moved,
+        was_busy,
+        list(handler_differences(run.handlers, baseline.handlers)),
+        compare_memory(run, baseline),
+        list(_unexplained_totals(run, baseline, changes, held_back_ns - old_held_back_ns)),
+        list(_obstacles(run, baseline)),
+    )
+
+
+def _obstacles(run: SavedRun, baseline: SavedRun) -> Iterator[str]:
+    if run.title != baseline.title:
+        yield f"the baseline is a run of {baseline.title}"
+    elif not is_same_command(run.history_key, baseline.history_key):
+        yield "the baseline had another command or other arguments"
+    if run.conditions is None or baseline.conditions is None:
+        side = "this run" if baseline.conditions else "the baseline"
+        yield f"the Python, machine and options of {side} were not recorded"
+    else:
+        yield from run.conditions.differences(baseline.conditions)
+    if run.has_failed != baseline.has_failed:
+        yield f"only {'this run' if run.has_failed else 'the baseline'} has failed, so it may have done less work"
+
+
+def _unexplained_totals(
+    run: SavedRun, baseline: SavedRun, changes: Sequence[LineChange], added_held_back_ns: int
+) -> Iterator[str]:
+    """Yield the totals that differ by more than an idle machine varies, unless half of that has a known cause."""
+    for name, now_ns, before_ns, kinds, explained_ns in (
+        ("duration", run.duration_ns, baseline.duration_ns, set(TimeKind), added_held_back_ns),
+        ("CPU time", run.cpu_ns, baseline.cpu_ns, {TimeKind.CPU}, 0),
+    ):
+        smaller_ns, larger_ns = sorted((now_ns, before_ns))
+        if larger_ns >= max(_IDLE_SLOWDOWN * smaller_ns, smaller_ns + _MIN_TOTAL_CHANGE_NS):
+            explained_ns += sum(change.time_ns - change.baseline_ns for change in changes if change.kind in kinds)
+            if explained_ns / (now_ns - before_ns) < 0.5:
+                yield name
 
 
 class _Evidence(NamedTuple):
@@ -218,7 +289,7 @@ def _run_line(line: CallSite) -> RunLine:
     return RunLine(line._replace(line=abs(line.line)), line.line < 0)
 
 
-def _is_busy(paths: LinePaths) -> bool:
+def _held_back_ns(paths: LinePaths) -> int:
+    """Return the sampled time that is neither CPU time nor the program's own waiting."""
     durations = ((path, time_ns) for path, time_ns in paths.duration.items() if path != (NOT_SAMPLED,))
-    held_back_ns = sum(max(ns - paths.cpu.get(path, 0) - paths.wait.get(path, 0), 0) for path, ns in durations)
-    return held_back_ns > _BUSY_SHARE * sum(paths.cpu.values())
+    return sum(max(ns - paths.cpu.get(path, 0) - paths.wait.get(path, 0), 0) for path, ns in durations)

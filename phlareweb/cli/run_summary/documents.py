@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from phlareweb.cli.run_summary.call_tree import call_tree
-from phlareweb.cli.run_summary.comparison import Comparison, RunLine
+from phlareweb.cli.run_summary.comparison import Comparison, RunLine, RunVerdict
 from phlareweb.cli.run_summary.layout import TREE_ROWS, comparison_notes
 from phlareweb.cli.run_summary.line_paths import inclusive_times, line_paths, self_times
 from phlareweb.cli.run_summary.neighbours import Neighbours, SiteTimes
@@ -40,7 +40,7 @@ def run_document(run: SavedRun) -> Document:
 
 
 def comparison_document(comparison: Comparison) -> Document:
-    """Return the totals of both runs, and the lines that have clearly changed."""
+    """Return the totals of both runs, the verdict, and all that has clearly changed."""
 
     def line_of(line: RunLine) -> Document:
         run = comparison.baseline if line.is_in_baseline else comparison.run
@@ -52,10 +52,27 @@ def comparison_document(comparison: Comparison) -> Document:
         | {"is_edited": change.is_edited, "inner": change.inner and line_of(change.inner)}
         for change in comparison.changes
     ]
+    calls = [
+        {"name": title, "measure": "waiting" if is_waiting else measure}
+        | {"mean": mean, "baseline_mean": baseline_mean, "calls": count}
+        for title, measure, mean, baseline_mean, count, is_waiting in comparison.handlers
+    ]
+    memory = comparison.memory and {
+        "peak_bytes": comparison.memory.peak_bytes,
+        "baseline_bytes": comparison.memory.baseline_bytes,
+        "has_changed": comparison.memory.has_changed,
+        "lines": [
+            line_of(RunLine(site, is_in_baseline)) | {"size_bytes": size_bytes, "baseline_bytes": baseline_bytes}
+            for site, is_in_baseline, size_bytes, baseline_bytes in comparison.memory.lines
+        ],
+    }
     return _totals(comparison.run) | {
         "baseline": _totals(comparison.baseline),
-        "has_changed": bool(changes),
+        "verdict": comparison.verdict,
+        "has_changed": comparison.has_changes or (False if comparison.verdict is RunVerdict.EQUAL else None),
         "changes": changes,
+        "calls": calls,
+        "memory": memory,
         "was_busy": comparison.was_busy,
         "notes": comparison_notes(comparison),
     }

@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from phlareweb.cli.run_summary.call_tree import call_tree
-from phlareweb.cli.run_summary.comparison import Comparison, LineChange, RunLine, TimeKind
+from phlareweb.cli.run_summary.comparison import Comparison, LineChange, RunLine, RunVerdict, TimeKind
+from phlareweb.cli.run_summary.handler_totals import HandlerDifference
 from phlareweb.cli.run_summary.line_paths import line_paths
+from phlareweb.cli.run_summary.memory_changes import MemoryComparison, MemoryLine
 from phlareweb.cli.run_summary.neighbours import Neighbours
 from phlareweb.cli.run_summary.saved_run import SavedRun
-from phlareweb.cli.run_summary.source_edits import text_of
+from phlareweb.cli.run_summary.source_edits import place_of, text_of
 from phlareweb.cli.run_summary.tables import Table
-from phlareweb.common.line_costs.rows import NAMED_ROWS
+from phlareweb.common.calls.measures import MEASURE_TABLE, MeasureKind
 from phlareweb.common.profiles.call_sites import CallSite
-from phlareweb.common.text.service_lines import RowText, file_name
-from phlareweb.common.text.units import quantity
+from phlareweb.common.text.service_lines import RowText
+from phlareweb.common.text.units import counted, quantity
 
 TREE_ROWS: Final = 12
 #: A longer source text is cut in a tree, where it shares its line.
 _MAX_TEXT_CHARS: Final = 70
 _MAX_NEIGHBOURS: Final = 10
+_MAX_HANDLER_ROWS: Final = 10
 _KIND_NAMES: Final = {TimeKind.CPU: "CPU", TimeKind.WAIT: "waiting or SQL"}
 
 
@@ -35,40 +39,97 @@ def report_lines(run: SavedRun) -> list[str]:
 
 
 def comparison_lines(comparison: Comparison) -> list[str]:
-    """Return the change of the duration and the CPU time, and the lines that explain it."""
-    table = comparison_table(comparison)
-    return [
-        f"phlare: {table.title}",
-        *(line for row in table.rows for line in row.lines()),
-        *comparison_notes(comparison),
-    ]
+    """Return what has changed, after the reasons why the runs are not comparable, if there are any."""
+    lines = [f"phlare: {note}" for note in _obstacle_notes(comparison)]
+    for table in comparison_tables(comparison):
+        lines += [f"phlare: {table.title}", *(line for row in table.rows for line in row.lines())]
+    return lines + _result_notes(comparison)
 
 
-def comparison_table(comparison: Comparison) -> Table:
-    """Return the rows of the lines that have changed."""
+def comparison_tables(comparison: Comparison) -> list[Table]:
+    """Return the totals with the lines that have changed, and the changes of calls and of the memory."""
     run, baseline = comparison.run, comparison.baseline
     duration, cpu = _was(run.duration_ns, baseline.duration_ns), _was(run.cpu_ns, baseline.cpu_ns)
     sizes = [abs(change.time_ns - change.baseline_ns) for change in comparison.changes]
-    return Table(
-        f"{run.title} took {duration}, with {cpu} of CPU time",
-        [_change_row(comparison, change) for change in comparison.changes],
-        [size / sum(sizes) for size in sizes],
-    )
+    tables = [
+        Table(
+            f"{run.title} took {duration}, with {cpu} of CPU time",
+            [_change_row(comparison, change) for change in comparison.changes],
+            [size / sum(sizes) for size in sizes],
+        )
+    ]
+    if comparison.handlers:
+        tables.append(_handler_table(comparison.handlers))
+    if (memory := comparison.memory) is not None and (memory.has_lines or memory.has_changed):
+        tables.append(_memory_table(comparison, memory))
+    return tables
 
 
 def comparison_notes(comparison: Comparison) -> list[str]:
-    """Return what the reader must know beside the rows."""
-    sides = {"This run": comparison.run, "The baseline": comparison.baseline}
-    notes = [f"{name} has failed, so it may have done less work." for name, run in sides.items() if run.has_failed]
-    if comparison.run.title != comparison.baseline.title:
-        notes.append(f"The baseline is a run of {comparison.baseline.title}.")
-    if not comparison.changes:
-        repeat = f"or repeat them in turn{' on an idle machine' * comparison.was_busy} and compare the totals"
-        notes.append("No clear change: no line differs by more than sampling and the machine's speed can explain.")
-        notes.append(f"For a surer answer, give both runs more work, {repeat}.")
-    elif comparison.was_busy:
+    """Return what the reader must know beside the tables."""
+    return _obstacle_notes(comparison) + _result_notes(comparison)
+
+
+def _obstacle_notes(comparison: Comparison) -> list[str]:
+    return [f"Not comparable: {clause}." for clause in comparison.obstacles]
+
+
+def _result_notes(comparison: Comparison) -> list[str]:
+    notes = []
+    if comparison.run.has_failed and comparison.baseline.has_failed:
+        notes.append("Both runs have failed, so they may have done different work.")
+    if totals := " and the ".join(comparison.unexplained):
+        lines = "these lines explain less than half of that" if comparison.changes else "no line explains that"
+        notes.append(f"The {totals} changed, but {lines}.")
+    if comparison.was_busy:
         notes.append("The machine was busy. The durations include waiting for a core, and the lines do not.")
+    if comparison.verdict is RunVerdict.EQUAL:
+        repeat = f"or repeat them in turn{' on an idle machine' * comparison.was_busy} and compare the totals"
+        notes.append("No clear change: nothing differs by more than sampling and the machine's speed can explain.")
+        notes.append(f"For a surer answer, give both runs more work, {repeat}.")
+    if comparison.obstacles:
+        notes.append("Unsure: other conditions can cause or hide a change. Save the baseline again.")
     return notes
+
+
+def _handler_table(differences: Sequence[HandlerDifference]) -> Table:
+    def row(difference: HandlerDifference) -> RowText:
+        info = MEASURE_TABLE[difference.measure]
+        now, before, change = (
+            _mean(info.kind, value)
+            for value in (difference.mean, difference.baseline_mean, abs(difference.mean - difference.baseline_mean))
+        )
+        suffix = " waiting" if difference.is_waiting else info.suffix
+        figure = f"{'+' if difference.mean > difference.baseline_mean else '-'}{change}{suffix}"
+        return RowText(figure, difference.title, f"{now}, was {before}, in {counted(difference.calls, 'call')}", "", [])
+
+    ranked = sorted(differences, key=lambda change: -abs(math.log((change.mean + 1) / (change.baseline_mean + 1))))
+    more = f" (the first {_MAX_HANDLER_ROWS} of {len(ranked)})" if ranked[_MAX_HANDLER_ROWS:] else ""
+    rows = list(map(row, ranked[:_MAX_HANDLER_ROWS]))
+    return Table(f"Changes per call{more}", rows, [0.0] * len(rows))
+
+
+def _memory_table(comparison: Comparison, memory: MemoryComparison) -> Table:
+    def row(line: MemoryLine) -> RowText:
+        difference = line.size_bytes - line.baseline_bytes
+        return RowText(
+            f"{'+' if difference > 0 else '-'}{quantity(abs(difference), 'bytes')}",
+            place_of(line.site) + " in the baseline" * line.is_in_baseline,
+            f"{quantity(line.size_bytes, 'bytes')}, was {quantity(line.baseline_bytes, 'bytes')}",
+            text_of(comparison.baseline if line.is_in_baseline else comparison.run, line.site),
+            [],
+        )
+
+    sizes = [abs(line.size_bytes - line.baseline_bytes) for line in memory.lines]
+    peaks = _was(memory.peak_bytes, memory.baseline_bytes, "bytes")
+    title = f"Peak memory: {peaks}" if memory.has_lines else f"Peak resident memory: {peaks}. --memory shows the lines."
+    return Table(title, list(map(row, memory.lines)), [size / sum(sizes) for size in sizes])
+
+
+def _mean(kind: MeasureKind, value: float) -> str:
+    if kind is MeasureKind.OUTCOME:
+        return f"{100 * value:.0f} %"
+    return f"{round(value, 1):.10g}" if kind is MeasureKind.COUNT else _time(round(value))
 
 
 def neighbour_lines(run: SavedRun, found: Neighbours) -> list[str]:
@@ -89,13 +150,6 @@ def neighbour_lines(run: SavedRun, found: Neighbours) -> list[str]:
 def caller_detail(caller: CallSite, time_ns: int) -> str:
     """Word a caller's part of a row."""
     return f"{_time(time_ns)} called from {place_of(caller)}"
-
-
-def place_of(site: CallSite) -> str:
-    """Word a line, a function without a line number, or a remainder."""
-    if site in NAMED_ROWS:
-        return NAMED_ROWS[site][0]
-    return f"{site.function} ({file_name(site.file)}:{site.line})" if site.line else site.qualified_name
 
 
 def inline_source(text: str) -> str:
@@ -129,9 +183,9 @@ def _cpu(cpu_ns: int) -> str:
     return f"CPU {_time(cpu_ns)}" if cpu_ns else ""
 
 
-def _was(now_ns: int, before_ns: int) -> str:
-    change = f", {round(100 * (now_ns / before_ns - 1)):+d} %" if before_ns else ""
-    return f"{_time(now_ns)} (was {_time(before_ns)}{change})"
+def _was(now: int, before: int, unit: str = "nanoseconds") -> str:
+    change = f", {round(100 * (now / before - 1)):+d} %" if before else ""
+    return f"{quantity(now, unit)} (was {quantity(before, unit)}{change})"
 
 
 def _percent(part: int, whole: int) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from phlareweb.agent.delivery.profiles import Stack
 from phlareweb.cli.run_summary.comparison import Comparison
 from phlareweb.cli.run_summary.flame_graphs import Baseline, flame_graph
-from phlareweb.cli.run_summary.layout import comparison_notes, comparison_table
+from phlareweb.cli.run_summary.layout import comparison_notes, comparison_tables
 from phlareweb.cli.run_summary.saved_run import SavedRun, summary_document
 from phlareweb.cli.run_summary.tables import Summary
 from phlareweb.common.flame_page.page_template import filled_page
@@ -16,6 +16,7 @@ from phlareweb.common.time_units import NS_PER_MS
 
 def run_page(run: SavedRun, comparison: Comparison | None = None) -> str:
     """Return the page with the tables and the flame graphs."""
+    run = run if comparison is None else comparison.run  # which has the same own code as its baseline
     summary = run.long_summary
     graphs = [
         flame_graph(label, unit, stacks, run.own_code)
@@ -23,7 +24,9 @@ def run_page(run: SavedRun, comparison: Comparison | None = None) -> str:
         if stacks or label == "CPU time"  # the page needs one graph
     ]
     if comparison is not None:
-        summary = Summary([comparison_table(comparison), *summary.tables], comparison_notes(comparison) + summary.notes)
+        summary = Summary(
+            [*comparison_tables(comparison), *summary.tables], comparison_notes(comparison) + summary.notes
+        )
         graphs = [*_differential_graphs(comparison), *graphs]
     times = {"from": run.start_ns // NS_PER_MS, "until": (run.start_ns + run.duration_ns) // NS_PER_MS}
     return filled_page({"title": run.service, **times, **summary_document(summary), "graphs": graphs})

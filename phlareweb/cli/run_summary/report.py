@@ -10,13 +10,17 @@ from typing import Final
 
 from phlareweb.agent.delivery.cell_texts import CellTexts
 from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.agent.delivery.reporter import EndedProcess
 from phlareweb.agent.delivery.source_files import SourceRequest
 from phlareweb.cli.run_summary.call_tree import is_spread_out, main_callers
+from phlareweb.cli.run_summary.conditions import RunConditions
+from phlareweb.cli.run_summary.handler_totals import handler_totals
 from phlareweb.cli.run_summary.layout import caller_detail
-from phlareweb.cli.run_summary.line_paths import LinePaths, PathTimes, line_paths
+from phlareweb.cli.run_summary.line_paths import PathTimes, line_paths
 from phlareweb.cli.run_summary.program_costs import ProgramCosts
 from phlareweb.cli.run_summary.saved_run import SavedRun, SavedSource
 from phlareweb.cli.run_summary.slow_tests import SlowTests
+from phlareweb.cli.run_summary.stack_times import StackTime
 from phlareweb.cli.run_summary.tables import Summary, SummarySize, Table, program_times, summarize
 from phlareweb.common.line_costs.costs import FULL_RATE_SAMPLE_NS, CostKind
 from phlareweb.common.profiles.call_sites import CallSite
@@ -37,6 +41,8 @@ class RunReport:
         self._start_ns, self._program = start_ns, ProgramCosts(command_package)
         self._source = SourceRequest(start_ns, 0, 0)
         self._tests = SlowTests()
+        self._root: EndedProcess | None = None
+        self._peak_resident_bytes = 0
         self.cells = CellTexts()
 
     def add(self, profiles: Sequence[ProcessProfile], source: SourceRequest) -> None:
@@ -44,6 +50,12 @@ class RunReport:
         self._program.add(profiles, source.packages)
         self._tests.add(profiles, self._program.own_code)
         self._source = source._replace(loaded_after_ns=self._start_ns)
+
+    def add_end(self, process: EndedProcess) -> None:
+        """Add what is known of a process at its end."""
+        self._peak_resident_bytes = max(self._peak_resident_bytes, process.peak_bytes)
+        if process.is_root and self._root is None:
+            self._root = process
 
     def function_at(self, site: CallSite) -> dict[int, str]:
         """Return the text of a line by its number, or nothing if it is not known."""
@@ -69,6 +81,8 @@ class RunReport:
         long_summary = summary(_PAGE_SIZE)
         has_tree = any(map(is_whole, long_summary.tables[:1])) and is_spread_out(paths.duration)
         is_run = program.has_run
+        peak_memory = [(stack, size) for (stack, _), (size,) in program.peak.samples.items()]
+        memory = line_paths((StackTime(stack, size, 0, 0) for stack, size in peak_memory), program.own_code)
         return SavedRun(
             service=service,
             title=handlers[0].title if is_run and len(handlers) == 1 else service,
@@ -80,14 +94,18 @@ class RunReport:
             wait_sample_ns=round(FULL_RATE_SAMPLE_NS[CostKind.WAIT]),
             own_code=program.own_code,
             stacks=stacks,
-            peak_memory=[(stack, size) for (stack, _), (size,) in program.peak.samples.items()],
-            sources=self._sources(paths),
+            peak_memory=peak_memory,
+            sources=self._sources([*paths, memory.duration]),
             has_tree=has_tree,
             summary=summary(_BELOW_TREE_SIZE if has_tree else _TERMINAL_SIZE),
             long_summary=long_summary,
+            conditions=None if self._root is None else RunConditions.of(self._root),
+            labels={} if self._root is None else dict(self._root.labels),
+            handlers=handler_totals(program),
+            peak_resident_bytes=self._peak_resident_bytes,
         )
 
-    def _sources(self, paths: LinePaths) -> dict[str, SavedSource]:
+    def _sources(self, paths: Sequence[PathTimes]) -> dict[str, SavedSource]:
         numbers: defaultdict[str, list[int]] = defaultdict(list)
         for line in sorted({line for column in paths for path in column for line in path}):
             numbers[line.file].append(line.line)

@@ -12,16 +12,17 @@ from urllib.parse import urlencode
 
 from phlareweb.agent.delivery.profiles import ProcessProfile
 from phlareweb.agent.delivery.push_client import NoOwnServerError, PushError
-from phlareweb.agent.delivery.reporter import Reporter, RunOptions, say
+from phlareweb.agent.delivery.reporter import EndedProcess, Reporter, RunOptions, say
 from phlareweb.agent.delivery.run_profile import RunProfile, cache_path, prune_cache
 from phlareweb.agent.delivery.source_files import SourceRequest
 from phlareweb.agent.delivery.spool import spool_folder
+from phlareweb.agent.schemas import HEARTBEATS
 from phlareweb.cli.run_summary import run_history
 from phlareweb.cli.run_summary.comparison import Comparison, compare_runs
 from phlareweb.cli.run_summary.layout import comparison_lines, report_lines
 from phlareweb.cli.run_summary.page import run_page
 from phlareweb.cli.run_summary.report import RunReport
-from phlareweb.cli.run_summary.saved_run import SavedRun, encode_run, read_run
+from phlareweb.cli.run_summary.saved_run import SavedRun, SavedRunError, encode_run, read_run
 from phlareweb.common.time_units import NS_PER_MS
 from phlareweb.host.user_folders import create_private_folder
 
@@ -29,6 +30,9 @@ _NOT_LOADED = (
     "not profiled: no Python process loaded the profiler. The program must use Python 3.11 or later, must "
     "not use the options -I, -E or -S, and must not override the PYTHONPATH that phlare run sets."
 )
+#: A report that nothing has asked for is only saved, for ``last``. A program that serves calls for longer than this is
+#: a deployment, whose uploader must not spend time on one.
+_UNWANTED_REPORT_SECONDS = 600
 _NO_SERVER = "no server is configured (PHLARE_URL), so nothing is uploaded. The report follows at exit."
 
 
@@ -41,19 +45,22 @@ class RunReporter(Reporter):
         self._profile = RunProfile()
         self._path = Path(options.output) if options.output else cache_path(options.service, options.start_ns)
         self._has_terminal = os.isatty(2)
-        #: With a server, a deployment's log gets no report, and its uploader does not spend time on one.
+        #: With a server, a deployment's log gets no report.
         self._prints_report = self._has_terminal or not options.has_url or bool(options.against)
-        self._has_report = self._prints_report or bool(options.html or options.save)
+        self._is_report_wanted = self._prints_report or bool(options.html or options.save)
+        self._has_report = self._is_report_wanted or not options.is_server
+        self._started = time.monotonic()
         self._report = RunReport(options.start_ns, options.command_package)
         self._baseline: SavedRun | None = None
         if options.against:
-            with self._guard():  # now, because this run may be saved to the same file
+            with suppress(SavedRunError):  # now, because this run may be saved to the same file
                 self._baseline = read_run(Path(options.against))
+        with suppress(OSError):
+            run_history.store(options.history_key, options.start_ns, b"")
         self._has_recorded = False
         self._url = ""  #: of the server, once it has stored a profile
         self._has_ended = False
 
-    @property
     def has_report(self) -> bool:
         return self._has_report
 
@@ -62,9 +69,15 @@ class RunReporter(Reporter):
         self._has_recorded = True
         for profile in profiles:
             self._profile.add(labels["process"], profile)
+        is_old = time.monotonic() - self._started > _UNWANTED_REPORT_SECONDS
+        if is_old and not self._is_report_wanted and any(profile.schema == HEARTBEATS for profile in profiles):
+            self._has_report, self._report = False, RunReport(self.options.start_ns)
         if self._has_report:
             with self._guard():
                 self._report.add(profiles, source)
+
+    def record_end(self, process: EndedProcess) -> None:
+        self._report.add_end(process)
 
     def record_cell(self, path: str, text: str) -> None:
         self._report.cells.add(path, text)
@@ -146,6 +159,11 @@ class RunReporter(Reporter):
 
     def _result(self) -> tuple[SavedRun, Comparison | None]:
         run = self._report.saved_run(self.options.service, self.options.history_key, time.time_ns())
+        if self.options.against and self._baseline is None:  # the previous run may have been saved since the start
+            try:
+                self._baseline = read_run(Path(self.options.against))
+            except SavedRunError as error:
+                self.notice(f"not compared: {error}. This run will be the baseline of the next.")
         return run, None if self._baseline is None else compare_runs(run, self._baseline)
 
     def _write_files(self, run: SavedRun, comparison: Comparison | None, is_final: bool) -> list[str]:

@@ -1,4 +1,7 @@
-"""The latest runs of each command in each folder, which ``last`` refers to. They are in the user's cache."""
+"""The latest runs of each command in each folder, which ``last`` refers to. They are in the user's cache.
+
+A run has an empty file from its start until it is saved, so that ``last`` never skips it for an older one.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +25,11 @@ def history_key(folder: str, command: Sequence[str]) -> str:
     return f"{_digest([folder])}-{_digest(command)}"
 
 
+def is_same_command(key: str, other: str) -> bool:
+    """Return whether two values of :func:`history_key` are of the same command, in whichever folders."""
+    return key.rpartition("-")[2] == other.rpartition("-")[2]
+
+
 def latest_in(folder: str) -> Path | None:
     """Return the latest run of any command in a folder."""
     return max(_runs(f"{_digest([folder])}-"), key=_start, default=None)
@@ -31,6 +39,11 @@ def preceding(key: str, start_ns: int) -> Path | None:
     """Return the latest run with a :func:`history_key` that was started before the Unix time ``start_ns``."""
     limit = _start(_path(key, start_ns))
     return max((run for run in _runs(f"{key}-") if _start(run) < limit), key=_start, default=None)
+
+
+def contains(path: Path) -> bool:
+    """Return whether a file is in the history."""
+    return path.parent == user_cache_folder() / _FOLDER
 
 
 def store(key: str, start_ns: int, content: bytes) -> None:

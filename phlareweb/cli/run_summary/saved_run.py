@@ -8,15 +8,19 @@ import json
 import zlib
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
 from phlareweb.agent.delivery.profiles import Frame, Stack
+from phlareweb.cli.run_summary import run_history
+from phlareweb.cli.run_summary.conditions import RunConditions
+from phlareweb.cli.run_summary.handler_totals import HandlerTotals
 from phlareweb.cli.run_summary.own_code import OwnCode
 from phlareweb.cli.run_summary.stack_times import StackTime
 from phlareweb.cli.run_summary.tables import Summary, Table
+from phlareweb.common.calls.measures import Measure
 from phlareweb.common.text.service_lines import RowText
 
 VERSION: Final = 1
@@ -24,6 +28,10 @@ _FORMAT: Final = "phlareweb run"
 #: How the JSON of every version begins.
 _PREFIX: Final = f'{{"format":"{_FORMAT}"'.encode()
 _GZIP_FORMAT: Final = 16 + zlib.MAX_WBITS
+_NOT_SAVED: Final = (
+    "the last run has no report: it is still running, had no samples, was killed with its profiler, or was a server "
+    "without a terminal"
+)
 _Value = TypeVar("_Value")
 
 
@@ -59,6 +67,11 @@ class SavedRun:
     has_tree: bool  #: whether the first table is of the whole run, and no few lines dominate it
     summary: Summary  #: for a terminal
     long_summary: Summary  #: for the HTML file
+    # A file may lack the following fields, and a reader ignores those that it does not know.
+    conditions: RunConditions | None = None
+    labels: Mapping[str, str] = field(default_factory=dict)  #: of its first process's series
+    handlers: Mapping[str, HandlerTotals] = field(default_factory=dict)  #: by title
+    peak_resident_bytes: int = 0  #: of the largest process
 
     @property
     def stacks_duration_ns(self) -> int:
@@ -97,6 +110,10 @@ def encode_run(run: SavedRun) -> bytes:
         "has_tree": run.has_tree,
         "summary": summary_document(run.summary),
         "long_summary": summary_document(run.long_summary),
+        "conditions": run.conditions,
+        "labels": run.labels,
+        "handlers": run.handlers,
+        "peak_resident_bytes": run.peak_resident_bytes,
     }
     return gzip.compress(json.dumps(document, separators=(",", ":")).encode(), compresslevel=1, mtime=0)
 
@@ -124,9 +141,13 @@ def is_saved_run(content: bytes) -> bool:
 def read_run(path: Path) -> SavedRun:
     """Read a run's file. Raises SavedRunError, whose message has the path."""
     try:
-        return decode_run(path.read_bytes())
+        content = path.read_bytes()
     except OSError as error:
         raise SavedRunError(f"cannot read {path}: {error.strerror}") from error
+    if not content and run_history.contains(path):
+        raise SavedRunError(_NOT_SAVED)
+    try:
+        return decode_run(content)
     except SavedRunError as error:
         raise SavedRunError(f"cannot read {path}: {error}") from error
 
@@ -173,7 +194,23 @@ def _decode_version_1(document: Mapping[str, Any]) -> SavedRun:
         has_tree=_of(bool, document["has_tree"]),
         summary=_decode_summary(document["summary"]),
         long_summary=_decode_summary(document["long_summary"]),
+        conditions=_decode_conditions(*conditions) if (conditions := document.get("conditions")) else None,
+        labels={name: _of(str, value) for name, value in document.get("labels", {}).items()},
+        handlers={title: _decode_handler(*fields) for title, fields in document.get("handlers", {}).items()},
+        peak_resident_bytes=_of(int, document.get("peak_resident_bytes", 0)),
     )
+
+
+def _decode_conditions(*fields: Any) -> RunConditions:
+    python, host, processor, profiler = _texts(fields[:4])
+    return RunConditions(python, host, processor, profiler, tuple(_texts(fields[4])))
+
+
+def _decode_handler(calls: int, totals: Mapping[str, int], incidental_cpu_ns: int, held_back_ns: int) -> HandlerTotals:
+    if _of(int, calls) < 1:
+        raise ValueError("a handler has no calls")
+    known = {measure: _of(int, totals[measure]) for measure in Measure if measure in totals}
+    return HandlerTotals(calls, known, _of(int, incidental_cpu_ns), _of(int, held_back_ns))
 
 
 def _decode_summary(document: Mapping[str, Any]) -> Summary:

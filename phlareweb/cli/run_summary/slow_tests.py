@@ -10,8 +10,9 @@ from typing import Final
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples, Stack
-from phlareweb.cli.run_summary.layout import inline_source, place_of
+from phlareweb.cli.run_summary.layout import inline_source
 from phlareweb.cli.run_summary.own_code import OwnCode
+from phlareweb.cli.run_summary.source_edits import place_of
 from phlareweb.cli.run_summary.stack_sums import Quota
 from phlareweb.cli.run_summary.tables import Table
 from phlareweb.common.line_costs.costs import MIN_SAMPLES

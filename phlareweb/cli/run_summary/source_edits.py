@@ -12,8 +12,9 @@ from phlareweb.agent.delivery.source_files import CHECKSUM_BYTES
 from phlareweb.cli.run_summary.line_paths import LinePaths, inclusive_times
 from phlareweb.cli.run_summary.saved_run import SavedRun, SavedSource
 from phlareweb.common.line_costs.costs import CostKind, StackCost
-from phlareweb.common.line_costs.rows import LineCosts, paired_lines
+from phlareweb.common.line_costs.rows import NAMED_ROWS, LineCosts, paired_lines
 from phlareweb.common.profiles.call_sites import CallSite
+from phlareweb.common.text.service_lines import file_name
 
 #: An edit may explain a line that is at most this far away, as when a check of a cache above it was removed.
 _NEAR_LINES: Final = 8
@@ -63,6 +64,13 @@ def moved_lines(
     """Return, for each line of the baseline that ``run`` also has, that line of ``run``."""
     rows = paired_lines(_line_costs(run, paths), _line_costs(baseline, baseline_paths))
     return {row.before.site: row.now.site for row in rows if row.now.costs and row.before.costs}
+
+
+def place_of(site: CallSite) -> str:
+    """Word a line, a function without a line number, or a remainder."""
+    if site in NAMED_ROWS:
+        return NAMED_ROWS[site][0]
+    return f"{site.function} ({file_name(site.file)}:{site.line})" if site.line else site.qualified_name
 
 
 def text_of(run: SavedRun, line: CallSite) -> str:

@@ -211,6 +211,28 @@ def test_a_run_is_compared_with_the_last_one_and_shown_again(launcher: Launcher)
     assert (change["line"], change["text"], change["kind"], change["is_edited"]) == (7, "time.sleep(2)", "wait", True)
 
 
+def test_last_is_the_previous_run_also_if_that_printed_no_report(launcher: Launcher, receiver: ProfileReceiver) -> None:
+    launcher.run_without_terminal("import time; time.sleep(1.5)")
+    quiet = launcher.run_without_terminal("rows = b'x' * (1 << 20)", "--url", receiver.url, "--memory")
+    third = launcher.run_without_terminal("import time; rows = b'x' * (99 << 20); time.sleep(0.7)", "--against", "last")
+
+    assert "took" not in quiet.stderr
+    assert "Not comparable: only the baseline was profiled with --memory." in third.stderr
+    assert "Peak resident memory: " in third.stderr
+    assert re.search(r"\+\d+ ms <module> \(job.py:1\): waiting", third.stderr), third.stderr
+
+
+def test_last_is_no_older_run_if_the_previous_one_has_no_report(launcher: Launcher) -> None:
+    for _ in range(2):
+        launcher.run_without_terminal(PRELUDE + "busy(0.1)")
+    max((launcher.folder / "phlareweb" / "runs").iterdir()).write_bytes(b"")  # as after a kill of its uploader
+
+    done = launcher.run_without_terminal(PRELUDE + "busy(0.1)", "--against", "last")
+
+    assert "not compared: the last run has no report" in done.stderr
+    assert "(was " not in done.stderr
+
+
 def test_a_run_tells_waiting_for_a_core_from_other_waiting(launcher: Launcher) -> None:
     code = """
 import os, subprocess

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.source_files import SourceRequest
+from phlareweb.cli.run_summary.conditions import RunConditions
 from phlareweb.cli.run_summary.report import RunReport
 from phlareweb.cli.run_summary.saved_run import SavedRun
+
+CONDITIONS = RunConditions("3.15.1", "laptop", "Model 1", "1.0", ("outgoing",))
 
 
 def finished_run(
@@ -34,4 +38,4 @@ def saved_run_of(
     for path, text in (files or {}).items():
         report.cells.add(path, text)
     report.add(profiles, SourceRequest(0, 0, 0))
-    return report.saved_run("job", "key", start_ns + 1)
+    return replace(report.saved_run("job", "key", start_ns + 1), conditions=CONDITIONS)
