@@ -36,6 +36,7 @@ _MIN_STEP_MS: Final = 5 * MS_PER_SECOND
 _MARGIN_MS: Final = 60 * MS_PER_SECOND
 #: Steps of the timeline that finds when a gauge has a value.
 _SEARCH_STEPS: Final = 1000
+_ONE_SIDED: Final = "Only one side has call counts, so its routes and tasks were not compared."
 _NO_MEMORY: Final = "Memory was not compared, because its query exceeds a limit."
 _WALL_TYPES: Final = (WALL_TIME, SAMPLED_WALL, BACKLOG_WALL, THREAD_STATES)
 
@@ -87,8 +88,8 @@ class PerCallComparer:
         log = QueryLog()
         sides = [self._narrowed(sel, log) for sel in (left, right)]
         calls = self._call_comparer(sides, log, Packages(self._querier, log, left, right))
-        if isinstance(calls, str):
-            return log.result(CallComparison(None, (), calls))
+        if isinstance(calls, CallComparison):
+            return log.result(calls)
         return log.result(calls.compare(smallest_change))
 
     def _with_calls(
@@ -100,14 +101,11 @@ class PerCallComparer:
         packages: Packages,
     ) -> Comparison:
         try:
-            if isinstance(calls := self._call_comparer(sides, log, packages), str):
-                return replace(comparison, why_not_per_call=calls)
+            if isinstance(calls := self._call_comparer(sides, log, packages), CallComparison):
+                return _without_calls(comparison, calls.problem, calls.why_unsure)
             return with_calls(comparison, calls.compare(smallest_change), calls, smallest_change)
         except QueryRejectedError as error:
-            unread = replace(comparison, why_not_per_call=str(error))
-            if comparison.verdict is not ComparisonVerdict.EQUAL:
-                return unread
-            return replace(unread, verdict=ComparisonVerdict.UNSURE, why_unsure=f"The calls were not compared: {error}")
+            return _without_calls(comparison, str(error), f"The calls were not compared: {error}")
 
     def _with_memory(self, comparison: Comparison, sides: Sequence[Selection], log: QueryLog) -> Comparison:
         """Keep a comparison of CPU time from passing a release whose processes have multiplied in size.
@@ -163,11 +161,14 @@ class PerCallComparer:
         is_coarse = step_ms > _MIN_STEP_MS and covered.end_ms - covered.start_ms < STEPS * step_ms
         return self._covered(covered, log) if is_coarse else covered
 
-    def _call_comparer(self, sides: Sequence[Selection], log: QueryLog, packages: Packages) -> CallComparer | str:
-        """Read the calls of both sides. If a side has none, return the reason."""
+    def _call_comparer(
+        self, sides: Sequence[Selection], log: QueryLog, packages: Packages
+    ) -> CallComparer | CallComparison:
+        """Read the calls of both sides. If a side has none, return an empty comparison with the reason."""
         counted = self._querier.both(*(partial(self._count_calls, sel, log) for sel in sides))
         if (without := next((side for side in counted if side.source is CallSource.NONE), None)) is not None:
-            return without.problem
+            is_one_sided = any(side.source is not CallSource.NONE for side in counted)
+            return CallComparison(None, problem=without.problem, why_unsure=_ONE_SIDED if is_one_sided else "")
         return CallComparer(self._querier, self._calls, log, sides, counted, packages)
 
     def _count_calls(self, sel: Selection, log: QueryLog) -> CountedCalls:
@@ -181,6 +182,12 @@ class PerCallComparer:
     def _series(self, sel: Selection, step_ms: int) -> QueryResult[CountedCalls]:
         """The check for releases compares the same sides twice, with different smallest changes."""
         return read_once((self, sel, step_ms), lambda: self._calls.series(sel, step_ms, measures=list(Measure)))
+
+
+def _without_calls(comparison: Comparison, problem: str, why_unsure: str) -> Comparison:
+    """Say why calls were not compared. If there are calls, equal shares of functions do not make the sides equal."""
+    comparison = replace(comparison, why_not_per_call=problem)
+    return with_doubt(comparison, why_unsure) if comparison.verdict is ComparisonVerdict.EQUAL else comparison
 
 
 def _with_moved_waits(comparison: Comparison) -> Comparison:

@@ -44,7 +44,7 @@ def edit_digest(folder: str) -> str:
 
 def _edits(folder: bytes, deadline: float) -> dict[bytes, bytes]:
     """Return a digest of each edited file, and the commit of each submodule that has another one, by path."""
-    edits = {}
+    edits: dict[bytes, bytes] = {}
     for entry in filter(None, _status(folder, deadline).split(b"\0")):
         if entry[:1] not in _FIELDS:  # a header
             continue

@@ -212,7 +212,8 @@ def scores(seeds: range) -> Iterator[Score]:
     for name, (base, head) in {**HARMLESS, **REGRESSIONS}.items():
         results = [compared(releases(base, head, *pair)) for pair in pairs]
         alarms = sum(bool(_GATE.violations(result)) for result in results)
-        inconclusive = sum(why_inconclusive(result, _GATE) is not None for result in results)
+        passed = (result for result in results if not _GATE.violations(result))
+        inconclusive = sum(why_inconclusive(result, _GATE) is not None for result in passed)
         yield Score(name, name in HARMLESS, alarms, len(pairs), inconclusive)
     for name, (factor, per_second) in HOSTS.items():
         alarms = sum(names_host(hosts(factor, per_second, str(pair))) for pair in pairs)

@@ -23,6 +23,7 @@ from ingest.insights.releases.analysis.call_changes import (
 from ingest.insights.releases.analysis.call_side import CallSide, per_call
 from ingest.insights.releases.analysis.measure_signs import replayed_handlers
 from ingest.insights.releases.analysis.per_call import Proposal, change_points
+from ingest.insights.releases.analysis.permutation_test import Ratios
 from ingest.insights.releases.analysis.thresholds import (
     CLEAR_CPU_NS,
     CLEAR_FACTOR,
@@ -160,10 +161,21 @@ class LargeDifferences:
                 continue
             if not self._is_large(column, measure, (before, after)[::sign]):
                 continue
-            # With enough data for a test, one incident must not leave the verdict open.
-            usual = [float(np.nanmedian(side.each[:, column])) for side in ratios]
-            if not self._is_tested[column] or self._is_large(column, measure, usual[::sign]):
+            usual = self._usual_values(column, measure, ratios)
+            if usual is None or self._is_large(column, measure, usual[::sign]):
                 yield _Difference(column, measure, (before, after), self._own_means(column, measure))
+
+    def _usual_values(self, column: int, measure: Measure, ratios: Sequence[Ratios]) -> Sequence[float] | None:
+        """Return each side's median, if a test has had enough data. One incident must not leave its verdict open."""
+        if self._is_tested[column]:
+            return [float(np.nanmedian(side.each[:, column])) for side in ratios]
+        if measure is Measure.DURATION and self._calls[:, column].min() >= MIN_CALLS:
+            return self._median_durations(column)
+        return None
+
+    def _median_durations(self, column: int) -> tuple[float, float] | None:
+        left, right = (side.histograms[column].quantile(0.5) for side in self._sides)
+        return (left, right) if left and right else None
 
     def _is_large(self, column: int, measure: Measure, means: Sequence[float]) -> bool:
         """Return whether the second of two means exceeds the first by enough to matter."""
@@ -171,9 +183,10 @@ class LargeDifferences:
         least, least_total = _SMALLEST[MEASURE_TABLE[measure].kind]
         if larger - smaller < max(least, least_total / self._calls[:, column].min()):
             return False
-        # A test has judged anything less, and a doubling of a minor handler is no reason to doubt a release.
-        is_open = not self._is_tested[column] and abs(self._points[measure][column]) >= self._smallest_points
-        factor = CLEAR_FACTOR if is_open else MAX_HOST_FACTOR
+        # A few calls of real traffic often differ twofold, and so does the time in a queue. A test suite's do not.
+        is_steady = self._is_replayed.any() and MEASURE_TABLE[measure].kind is not MeasureKind.DELAY
+        is_material = abs(self._points[measure][column]) >= self._smallest_points
+        factor = CLEAR_FACTOR if is_steady and is_material and not self._is_tested[column] else MAX_HOST_FACTOR
         return larger >= max(factor, CLEAR_FACTOR * self._host_factor(column, measure)) * smaller
 
     def _host_factor(self, column: int, measure: Measure) -> float:
@@ -203,8 +216,7 @@ class LargeDifferences:
             return False
         pairs = [means, own_means]
         if measure is Measure.DURATION:  # one call of several may have met a hiccup of the network
-            left, right = (side.histograms[column].quantile(0.5) or 0.0 for side in self._sides)
-            pairs.append((left, right))
+            pairs.append(self._median_durations(column) or means)
         return all(
             larger >= max(MAX_HOST_FACTOR * smaller, smaller + _CLEAR_TOTAL_NS[measure] / self._calls[0, column])
             for smaller, larger in (pair[:: difference.sign] for pair in pairs)

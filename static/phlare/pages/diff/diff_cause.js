@@ -105,7 +105,7 @@ export class Cause {
     this.say(
       response.verdict,
       response.sentence,
-      response.why_unsure || response.caveat,
+      [response.why_unsure, response.caveat].filter(Boolean).join(' '),
       response.verdict in HEADLINES ? changeRows(response) : [],
     );
     this.onjudged(judgement(response));
