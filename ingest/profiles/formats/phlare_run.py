@@ -34,6 +34,7 @@ class _Run(msgspec.Struct):
     frames: list[tuple[str, str, int]]
     #: The indexes of the frames, leaf first; the duration, the CPU time and the waiting time.
     stacks: list[tuple[list[_Count], int, int, int]]
+    saved_ns: _Count = 0
     packages: frozenset[str] = frozenset()
     labels: dict[str, str] = {}
 
@@ -58,7 +59,7 @@ def convert_phlare_run(data: bytes, hints: ImportHints, limits: Limits) -> list[
                 ConvertedProfile(
                     ((LABEL_NAME, meaning.metric_name), *labels.items()),
                     encode_message(_with_application(message, run.packages)),
-                    uploaded_range_ns=(run.start_ns, run.start_ns + run.duration_ns),
+                    uploaded_range_ns=(run.start_ns, max(run.saved_ns, run.start_ns + run.duration_ns)),
                 )
             )
     return profiles

@@ -103,6 +103,7 @@ class RunReport:
             labels={} if self._root is None else dict(self._root.labels),
             handlers=handler_totals(program),
             peak_resident_bytes=self._peak_resident_bytes,
+            saved_ns=now_ns,
         )
 
     def _sources(self, paths: Sequence[PathTimes]) -> dict[str, SavedSource]:

@@ -72,6 +72,8 @@ class SavedRun:
     labels: Mapping[str, str] = field(default_factory=dict)  #: of its first process's series
     handlers: Mapping[str, HandlerTotals] = field(default_factory=dict)  #: by title
     peak_resident_bytes: int = 0  #: of the largest process
+    #: The Unix time at which it was saved. Its duration lacks the start of the interpreter, and that of a wrapper.
+    saved_ns: int = 0
 
     @property
     def stacks_duration_ns(self) -> int:
@@ -114,6 +116,7 @@ def encode_run(run: SavedRun) -> bytes:
         "labels": run.labels,
         "handlers": run.handlers,
         "peak_resident_bytes": run.peak_resident_bytes,
+        "saved_ns": run.saved_ns,
     }
     return gzip.compress(json.dumps(document, separators=(",", ":")).encode(), compresslevel=1, mtime=0)
 
@@ -198,6 +201,7 @@ def _decode_version_1(document: Mapping[str, Any]) -> SavedRun:
         labels={name: _of(str, value) for name, value in document.get("labels", {}).items()},
         handlers={title: _decode_handler(*fields) for title, fields in document.get("handlers", {}).items()},
         peak_resident_bytes=_of(int, document.get("peak_resident_bytes", 0)),
+        saved_ns=_of(int, document.get("saved_ns", 0)),
     )
 
 

@@ -190,10 +190,11 @@ def test_more_queries_alone_are_a_regression() -> None:
     assert (found.verdict, text) == ("slower", "mail runs 12 queries per run, was 0, from views.py:88.")
 
 
-def test_a_release_without_counts_is_compared_by_function() -> None:
+@pytest.mark.parametrize(("counting", "expected"), [((0, 0), "equal"), ((0, 2 * SECONDS), "unsure")])
+def test_a_release_without_counts_is_compared_by_function(counting: tuple[int, int], expected: str) -> None:
     traffic = Traffic().run((0, SECONDS), ROUTES, counting=(0, 0), version="1.4")
-    found, _ = compared(traffic.run((SECONDS, 2 * SECONDS), ROUTES, version="1.5"))
-    assert (found.verdict, found.handlers, "No calls" in found.why_not_per_call) == ("equal", None, True)
+    found, _ = compared(traffic.run((SECONDS, 2 * SECONDS), ROUTES, counting, version="1.5"))
+    assert (found.verdict, found.handlers, "No calls" in found.why_not_per_call) == (expected, None, True)
 
 
 def test_the_finding_gives_the_cost_the_queries_and_their_line() -> None:

@@ -138,17 +138,6 @@ def test_a_process_that_has_multiplied_in_size_does_not_pass(mib: int, expected:
     assert ("of resident memory, was 100 MiB" in document["sentence"]) is (expected == "unsure")
 
 
-def test_calls_that_only_one_side_counts_leave_the_verdict_unsure() -> None:
-    traffic = released(SITE)
-    traffic.profiles = [
-        (labels, data)
-        for labels, data in traffic.profiles
-        if ("version", "2") in labels or ("__name__", "process_cpu") in labels
-    ]
-
-    assert verdict(traffic)["why_unsure"].startswith("Only one side has call counts")
-
-
 def test_a_rare_route_that_has_not_changed_gets_a_tick() -> None:
     assert as_markdown(suite(REPORT, REPORT, (1, 1)), LIMIT).startswith("✅")
 

@@ -25,9 +25,12 @@ def test_a_recorded_run_has_the_totals_that_phlare_show_reads() -> None:
 def test_the_labels_and_the_application_are_those_of_the_run() -> None:
     stack = tuple(("work", f"/env/lib/python3.15/site-packages/{package}/a.py", 1) for package in ("orm", "shop"))
     run = saved_run_of(finished_run({stack: 10**9}), start_ns=NOW_NS)
-    run = replace(run, own_code=OwnCode(("shop",)), labels={"version": "1.0", "__clock__": "wall"})
+    run = replace(
+        run, own_code=OwnCode(("shop",)), labels={"version": "1.0", "__clock__": "wall"}, saved_ns=NOW_NS + 9 * 10**9
+    )
 
     [wall] = imported(encode_run(run)).profiles
 
     assert dict(wall.labels) == {"__name__": "wall", "service_name": "job", "version": "1.0"}
+    assert wall.uploaded_range_ns == (NOW_NS, run.saved_ns)
     assert own_packages(prepare_profile(wall.pprof, "tenant", SERIES, ANY_TIME, NOW_NS).symbols) == {"shop"}
