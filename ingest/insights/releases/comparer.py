@@ -112,7 +112,7 @@ class PerCallComparer:
 
         A decrease says nothing: the baseline's processes may only be older.
         """
-        if not comparison.is_final:
+        if comparison.handlers is None or not comparison.is_final:  # other profilers send no resident memory
             return comparison
         try:
             before, after = (largest_process_bytes(self._querier, log, sel) for sel in sides)
