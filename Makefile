@@ -76,6 +76,7 @@ test-%: kernels  ## Run the tests of one stage of CI, e.g. make test-external
 	$(if $(filter alone deployment hosts profiler,$*),$(AS_ROOT)) $(STAGE)=$* $(ARGS)
 
 test-profiler: pythons
+test-clients: $(VENV)/pythons/3.11/bin/python
 test-deployment containers: $(VENV)/pythons/3.11/bin/python $(VENV)/pythons/3.15/bin/python
 
 # pytest itself runs on the oldest Python, with the client alone. Tests that need a server start it from $(VENV).

@@ -62,7 +62,7 @@ jobs:
           go-version: "1.27"
           cache: false
       - uses: mamba-org/setup-micromamba@v2
-        if: startsWith(matrix.stage, 'profiler') || matrix.stage == 'deployment'
+        if: startsWith(matrix.stage, 'profiler') || matrix.stage == 'clients' || matrix.stage == 'deployment'
         with:
           init-shell: none
       - uses: actions/cache@v5

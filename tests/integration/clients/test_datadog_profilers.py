@@ -61,11 +61,14 @@ def java() -> list[str]:
     agent = maven_jar(
         "com.datadoghq:dd-java-agent:1.68.1", "86c97c1348277bb024f6185c4fd15a5567c50ab648f88277dffc429adb4bf927"
     )
-    return [require("java"), f"-javaagent:{agent}", "-cp", str(java_classes(HERE / "java" / "Program.java")), "Program"]
+    permissions = ("--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow")  # or the JVM warns
+    classes = java_classes(HERE / "java" / "Program.java")
+    return [require("java"), *permissions, f"-javaagent:{agent}", "-cp", str(classes), "Program"]
 
 
 def node() -> list[str]:
-    return [require("node"), str(node_project(HERE / "node") / "app.js")]
+    # V8's heap profiler gives the allocations of an inlined function to its caller.
+    return [require("node"), "--no-turbo-inlining", "--no-maglev-inlining", str(node_project(HERE / "node") / "app.js")]
 
 
 CLIENTS = {
@@ -120,6 +123,7 @@ def ran(shared_cluster: Cluster, name: str) -> Run:
         environment = {
             "DD_TRACE_AGENT_URL": relay.url,
             "DD_PROFILING_ENABLED": "true",
+            "DD_TRACE_STARTUP_LOGS": "false",
             "DD_SERVICE": service,
             "DD_ENV": "staging",
             "DD_VERSION": "1.2.3",

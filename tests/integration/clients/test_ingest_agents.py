@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.agent.interpreters import interpreter
 from tests.support.clients.profiled_program import CPU, Program, run_program
 from tests.support.clients.toolchains import go_program, node_project, python_with, require
 from tests.support.cluster.cluster import Cluster
@@ -16,8 +17,9 @@ WALL = "wall:wall:nanoseconds:wall:nanoseconds"
 
 
 def old_python() -> list[str]:
-    interpreter = python_with("pyroscope-io==0.8.16", "cffi==2.1.1", "pycparser==3.12")
-    return [str(interpreter), str(HERE / "programs" / "old_python_app.py")]
+    # This release cannot read the stacks of today's Python.
+    python = python_with("pyroscope-io==0.8.16", "cffi==2.1.1", "pycparser==3.13", python=interpreter("3.11"))
+    return [str(python), str(HERE / "programs" / "old_python_app.py")]
 
 
 def go() -> list[str]:

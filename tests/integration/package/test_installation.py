@@ -148,9 +148,7 @@ def test_a_client_of_another_release_is_named(installation: Installation) -> Non
         metadata.write_text(original, "utf-8")
 
 
-@pytest.mark.parametrize(
-    ("rejected", "cause"), [("*-std=gnu23*", "is too old for it"), ("*native/*", "agent/native/")]
-)
+@pytest.mark.parametrize(("rejected", "cause"), [("*-std=gnu23*", "is too old for it"), ("*native/*", "agent/native/")])
 def test_a_compiler_that_cannot_build_the_extension_is_an_error(
     checkout: Path, tmp_path: Path, rejected: str, cause: str
 ) -> None:

@@ -68,15 +68,15 @@ def run(command: Sequence[str], folder: Path, **variables: str) -> None:
         pytest.skip(f"{' '.join(command[:3])} failed: {said[-300:]}")
 
 
-def python_with(*requirements: str) -> Path:
-    """Return the interpreter of an environment that has these pinned packages and nothing else."""
+def python_with(*requirements: str, python: str = sys.executable) -> Path:
+    """Return the interpreter of an environment of ``python`` that has these pinned packages and nothing else."""
 
     def install(folder: Path) -> None:
-        run([sys.executable, "-m", "venv", "--without-pip", "."], folder)
+        run([python, "-m", "venv", "--without-pip", "."], folder)
         into = [sys.executable, "-m", "pip", "--python=bin/python", "install", "--quiet"]
         run([*into, "--disable-pip-version-check", *requirements], folder)
 
-    content = "\n".join([sys.version, *requirements]).encode()
+    content = "\n".join([sys.version if python == sys.executable else python, *requirements]).encode()
     return cached_build("python", content, install) / "bin" / "python"
 
 
