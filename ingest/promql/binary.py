@@ -23,6 +23,21 @@ from ingest.promql.series import (
     without,
 )
 
+#: Floats represent all integers up to this one.
+_MAX_EXACT: Final = 2**53 - 1
+
+
+def _bitwise(operation: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    """Return an operation on floats that gives NaN unless both operands are exact integers that are not negative."""
+
+    def apply(left: Any, right: Any) -> Any:
+        sides = np.array(np.broadcast_arrays(left, right))
+        is_valid = ((sides >= 0) & (sides <= _MAX_EXACT) & (np.trunc(sides) == sides)).all(axis=0)
+        return np.where(is_valid, operation(*np.where(is_valid, sides, 0).astype(np.int64)), np.nan)
+
+    return apply
+
+
 ARITHMETIC: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     "+": np.add,
     "-": np.subtract,
@@ -31,6 +46,9 @@ ARITHMETIC: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     "%": np.fmod,
     "^": np.power,
     "atan2": np.arctan2,
+    "bitand": _bitwise(np.bitwise_and),
+    "bitor": _bitwise(np.bitwise_or),
+    "bitxor": _bitwise(np.bitwise_xor),
 }
 COMPARISONS: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     "==": np.equal,

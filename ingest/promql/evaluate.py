@@ -21,6 +21,7 @@ from ingest.promql import (
     value_functions,
 )
 from ingest.promql.aggregate import FOLDED, aggregate, aggregate_pages, count_values, grouping, number_text
+from ingest.promql.durations import Duration, resolved_ms
 from ingest.promql.formatting import format_expression
 from ingest.promql.nodes import Expression
 from ingest.promql.notes import Notes
@@ -254,8 +255,9 @@ class Evaluator:
         raise QueryError(f"expected a string, got {format_expression(node)}")
 
     def _binary(self, node: nodes.BinaryOperation, steps: I64) -> Value:
+        if (operator := node.operator) in ("</", ">/"):
+            raise QueryError(f"the operator {operator} is not supported")
         left, right = self._at(node.left, steps), self._at(node.right, steps)
-        operator = node.operator
         assert not isinstance(left, str)
         assert not isinstance(right, str)
         as_number = node.returns_bool
@@ -350,7 +352,7 @@ class Evaluator:
             return
         if not isinstance(node, nodes.MatrixSelector):
             raise QueryError(f"expected a range such as x[5m], got {format_expression(node)}")
-        selector, length_ms = node.selector, node.range_ms
+        selector, length_ms = node.selector, self._length_ms(node.range_ms)
         ends = self._shifted_times(selector, steps)
         self._check_window(ends, length_ms)
         for series in self._pages(self._source, selector, ends, length_ms, at_once=at_once):
@@ -365,6 +367,8 @@ class Evaluator:
         self, source: SeriesSource, node: nodes.VectorSelector, ends: I64, length_ms: int, *, at_once: bool = False
     ) -> Iterator[Series]:
         """Yield a selector's series, with the samples that its windows need, in one or more pages."""
+        if node.boundaries:
+            raise QueryError(f"the modifier {node.boundaries} is not supported")
         selection = conditions(node), int(ends[0]) - length_ms, int(ends[-1])
         step_ms = int(ends[1] - ends[0]) if len(ends) > 1 else 0
         pages = [source.select(*selection)] if at_once else pages_of(source, *selection, step_ms, length_ms)
@@ -390,8 +394,8 @@ class Evaluator:
 
     def _subquery(self, node: nodes.Subquery, steps: I64) -> Windows:
         ends = self._shifted_times(node, steps)
-        length_ms = node.range_ms
-        step_ms = node.step_ms or self._settings.subquery_step_ms
+        length_ms = self._length_ms(node.range_ms)
+        step_ms = self._length_ms(node.step_ms or self._settings.subquery_step_ms)
         first = (int(ends[0]) - length_ms) // step_ms + 1  # subquery steps are aligned to multiples of the step
         self._check_size(1, (int(ends[-1]) - first * step_ms) // step_ms)
         inner = _steps(first * step_ms, int(ends[-1]), step_ms)
@@ -411,7 +415,18 @@ class Evaluator:
         if node.at is not None:
             at_ms = self.when.start_ms if node.at == "start" else self.when.end_ms if node.at == "end" else node.at
             steps = np.full(len(steps), at_ms, np.int64)
-        return steps - node.offset_ms
+        return steps - self._duration_ms(node.offset_ms)
+
+    def _duration_ms(self, duration: Duration) -> int:
+        try:
+            return resolved_ms(duration, self.when.step_ms, self.when.end_ms - self.when.start_ms)
+        except ValueError as error:
+            raise QueryError(str(error)) from None
+
+    def _length_ms(self, duration: Duration) -> int:
+        if (length_ms := self._duration_ms(duration)) <= 0:
+            raise QueryError("the duration must be greater than 0")
+        return length_ms
 
     # -------------------------------------------------------------------------------------------------- functions
 

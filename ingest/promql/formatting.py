@@ -7,6 +7,7 @@ from typing import Final
 from ingest.profiles.labels.selector import matcher_text, quoted_name
 from ingest.promql import nodes
 from ingest.promql.aggregate import number_text
+from ingest.promql.durations import Duration, Seconds
 from phlareweb.common.time_units import MS_PER_DAY, MS_PER_SECOND
 
 #: An expression with more characters is split into lines.
@@ -75,14 +76,14 @@ def _parts(node: nodes.Expression) -> tuple[str, tuple[nodes.Expression, ...], s
             return _selector_text(node) + _modifiers_text(node), (), ""
         case nodes.MatrixSelector():
             selector = node.selector
-            return f"{_selector_text(selector)}[{duration_text(node.range_ms)}]{_modifiers_text(selector)}", (), ""
+            return f"{_selector_text(selector)}[{_length_text(node.range_ms)}]{_modifiers_text(selector)}", (), ""
         case nodes.Parentheses():
             return "(", (node.operand,), ")"
         case nodes.Negation():
             return "-", (node.operand,), ""
         case nodes.Subquery():
-            step = duration_text(node.step_ms) if node.step_ms else ""
-            return "", (node.operand,), f"[{duration_text(node.range_ms)}:{step}]{_modifiers_text(node)}"
+            step = _length_text(node.step_ms) if node.step_ms else ""
+            return "", (node.operand,), f"[{_length_text(node.range_ms)}:{step}]{_modifiers_text(node)}"
         case nodes.Aggregation():
             keyword = "without" if node.is_without else "by"
             grouping = f" {keyword} {_labels_text(node.labels)} " if node.labels or node.is_without else ""
@@ -113,12 +114,27 @@ def _selector_text(node: nodes.VectorSelector) -> str:
 
 
 def _modifiers_text(node: nodes.VectorSelector | nodes.Subquery) -> str:
-    text = ""
+    text = f" {node.boundaries}" if isinstance(node, nodes.VectorSelector) and node.boundaries else ""
     if node.at is not None:
-        text = f" @ {node.at}()" if isinstance(node.at, str) else f" @ {node.at / MS_PER_SECOND:.3f}"
-    if node.offset_ms:
+        text += f" @ {node.at}()" if isinstance(node.at, str) else f" @ {node.at / MS_PER_SECOND:.3f}"
+    if not isinstance(node.offset_ms, int):
+        text += f" offset {_formula_text(node.offset_ms)}"
+    elif node.offset_ms:
         text += f" offset {'-' if node.offset_ms < 0 else ''}{duration_text(abs(node.offset_ms))}"
     return text
+
+
+def _length_text(duration: Duration) -> str:
+    return duration_text(duration) if isinstance(duration, int) else _formula_text(duration)
+
+
+def _formula_text(seconds: Seconds) -> str:
+    if isinstance(seconds, float):
+        return f"({_number_text(seconds)})" if seconds < 0 else _number_text(seconds)
+    operands = map(_formula_text, seconds.operands)
+    if seconds.operator.isidentifier():
+        return f"{seconds.operator}({', '.join(operands)})"
+    return f"({f' {seconds.operator} '.join(operands)})"
 
 
 def _labels_text(names: Iterable[str]) -> str:

@@ -5,6 +5,7 @@ from enum import StrEnum
 from typing import Literal
 
 from ingest.profiles.labels.selector import Matcher
+from ingest.promql.durations import Duration
 
 
 class ValueType(StrEnum):
@@ -58,22 +59,23 @@ class VectorSelector:
     name: str  #: the metric name before the braces, or empty
     #: The matchers in the braces, one tuple per ``or`` alternative. There is at least one tuple.
     alternatives: tuple[tuple[Matcher, ...], ...]
-    offset_ms: int = 0
+    offset_ms: Duration = 0
     at: FixedTime | None = None
+    boundaries: str = ""  #: ``anchored`` or ``smoothed``
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class MatrixSelector:
     selector: VectorSelector
-    range_ms: int
+    range_ms: Duration
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Subquery:
     operand: Expression
-    range_ms: int
-    step_ms: int  #: 0 for the default
-    offset_ms: int = 0
+    range_ms: Duration
+    step_ms: Duration  #: 0 for the default
+    offset_ms: Duration = 0
     at: FixedTime | None = None
 
 

@@ -1,13 +1,14 @@
 """Parses PromQL and checks its types, in one pass over the text."""
 
-import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
 from ingest.profiles.labels.selector import MAX_MATCHERS, METRIC_NAME_LABEL, OPERATORS, Matcher, make_matcher
 from ingest.profiles.reasons import Rejection
+from ingest.promql.durations import Duration, DurationFormula, Seconds, as_duration, combined, whole_ms
 from ingest.promql.nodes import (
     Aggregation,
     BinaryOperation,
@@ -32,7 +33,6 @@ from ingest.promql.syntax import bare
 from ingest.promql.tokens import Token, number_of, tokenize
 from ingest.scheduling.cancellation import check_wanted
 from ingest.text.regex import RegexBudget
-from phlareweb.common.time_units import MS_PER_DAY, MS_PER_SECOND
 
 #: Large enough for several regular expressions of the maximum length.
 MAX_CHARS: Final = 262_144
@@ -42,12 +42,12 @@ MAX_NESTED_CALLS: Final = 50
 MAX_TOTAL_MATCHERS: Final = 250
 #: Limit for the arguments of a call, and for a list of label names. Each can cost time per series.
 MAX_LIST_ITEMS: Final = 1000
-#: Limit for durations and timestamps. Sums of them must fit 64 bits.
-_MAX_YEARS: Final = 10_000
 
 _SET_OPERATORS: Final = ("and", "or", "unless")
 _COMPARISONS: Final = ("==", "!=", "<", "<=", ">", ">=")
-_LEVELS: Final = (("or",), ("and", "unless"), _COMPARISONS, ("+", "-"), ("*", "/", "%", "atan2"), ("^",))
+_PRODUCTS: Final = ("*", "/", "%", "atan2", "bitand", "bitor", "bitxor")
+_LEVELS: Final = (("or",), ("and", "unless"), (*_COMPARISONS, "</", ">/"), ("+", "-"), _PRODUCTS, ("^",))
+_DURATION_OPERATORS: Final = ("+", "-", "*", "/", "%", "^")
 _PRECEDENCE: Final = {operator: level for level, operators in enumerate(_LEVELS, 1) for operator in operators}
 #: The keywords that cannot be metric names.
 _RESERVED: Final = frozenset({"atan2", "bool", "group_left", "group_right", "ignoring", "on"})
@@ -176,7 +176,7 @@ class _Parser:
         if self._open_calls > MAX_NESTED_CALLS:
             raise self._error(f"functions and aggregations are nested more than {MAX_NESTED_CALLS} deep", name.start)
         arguments = []
-        for _ in self._list("(", ")"):
+        for _ in self._list("(", ")", allows_last_comma=False):
             arguments.append(self._expression())
         self._open_calls -= 1
         if problem := _arguments_problem(name.value, signature, arguments):
@@ -197,14 +197,16 @@ class _Parser:
             raise self._error(f"the selector has more than {MAX_MATCHERS} matchers", start)
         if name and any(matcher.name == METRIC_NAME_LABEL for matcher in matchers):
             raise self._error("the metric name is given twice", start)
-        if not name and all(matcher.matches_empty for matcher in matchers):
+        if not name and any(all(matcher.matches_empty for matcher in own) for own in alternatives):
             raise self._error("vector selector must contain at least one non-empty matcher", start)
         return VectorSelector(name, tuple(map(tuple, alternatives)))
 
     def _matcher(self) -> Matcher:
         self._count("matchers", MAX_TOTAL_MATCHERS)
         check_wanted()
-        is_quoted, name = self._next.kind == "string", self._label()
+        if self._next.kind != "string" and (self._next.kind != "name" or ":" in self._next.value):
+            raise self._unexpected("a label name")
+        is_quoted, name = self._next.kind == "string", self._advance().value
         if is_quoted and self._next.keyword in (",", "}", "or"):
             return Matcher(METRIC_NAME_LABEL, "=", name)
         operator = self._expect(*OPERATORS)
@@ -219,21 +221,25 @@ class _Parser:
     def _suffixes(self, node: Expression, start: int) -> Expression:
         """Parse the range, ``offset`` and ``@`` that follow the operand ``node``, which begins at ``start``."""
         seen: set[str] = set()
-        while keyword := self._accept("[", "offset", "@"):
+        while keyword := self._accept("[", "offset", "@", "anchored", "smoothed"):
             if keyword == "[":
-                node = self._range(node, start, has_modifiers=bool(seen))
+                node = self._range(node, start, has_modifiers=not seen.isdisjoint(("offset", "@")))
                 seen.clear()
                 continue
             target = node.selector if isinstance(node, MatrixSelector) else node
             if not isinstance(target, VectorSelector | Subquery):
                 raise self._error(f"{keyword} must follow a selector or a subquery", start)
-            if keyword in seen:
+            if keyword in seen and keyword in ("offset", "@"):
                 raise self._error(f"{keyword} is given twice", start)
             seen.add(keyword)
             if keyword == "@":
                 target = replace(target, at=self._fixed_time())
+            elif keyword == "offset":
+                target = replace(target, offset_ms=self._duration(is_offset=True))
+            elif isinstance(target, VectorSelector) and target.boundaries in ("", keyword):
+                target = replace(target, boundaries=keyword)
             else:
-                target = replace(target, offset_ms=self._sign() * self._milliseconds("a duration"))
+                raise self._error("only a selector can be anchored or smoothed, and not both", start)
             if isinstance(node, MatrixSelector) and isinstance(target, VectorSelector):
                 node = replace(node, selector=target)
             else:
@@ -242,9 +248,9 @@ class _Parser:
 
     def _range(self, node: Expression, start: int, *, has_modifiers: bool) -> MatrixSelector | Subquery:
         """Parse what follows an opening square bracket."""
-        range_ms = self._positive_duration_ms()
+        range_ms = self._positive_duration()
         if self._expect("]", ":") == ":":
-            step_ms = 0 if self._next.keyword == "]" else self._positive_duration_ms()
+            step_ms = 0 if self._next.keyword == "]" else self._positive_duration()
             self._expect("]")
             if (found := type_of(node)) != ValueType.VECTOR:
                 raise self._error(f"expected type vector in a subquery, got {found}", start)
@@ -260,15 +266,68 @@ class _Parser:
             self._expect("(")
             self._expect(")")
             return "start" if keyword == "start" else "end"
-        return self._sign() * self._milliseconds("a timestamp, start() or end()")
+        with self._checking(self._next.start):
+            return whole_ms(self._sign() * self._number("a timestamp, start() or end()"))
+
+    # -------------------------------------------------------------------------------------------------- durations
+
+    def _positive_duration(self) -> Duration:
+        start = self._next.start
+        if isinstance(duration := self._duration(), int) and duration <= 0:
+            raise self._error("the duration must be greater than 0", start)
+        return duration
+
+    def _duration(self, *, is_offset: bool = False) -> Duration:
+        """Parse a duration. Operators after an offset belong to the query, unless the offset has parentheses."""
+        with self._checking(self._next.start):
+            if not is_offset:
+                return as_duration(self._seconds())
+            return as_duration(self._negated(self._sign(), self._duration_operand()))
+
+    def _seconds(self, min_precedence: int = 1) -> Seconds:
+        if self._next.keyword in ("+", "-"):
+            self._count_operator()
+            left = self._negated(self._sign(), self._seconds(_PRECEDENCE["^"]))
+        else:
+            left = self._duration_operand()
+        while (operator := self._next.keyword) in _DURATION_OPERATORS and _PRECEDENCE[operator] >= min_precedence:
+            self._count_operator()
+            self._advance()
+            left = combined(operator, left, self._seconds(_PRECEDENCE[operator] + (operator != "^")))
+        return left
+
+    def _duration_operand(self) -> Seconds:
+        function = self._accept("step", "range", "min_of", "max_of")
+        if not function and self._next.keyword != "(":
+            return self._number("a duration")
+        self._count_operator()
+        self._expect("(")
+        seconds = DurationFormula(function) if function in ("step", "range") else self._seconds()
+        if function in ("min_of", "max_of"):
+            self._expect(",")
+            seconds = combined(function, seconds, self._seconds())
+        self._expect(")")
+        return seconds
+
+    @staticmethod
+    def _negated(sign: int, seconds: Seconds) -> Seconds:
+        return seconds if sign > 0 else combined("-", 0.0, seconds)
+
+    @contextmanager
+    def _checking(self, start: int) -> Iterator[None]:
+        """Turn a ValueError into an error about the text from ``start`` on."""
+        try:
+            yield
+        except ValueError as error:
+            raise self._error(str(error), start) from None
 
     # ------------------------------------------------------------------------------------------ lists and numbers
 
-    def _list(self, opening: str, closing: str) -> Iterator[None]:
+    def _list(self, opening: str, closing: str, *, allows_last_comma: bool = True) -> Iterator[None]:
         """Parse the punctuation of a list. Yields wherever the caller must parse an item."""
         self._expect(opening)
         items = 0
-        while not self._accept(closing):
+        while (items and not allows_last_comma) or not self._accept(closing):
             items += 1
             if items > MAX_LIST_ITEMS:
                 raise self._error_at_next(f"the list has more than {MAX_LIST_ITEMS} items")
@@ -280,7 +339,8 @@ class _Parser:
         return tuple(self._label() for _ in self._list("(", ")"))
 
     def _label(self) -> str:
-        if self._next.kind != "string" and (self._next.kind != "name" or ":" in self._next.value):
+        token = self._next
+        if token.kind not in ("string", "name") or not token.value or token.keyword in ("inf", "nan", "without"):
             raise self._unexpected("a label name")
         return self._advance().value
 
@@ -292,19 +352,6 @@ class _Parser:
             raise self._unexpected(expected)
         self._advance()
         return number
-
-    def _milliseconds(self, expected: str) -> int:
-        start = self._next.start
-        milliseconds = self._number(expected) * MS_PER_SECOND
-        if math.isnan(milliseconds) or milliseconds > _MAX_YEARS * 365 * MS_PER_DAY:
-            raise self._error(f"the time is out of range: the limit is {_MAX_YEARS} years", start)
-        return math.floor(milliseconds + 0.5)
-
-    def _positive_duration_ms(self) -> int:
-        start = self._next.start
-        if not (milliseconds := self._milliseconds("a duration")):
-            raise self._error("the duration must be greater than 0", start)
-        return milliseconds
 
     # ----------------------------------------------------------------------------------------------------- tokens
 
@@ -363,6 +410,9 @@ def _operation_problem(node: BinaryOperation, types: set[ValueType]) -> str:
         return f"group_{matching.many} is not allowed with the set operator {operator}"
     if matching.names and ValueType.SCALAR in types:
         return "on and ignoring need a vector on both sides"
+    has_fill = (matching.fill_left, matching.fill_right) != (None, None)
+    if has_fill and (operator in _SET_OPERATORS or ValueType.SCALAR in types):
+        return "fill needs a vector on both sides, and is not allowed with a set operator"
     if matching.is_on and (shared := sorted(set(matching.names) & set(matching.included))):
         return f'the label "{shared[0][:40]}" is in both on and group_{matching.many}'
     return ""

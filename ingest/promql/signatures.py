@@ -29,8 +29,8 @@ FUNCTIONS: Final = _by_name(
         Signature((_SCALAR, _MATRIX)): "quantile_over_time",
         Signature((_VECTOR,)): """
             abs absent acos acosh asin asinh atan atanh ceil cos cosh deg exp floor histogram_avg histogram_count
-            histogram_stddev histogram_stdvar histogram_sum ln log10 log2 rad sgn sin sinh sort sort_desc sqrt tan tanh
-            timestamp""",
+            histogram_stddev histogram_stdvar histogram_sum ln log10 log2 rad sgn sin sinh sort sort_desc sqrt
+            start_timestamp tan tanh timestamp""",
         Signature((_VECTOR,), return_type=_SCALAR): "scalar",
         Signature((_VECTOR,), variadic=1): "day_of_month day_of_week day_of_year days_in_month hour minute month year",
         Signature((_VECTOR, _SCALAR)): "clamp_max clamp_min",
@@ -40,7 +40,8 @@ FUNCTIONS: Final = _by_name(
         Signature((_VECTOR, _STRING, _SCALAR, _SCALAR), variadic=9): "histogram_quantiles",
         Signature((_VECTOR, _STRING, _STRING, _STRING), variadic=-1): "label_join",
         Signature((_VECTOR, _STRING, _STRING, _STRING, _STRING)): "label_replace",
-        # Not evaluated. It is parsed so that a rule file which uses it in one rule still loads.
+        # These two and start_timestamp are not evaluated. They are parsed so that a rule file with one still loads.
+        Signature((_MATRIX, _SCALAR), variadic=1): "integral",
         Signature((_VECTOR, _VECTOR), variadic=1): "info",
         Signature((_MATRIX,)): """
             absent_over_time avg_over_time changes count_over_time delta deriv first_over_time idelta increase irate

@@ -63,12 +63,14 @@ def reach_ms(node: Expression, lookback_ms: int) -> int | None:
     """
     own_ms = 0
     if isinstance(node, MatrixSelector):
-        return reach_ms(node.selector, node.range_ms)
+        return reach_ms(node.selector, node.range_ms) if isinstance(node.range_ms, int) else None
     if isinstance(node, VectorSelector | Subquery):
-        if node.at is not None or node.offset_ms < 0:
+        if node.at is not None or not isinstance(node.offset_ms, int) or node.offset_ms < 0:
             return None
         if isinstance(node, VectorSelector):
-            return node.offset_ms + lookback_ms
+            return None if node.boundaries else node.offset_ms + lookback_ms
+        if not (isinstance(node.range_ms, int) and isinstance(node.step_ms, int)):
+            return None
         own_ms = node.offset_ms + node.range_ms
     elif isinstance(node, Call) and node.name in _OF_THE_RANGE:
         return None

@@ -1,5 +1,6 @@
 """Splits PromQL into tokens."""
 
+import math
 import re
 from collections.abc import Iterator
 from contextlib import suppress
@@ -10,16 +11,17 @@ from ingest.promql.series import QuerySyntaxError
 from phlareweb.common.time_units import MS_PER_DAY, MS_PER_SECOND
 
 _TOKEN: Final = re.compile(
-    r"""(?P<space> \s+ | \#[^\r\n]* )
+    r"""(?P<space> [ \t\r\n]+ | \#[^\r\n]* )
       | (?P<string> ["'`] )
       | (?P<number> \.?[0-9] (?: (?<=[0-9.])[eE][-+][0-9] | [\w.] )* )
-      | (?P<name> [a-zA-Z_:][\w:]* )
-      | (?P<symbol> [=!]~ | [=!<>]= | . )""",
+      | (?P<name> (?u: [^\W\d] | : ) (?: (?u: [^\W\d] ) | [0-9:.] )* )
+      | (?P<symbol> [=!]~ | [=!<>]= | [<>]/ | . )""",
     re.VERBOSE | re.DOTALL | re.ASCII,
 )
-_DECIMAL: Final = re.compile(r"(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][-+]?[0-9]+)?")
-_OCTAL: Final = re.compile(r"0[0-7]+")
-_HEXADECIMAL: Final = re.compile(r"0[xX][0-9a-fA-F]+")
+_DIGITS: Final = "[0-9](?:_?[0-9])*"
+_DECIMAL: Final = re.compile(rf"(?:{_DIGITS}(?:\.(?:{_DIGITS})?)?|\.{_DIGITS})(?:[eE][-+]?{_DIGITS})?")
+_OCTAL: Final = re.compile(r"0(?:_?[0-7])+")
+_HEXADECIMAL: Final = re.compile(r"0[xX](?:_?[0-9a-fA-F])+")
 _UNITS_MS: Final = {
     "y": 365 * MS_PER_DAY,
     "w": 7 * MS_PER_DAY,
@@ -40,8 +42,8 @@ class Token(NamedTuple):
 
     @property
     def keyword(self) -> str:
-        """The text in lower case, because keywords are case-insensitive. Empty for a string."""
-        return "" if self.kind == "string" else self.value.lower()
+        """The text in lower case, because keywords are case-insensitive. Empty unless it can be a keyword."""
+        return "" if self.kind == "string" or not self.value.isascii() else self.value.lower()
 
 
 def tokenize(query: str) -> Iterator[Token]:
@@ -58,7 +60,7 @@ def tokenize(query: str) -> Iterator[Token]:
         elif kind == "name" and is_in_range and value.startswith(":"):  # elsewhere, a metric name can begin like this
             kind, value, end = "symbol", ":", at + 1
         elif kind == "symbol":
-            is_in_range = value == "["
+            is_in_range = value == "[" or (is_in_range and value != "]")
         if kind != "space":
             yield Token(kind, value, at, end)
             last_end = end
@@ -77,7 +79,7 @@ def number_of(token: Token) -> float | None:
         if _HEXADECIMAL.fullmatch(token.value):
             return float(int(token.value, 16))
     if _DECIMAL.fullmatch(token.value):
-        return float(token.value)
+        return number if math.isfinite(number := float(token.value)) else None
     if duration := _DURATION.fullmatch(token.value):
         counts = map(int, duration.groups("0"))
         return sum(count * unit_ms for count, unit_ms in zip(counts, _UNITS_MS.values(), strict=True)) / MS_PER_SECOND

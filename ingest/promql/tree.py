@@ -6,6 +6,7 @@ from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql import nodes
 from ingest.promql.aggregate import number_text
 from ingest.promql.binary import SETS
+from ingest.promql.durations import Duration
 from ingest.promql.syntax import required_matchers
 
 _CARDINALITIES = {"": "one-to-one", "left": "many-to-one", "right": "one-to-many"}
@@ -25,9 +26,9 @@ def tree(node: nodes.Expression) -> dict[str, Any]:
         case nodes.VectorSelector():
             return {"type": "vectorSelector", **_selector(node)}
         case nodes.MatrixSelector():
-            return {"type": "matrixSelector", "range": node.range_ms, **_selector(node.selector)}
+            return {"type": "matrixSelector", "range": _known_ms(node.range_ms), **_selector(node.selector)}
         case nodes.Subquery():
-            inner = {"expr": tree(node.operand), "range": node.range_ms, "step": node.step_ms}
+            inner = {"expr": tree(node.operand), "range": _known_ms(node.range_ms), "step": _known_ms(node.step_ms)}
             return {"type": "subquery", **inner, **_modifier_fields(node)}
         case nodes.Aggregation():
             return _aggregation(node)
@@ -84,13 +85,19 @@ def _selector(node: nodes.VectorSelector) -> dict[str, Any]:
     ]
     if node.name:
         matchers.append({"name": METRIC_NAME_LABEL, "value": node.name, "type": "="})
-    return {"name": node.name, "matchers": matchers, "anchored": False, "smoothed": False, **_modifier_fields(node)}
+    boundaries = {name: node.boundaries == name for name in ("anchored", "smoothed")}
+    return {"name": node.name, "matchers": matchers, **boundaries, **_modifier_fields(node)}
+
+
+def _known_ms(duration: Duration) -> int:
+    """The tree has no formulas. As in Prometheus, a duration that depends on the query is 0."""
+    return duration if isinstance(duration, int) else 0
 
 
 def _modifier_fields(node: nodes.VectorSelector | nodes.Subquery) -> dict[str, Any]:
     """Return the fields for a node's ``offset`` and ``@`` modifiers."""
     return {
-        "offset": node.offset_ms,
+        "offset": _known_ms(node.offset_ms),
         "timestamp": node.at if isinstance(node.at, int) else None,
         "startOrEnd": node.at if isinstance(node.at, str) else None,
     }

@@ -120,7 +120,7 @@ def test_strings_and_comments_do_not_count_towards_the_limits() -> None:
 
 
 def test_every_function_that_is_evaluated_has_a_signature() -> None:
-    assert {*FUNCTIONS, *AGGREGATIONS} == {*function_names(), "info"}
+    assert {*FUNCTIONS, *AGGREGATIONS} == {*function_names(), "info", "integral", "start_timestamp"}
 
 
 #: Each returns a query with about this many operators.

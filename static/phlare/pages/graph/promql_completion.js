@@ -8,7 +8,7 @@ const SELECTOR = new RegExp(`(${NAME})?\\s*\\{[^{}]*$`);
 const GROUPING = /\b(?:by|without|on|ignoring|group_left|group_right)\s*\([\w\s,]*$/i;
 const AFTER_OPERAND = /(?:[\w)\]}]\s+|[)\]}])$/;
 const AFTER_KEYWORD =
-  /\b(?:and|or|unless|atan2|bool|group_left|group_right)\s+$|\b(?:on|ignoring|group_left|group_right)\s*\([^()]*\)\s*$/i;
+  /\b(?:and|or|unless|atan2|bitand|bitor|bitxor|bool|group_left|group_right)\s+$|\b(?:on|ignoring|group_left|group_right)\s*\([^()]*\)\s*$/i;
 
 /** Replace the contents of strings and comments, so that their brackets are not mistaken for syntax. */
 export const maskLiterals = (text) => text.replace(LITERAL, (literal) => '"'.repeat(literal.length));
