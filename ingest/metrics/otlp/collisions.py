@@ -1,8 +1,9 @@
 """Detects OTLP senders that write to the same series because their resources do not tell them apart.
 
-Their cumulative counters would interleave, and ``rate()`` would take each step down for a reset. The workers of one
-server may have equal resources, but two readings still reveal them: they count over overlapping intervals, yet cannot
-be readings of one counter. After a restart, the intervals do not overlap. The first sender keeps the series.
+Their cumulative counters would interleave, and ``rate()`` would take each step down for a reset. Their gauges
+would replace each other. The workers of one server may have equal resources, but two readings still reveal them: they
+cover overlapping intervals, yet began at different times, or a counter has fallen. After a restart, the intervals do
+not overlap. The first sender keeps the series.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,12 +16,12 @@ _TAKEOVER_MS = 300_000
 
 
 class CounterReading(NamedTuple):
-    """A data point of a cumulative, monotonic series."""
+    """A data point that has a start time, and is no delta."""
 
     series: int  #: 63-bit hash of the series key
     start_ms: int
     time_ms: int
-    value: float
+    value: float  #: 0 if the metric may fall
 
 
 def collide(one: CounterReading, other: CounterReading) -> bool:

@@ -48,7 +48,10 @@ _DELTA, _CUMULATIVE = 1, 2
 #: Resource attributes that become ``job`` and ``instance``. All other attributes become labels of ``target_info``.
 _NAMING: Final = ("service.namespace", "service.name", "service.instance.id")
 #: A resource without an instance id gets one from these attributes: the first present one of each row, joined by "/".
+#: The name of a pod is unique only within its namespace and cluster.
 _IDENTIFYING: Final = (
+    ("k8s.cluster.name", "k8s.cluster.uid"),
+    ("k8s.namespace.name",),
     ("k8s.pod.name", "k8s.pod.uid", "faas.instance", "host.name", "host.id"),
     ("k8s.container.name", "container.id"),
     ("process.pid",),
@@ -73,7 +76,7 @@ _NOT_SUMMED: Final = Rejection(
 class OtlpSamples(SentSamples):
     """The samples of an OTLP request."""
 
-    #: Some counters of senders without an instance id, by the index of their resource, each with its series' name.
+    #: Some data points of senders without an instance id, by the index of their resource, each with its series' name.
     readings: Mapping[int, Mapping[CounterReading, str]]
 
 
@@ -95,7 +98,7 @@ class _Metric(NamedTuple):
     name: str
     owner: bytes  #: the ``job`` and ``instance`` part of its series keys
     metadata: Metadata
-    may_collide: bool  #: whether the metric only grows, and its sender has no instance id
+    may_collide: bool  #: whether its sender has no instance id
     resource: int  #: index in the request
 
     @property
@@ -258,7 +261,8 @@ class _Conversion:
             readings = self._readings.setdefault(resource, {})
             for row in heapq.nsmallest(_MAX_READINGS, rows, key=keys.__getitem__):
                 series = int.from_bytes(hashlib.blake2b(keys[row], digest_size=8).digest()) >> 1
-                reading = CounterReading(series, int(starts_ms[row]), int(points.times_ms[row]), float(values[row]))
+                count = float(values[row]) if points.metrics[row].metadata.type in ("counter", "histogram") else 0.0
+                reading = CounterReading(series, int(starts_ms[row]), int(points.times_ms[row]), count)
                 _, name, job, _ = keys[row].split(b"\xff", 3)
                 readings[reading] = f"{name.decode():.100} of the job {job.decode()[:100]!r}"
 
@@ -401,7 +405,7 @@ def _derived_instance(attributes: Mapping[str, Any]) -> bytes:
 def _collision(series: str) -> Rejection:
     return Rejection(
         Reason.BAD_REQUEST,
-        f"Another sender writes to {series}, and mixing the two would give wrong rates. Give each process its own "
+        f"Another sender writes to {series}, and mixing the two would give wrong values. Give each process its own "
         "service.instance.id.",
     )
 
@@ -411,8 +415,8 @@ def _metric(
 ) -> _Metric:
     word = _TYPES.get(kind, "counter" if is_counter else "")
     full = metric_name(name, unit, word)
-    may_collide = word in ("counter", "histogram") and not owner.has_instance_id
-    return _Metric(full, owner.owner, Metadata(full, word or "gauge", description, unit), may_collide, resource)
+    metadata = Metadata(full, word or "gauge", description, unit)
+    return _Metric(full, owner.owner, metadata, not owner.has_instance_id, resource)
 
 
 def _by_message(fields: Fields, messages: int) -> list[str]:
