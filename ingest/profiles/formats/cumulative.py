@@ -1,8 +1,9 @@
 """Keeps values out of storage that would be wrong there, in the files of Go's ``/debug/pprof``.
 
 Queries add up counts, and average gauges. Without ``?seconds=``, Go counts allocations and contentions from the start
-of the process, so each upload would count them again. With it, Go subtracts two profiles, so that the memory in use is
-only its change. Delta profiles of godeltaprof look like the first kind, so their sender must declare them.
+of the process, so each upload would count them again. With it, Go subtracts two profiles, so that the memory in use or
+the number of goroutines is only its change. Delta profiles of godeltaprof look like the first kind, so their sender
+must declare them.
 """
 
 from collections.abc import Mapping
@@ -20,10 +21,12 @@ from ingest.profiles.pprof.language import Language, language_of
 from ingest.profiles.pprof.message import encode_message
 from ingest.profiles.pprof.wire_kernels import DURATION_NANOS
 from ingest.profiles.reasons import Reason, Rejection
+from phlareweb.common.time_units import NS_PER_MS
 
 _HEAP = ("alloc_objects", "alloc_space", "inuse_objects", "inuse_space")
 _ALLOCATED, _IN_USE = slice(0, 2), slice(2, 4)
 _CONTENTIONS = ("contentions", "delay")
+_SNAPSHOTS = (("goroutine",), ("goroutineleak",), ("threadcreate",))
 _OVERRIDE = f"add the label {LABEL_DELTA}=false"
 
 
@@ -39,6 +42,14 @@ def summable_part(profile: ConvertedProfile, limits: Limits) -> ConvertedProfile
     if types == _CONTENTIONS and not has_duration:
         endpoint = "block" if (LABEL_NAME, "block") in profile.labels else "mutex"
         raise ConversionError(Rejection(Reason.BAD_REQUEST, _since_start("contentions and delay", endpoint)))
+    # Go measures this duration. An export of stored profiles has one too, but of whole milliseconds.
+    is_difference = decoded.header[DURATION_NANOS] % NS_PER_MS != 0
+    if types in _SNAPSHOTS and is_difference:
+        message = (
+            f"{types[0]} was not stored, because with ?seconds= Go reports only the change of their number. Fetch "
+            f"/debug/pprof/{types[0]} without it. If the values are the whole number, {_OVERRIDE}."
+        )
+        raise ConversionError(Rejection(Reason.BAD_REQUEST, message))
     if types != _HEAP:
         return profile
     if not has_duration:

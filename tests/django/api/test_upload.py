@@ -392,3 +392,13 @@ def test_perf_samples_are_stored_weighted_and_counted(site: Site, event: str, qu
     text = "".join(f"app 7 1.{period}: {period} {event}: \n\t12 work (/bin/app)\n\n" for period in (10, 20))
     site.post(f"api/v1/upload?{query}", text.encode(), "")
     assert stored_totals(site) == expected
+
+
+@pytest.mark.parametrize("address", ["upload", "profiles"])
+@pytest.mark.parametrize(("duration_ns", "status"), [(0, 200), (1_000_417_233, 400), (60 * 10**9, 200)])
+def test_a_change_of_goroutines_is_rejected_but_not_a_snapshot_or_an_export(
+    site: Site, address: str, duration_ns: int, status: int
+) -> None:
+    body = Profile([Sample((("park", "a.go", 1),), (11,))], (("goroutine", "count"),), duration_ns=duration_ns).encode()
+    assert site.post(f"api/v1/{address}?service_name=web", body, "").status_code == status
+    assert bool(site.distributor.rows) == (status == 200)
