@@ -262,7 +262,7 @@ def _receiver(endpoint: ReceiverEndpoint) -> Receiver:
 
     if named.kind is ReceiverKind.ALERTMANAGER:  # it would report a withheld alert as resolved
         return Receiver(receiver_name, payloads.AGAIN_MS, send)
-    return Receiver(receiver_name, None, send, _silences)
+    return Receiver(receiver_name, None, send, _silences, endpoint.added_ms)
 
 
 def _write(tenant: str, samples: Series) -> None:

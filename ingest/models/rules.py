@@ -64,6 +64,7 @@ class TenantReceiver(models.Model):
     url = models.TextField(help_text="Secret: only its origin is ever shown.")
     incidents = models.BooleanField(db_default=False, default=False, help_text="Whether it is notified of incidents.")
     site_url = models.TextField(db_default="", default="", help_text="For links, unless PHLARE_SITE_URL is set.")
+    added_ms = models.BigIntegerField(db_default=0, default=0, help_text="Unix time; 0 if unknown.")
 
     class Meta:
         constraints = [models.UniqueConstraint(fields=["tenant", "name"], name="one_receiver_of_a_name")]

@@ -60,6 +60,7 @@ class ReceiverEndpoint:
     address: ServerUrl
     site_url: str = ""  #: where the admin who added it reached this site
     message_format: MessageFormat = MessageFormat.WEBHOOK
+    added_ms: int = 0  #: when an admin added it; 0 if unknown
 
     @property
     def escape(self) -> Escape:

@@ -11,6 +11,7 @@ from ingest.adapters.alerting.receiver_records import ReceiverInfo, ReceiverKind
 from ingest.adapters.alerting.receivers import ReceiverEndpoint
 from ingest.adapters.db.database import database
 from ingest.adapters.db.orm_audit import record_access
+from ingest.clock import unix_ms
 from ingest.models import TenantReceiver
 from ingest.operations.types import Actor
 from ingest.querier.types import UnavailableError
@@ -43,7 +44,9 @@ def add(tenant: str, name: str, url: str, actor: Actor, incidents: bool = False,
         raise ValidationError(f"Invalid webhook: {error}.") from None
     with database(UnavailableError), transaction.atomic():
         _, is_new = TenantReceiver.objects.get_or_create(
-            tenant=tenant, name=name, defaults={"url": url, "incidents": incidents, "site_url": site_url}
+            tenant=tenant,
+            name=name,
+            defaults={"url": url, "incidents": incidents, "site_url": site_url, "added_ms": unix_ms()},
         )
         if not is_new:
             raise ValidationError(f"A receiver named {name} exists. Delete it, or choose another name.")
@@ -87,4 +90,5 @@ def _endpoint(row: TenantReceiver) -> ReceiverEndpoint:
         address,
         row.site_url,
         message_format,
+        row.added_ms,
     )

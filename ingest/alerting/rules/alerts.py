@@ -46,6 +46,7 @@ class Alert(msgspec.Struct, frozen=True, omit_defaults=True):
     resolved_ms: int = 0
     told: dict[str, LastNotification] = {}  #: last notification per receiver
     summary: tuple[Piece, ...] = ()  #: the annotation used in chat messages, split into pieces
+    is_rule_removed: bool = False  #: it was resolved because its rule was deleted or replaced, and may still apply
 
 
 def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, float], time_ms: int) -> dict[Texts, Alert]:
@@ -67,7 +68,11 @@ def resolve_all(alerts: Iterable[Alert], time_ms: int) -> list[Alert]:
     be notified.
     """
     none = Rule("", "", is_alert=True)
-    return [left for alert in alerts if (left := _absent(none, alert, time_ms)) is not None]
+    marked = (
+        msgspec.structs.replace(alert, is_rule_removed=True) if alert.state is AlertState.FIRING else alert
+        for alert in alerts
+    )
+    return [left for alert in marked if (left := _absent(none, alert, time_ms)) is not None]
 
 
 def _present(rule: Rule, alert: Alert | None, labels: Texts, value: float, time_ms: int) -> Alert:

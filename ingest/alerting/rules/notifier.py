@@ -48,6 +48,7 @@ class Receiver:
     send: Callable[[AlertOrigin, Sequence[Alert], int], bool]
     #: Returns the silences that apply to this receiver.
     silences: Callable[[AlertOrigin], Sequence[Silence]] = lambda _: ()
+    added_ms: int = 0  #: it is not notified of alerts that had ended by then
 
 
 class StateStore(Protocol):
@@ -100,7 +101,8 @@ class PendingNotifications:
             for key, state in list(self._states.items()):
                 chosen, settled = [], []
                 for alert, is_wanted in zip(state.alerts, self._due(state, receiver), strict=True):
-                    is_sent = is_wanted and not _is_silenced(alert, receiver.name, silences)
+                    is_earlier = 0 < alert.resolved_ms <= receiver.added_ms
+                    is_sent = is_wanted and not is_earlier and not _is_silenced(alert, receiver.name, silences)
                     chosen += [alert] if is_sent else []
                     settled.append(is_sent or (is_wanted and alert.state is AlertState.RESOLVED))
                 if chosen:

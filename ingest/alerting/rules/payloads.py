@@ -150,6 +150,8 @@ def _sentence(alert: Alert, name: str, escape: Escape) -> str:
     summary = sentence(alert.summary, escape)
     if not summary:
         summary = ", ".join(f"{escape(label)}={escape(text)}" for label, text in alert.labels if label != "alertname")
+    if alert.is_rule_removed:
+        return f"Closed, because its rule was deleted or changed: {escape(name)}: {summary}"
     if alert.resolved_ms:
         lasted = duration_text((alert.resolved_ms - alert.fired_ms) // 1000 * 1000)
         return f"Resolved after {lasted}: {escape(name)}: {summary}"

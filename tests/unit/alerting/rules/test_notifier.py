@@ -207,3 +207,12 @@ def test_an_attempt_that_sends_nothing_does_not_end_a_stall(attempts: str, stall
         seconds += 60
     shut_down([notifier], TIMEOUT_SECONDS)
     assert notifier.stall_seconds() == stall_seconds
+
+
+@pytest.mark.parametrize(("added_ms", "messages"), [(0, 1), (RESOLVED.resolved_ms + 1, 0)])
+def test_a_receiver_is_not_notified_of_an_alert_that_ended_before_it_was_added(added_ms: int, messages: int) -> None:
+    chat, store = Chat(), StateRecorder()
+    pending = PendingNotifications(ABOUT, {"rule": RuleState(alerts=(RESOLVED,))}, MINUTE_MS, store)
+    pending.deliver(Receiver("chat", None, chat.send, added_ms=added_ms))
+    assert len(chat.received) == messages
+    assert is_fully_notified(store.states, ["chat"])

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from ingest.alerting.rules.alerts import NEVER_NOTIFY, Alert, AlertState, is_due, with_notification
+from ingest.alerting.rules.alerts import NEVER_NOTIFY, Alert, AlertState, is_due, resolve_all, with_notification
 from ingest.alerting.rules.evaluation import RuleState
 from ingest.alerting.rules.notifier import AlertOrigin, firing_alerts
 from ingest.alerting.rules.payloads import MAX_LISTED, for_webhook
@@ -69,3 +69,9 @@ def test_the_text_of_a_large_outage_fits_and_counts_the_omitted_alerts(host: str
 def test_a_shortened_line_leaves_no_value_unescaped() -> None:
     text = for_webhook(ORIGIN, [firing("[click](evil.example) " * 200)], [], "")["text"]
     assert text == f"Firing: Failing: route=…\nSee {LINK}"
+
+
+def test_the_alert_of_a_deleted_rule_is_closed_without_claiming_a_recovery() -> None:
+    message = for_webhook(ORIGIN, resolve_all([firing("/a")], 60_001), [], "")
+    assert message["status"] == "resolved"
+    assert message["text"] == "Closed, because its rule was deleted or changed: Failing: route=/a"
