@@ -36,6 +36,7 @@ _SERVER_ERRORS = frozenset(
 _MEANT = Reason.DROPPED_BY_RELABEL_RULES
 
 Labels = tuple[tuple[str, str], ...]
+_OWN_PROFILER = "phlare-agent"
 _LABELS = attrgetter("labels")
 #: Labels that identify the sender. They have priority when a series has too many labels.
 _NAMING = frozenset({"__name__", "service_name", "otel.scope.name", "otel.scope.version", "pyroscope_spy"})
@@ -112,6 +113,8 @@ class InboxBuffer:
         suspects = item.suspects
         if user_agent == DEMO_CLIENT and item.time_ns // 1_000_000 <= self._clock_ms():
             suspects = tuple(suspect for suspect in suspects if suspect is not Suspect.CLOCK_SKEW)
+        if user_agent == _OWN_PROFILER:  # it omits the duration of an event, such as the end of a run
+            suspects = tuple(suspect for suspect in suspects if suspect is not Suspect.NO_DURATION)
         cause = Cause(tenant, endpoint, user_agent, labels, verdict, reason, suspects, dropped)
         if len(item.profile_ids) > 1:
             item = item._replace(profile_ids=())  # there is one id per series, so do not retain many

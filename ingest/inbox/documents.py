@@ -158,11 +158,16 @@ def _client(user_agent: str, labels: dict[str, str]) -> tuple[str, str]:
     return labels.get("pyroscope_spy", ""), ""
 
 
-def _limit(cause: Cause) -> str:
+def limiting_reason(cause: Cause) -> Reason | None:
+    """Return the reason by which ``LIMIT_OF`` finds the limit that a push has reached."""
     if cause.reason is Reason.BODY_TOO_LARGE and cause.endpoint == "rest":  # such a body is one file, not many profiles
-        return LIMIT_OF[Reason.PROFILE_SIZE_LIMIT]
-    if cause.reason is not None:
-        return LIMIT_OF.get(cause.reason, "")
+        return Reason.PROFILE_SIZE_LIMIT
+    return cause.reason
+
+
+def _limit(cause: Cause) -> str:
+    if (reason := limiting_reason(cause)) is not None:
+        return LIMIT_OF.get(reason, "")
     return next((LIMIT_OF[name] for name in cause.dropped if name in LIMIT_OF), "")
 
 

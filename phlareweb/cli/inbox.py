@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from datetime import UTC, datetime
 from typing import Any
 
@@ -55,12 +56,21 @@ def limits(context: Context) -> None:
     if context.as_json:
         print_json(result)
         return
+    rejected = Counter[str]()
+    for entry in context.server().get("/api/v1/inbox/hours")["counts"]:
+        rejected[entry["limit"]] += entry["count"]
     rows = [
-        [row["name"], row["shown"].partition("\n")[0], format_usage(row), "default" if row["own"] is None else "tenant"]
+        [
+            row["name"],
+            row["shown"].partition("\n")[0],
+            format_usage(row),
+            "default" if row["own"] is None else "tenant",
+            f"{rejected[row['name']]} rejected in the last day" if rejected[row["name"]] else "",
+        ]
         for row in result["limits"]
     ]
     click.echo(f"tenant {printable(result['tenant'])}")
-    click.echo(table(["limit", "in force", "used", "from"], rows, right=(1, 2)))
+    click.echo(table(["limit", "in force", "used", "from", ""], rows, right=(1, 2)))
     if services := result["largest_services"]:
         sizes = [
             [usage["service_name"], quantity(usage["series"], "count"), usage["label"] or "-"] for usage in services

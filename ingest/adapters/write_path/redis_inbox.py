@@ -33,7 +33,7 @@ from prometheus_client import Counter
 
 from ingest.adapters.redis.keys import INBOX_PREFIX, INBOXES_KEY, inbox_hours_key, inbox_keys
 from ingest.inbox.buffer import InboxBuffer
-from ingest.inbox.documents import decode_document, encode_document, row_key
+from ingest.inbox.documents import decode_document, encode_document, limiting_reason, row_key
 from ingest.inbox.types import Cause, HourCount, PushStatus, Row, Tally
 from ingest.polling_thread import PollingThread
 from ingest.querier.types import UnavailableError
@@ -246,7 +246,7 @@ def _hour_counts(hour: int, tallies: Sequence[tuple[Cause, Tally]]) -> list[Any]
     """Return the arguments for the _COUNT script."""
     counts: dict[str, int] = {}
     for cause, tally in tallies:
-        field = f"{hour}/{cause.verdict}/{cause.reason.value if cause.reason else ''}"
+        field = f"{hour}/{cause.verdict}/{limiting_reason(cause) or ''}"
         for name, amount in ((field, tally.count), (field + _BYTES.decode(), tally.raw_bytes)):
             counts[name] = counts.get(name, 0) + amount
     pairs = [part for pair in counts.items() for part in pair]

@@ -167,3 +167,11 @@ def test_only_the_demo_sends_old_profiles_on_purpose(client: str, time_ms: int, 
     buffer = InboxBuffer(lambda: 5_000_000)
     buffer.note("team-a", "push", client, 99, SERIES, PushResult("id", (item,)))
     assert [cause.suspects for cause in buffer.drain()[0]] == [suspects if is_reported else suspects[:1]]
+
+
+@pytest.mark.parametrize(("user_agent", "is_suspect"), [("curl/8.0", True), ("phlare-agent", False)])
+def test_the_own_profiler_is_not_suspected_of_forgetting_a_duration(user_agent: str, is_suspect: bool) -> None:
+    buffer, item = InboxBuffer(lambda: 1), ItemResult(0, 0, Outcome.STORED, suspects=(Suspect.NO_DURATION,))
+    buffer.note("team-a", "push", user_agent, 5, SERIES, PushResult("id", (item,)))
+    [cause] = buffer.drain()[0]
+    assert bool(cause.suspects) == is_suspect
