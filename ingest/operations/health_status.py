@@ -29,6 +29,7 @@ from ingest.operations.facts import (
 from ingest.operations.outcomes import PUSHES, QUERIES
 from ring.core.availability import Coverage, WriteShares, may_lose_a_shard, read_extent, write_shares
 from ring.core.desc import Instance, RingDesc
+from ring.core.states import InstanceState
 from ring.core.tenant_shards import write_shard
 
 
@@ -279,7 +280,11 @@ def _since(facts: HealthFacts, verdict: HealthStatus) -> int | None:
     times_ms = sorted(_failure_times(facts))
     if not times_ms or is_as_now(times_ms[0] - 1):
         return None
-    return times_ms[bisect_left(times_ms, True, hi=len(times_ms) - 1, key=is_as_now)]
+    since_ms = times_ms[bisect_left(times_ms, True, hi=len(times_ms) - 1, key=is_as_now)]
+    # The ring does not record when a member left it, which may have been later.
+    may_have_shrunk = len(conditions(facts)) < len(facts.ring.instances) < facts.ring.rules.replication_factor
+    is_of_service = since_ms in (*facts.away.values(), *(fault.since_ms for fault in facts.redis_faults.values()))
+    return None if may_have_shrunk and not is_of_service else since_ms
 
 
 def _failure_times(facts: HealthFacts) -> set[int]:
@@ -287,11 +292,16 @@ def _failure_times(facts: HealthFacts) -> set[int]:
     found = conditions(facts)
     broken = [member for member in facts.ring.instances if member.id in found]
     times_ms = {member.heartbeat_ms + facts.silence_ms + 1 for member in broken if found[member.id] in MUTE}
-    times_ms |= {member.read_only_updated_ms for member in broken if member.read_only}
+    times_ms |= {member.read_only_updated_ms for member in broken if member.read_only or _is_leaving(member)}
     times_ms |= {facts.reports[name].rejecting_since_ms or 0 for name in _in(found, (Condition.REJECTING,))}
     times_ms |= {since_ms or 0 for since_ms in facts.away.values()}
     times_ms |= {fault.since_ms or 0 for fault in facts.redis_faults.values()}
     return times_ms - {0}
+
+
+def _is_leaving(member: Instance) -> bool:
+    """Return whether a member is leaving since its ``read_only_updated_ms``."""
+    return member.state is InstanceState.LEAVING and not member.read_only
 
 
 def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
@@ -300,7 +310,12 @@ def _as_of(facts: HealthFacts, at_ms: int) -> HealthFacts:
     def was_so(since_ms: int | None) -> bool:
         return since_ms is None or since_ms <= at_ms
 
-    members = facts.ring.instances
+    members = [
+        replace(member, state=InstanceState.ACTIVE)
+        if _is_leaving(member) and not was_so(member.read_only_updated_ms)
+        else member
+        for member in facts.ring.instances
+    ]
     read_only = {member.id for member in members if member.read_only and member.read_only_updated_ms <= at_ms}
     reports = {
         name: report if was_so(report.rejecting_since_ms) else replace(report, rejection="")

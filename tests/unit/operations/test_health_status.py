@@ -24,7 +24,7 @@ from ring.core.availability import Coverage
 from ring.core.hashring import Snapshot
 from ring.core.replication import RingRejection
 from ring.core.roster import Roster, RosterMember
-from ring.core.states import WRITE
+from ring.core.states import WRITE, InstanceState
 from ring.core.tenant_shards import write_shard
 from tests.support.ring.rings import NOW_MS, instance, random_ring, snapshot, spaced
 
@@ -334,3 +334,15 @@ def test_forgetting_is_forecast_with_the_repairs_that_it_causes() -> None:
 
 def test_the_risk_of_a_stop_names_pushes_and_queries_if_both_would_fail() -> None:
     assert stop_risks(facts(three("AAS")))["i0"].startswith("Pushes and queries would fail")
+
+
+def test_a_shutdown_that_completes_a_fault_is_its_start() -> None:
+    read_only, other, active = three(read_only=(0,)).instances
+    leaving = replace(other, state=InstanceState.LEAVING, read_only_updated_ms=NOW_MS - 5_000)
+    assert judge(facts(snapshot([read_only, leaving, active], zones=True))).since_ms == NOW_MS - 5_000
+
+
+def test_a_fault_has_no_start_if_a_member_may_have_left_since() -> None:
+    read_only, _, active = three(read_only=(0,)).instances
+    status = judge(facts(snapshot([read_only, active], zones=True)))
+    assert (status.pushes, status.since_ms) == (NONE, None)
