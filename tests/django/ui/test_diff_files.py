@@ -90,3 +90,11 @@ def test_a_file_is_stored_under_a_name_that_needs_no_quotes() -> None:
 
 def test_the_page_lists_every_supported_format() -> None:
     assert set(CREATED_BY) == set(FileFormat)
+
+
+def test_the_threads_of_two_files_are_paired_by_name_in_any_order() -> None:
+    left = held(CPU, CPU, CPU, thread=["work", "io", "old"])
+    right = held(CPU, CPU, CPU, thread=["new", "work", "io"])
+    expression = "m.pairsOf(...data).map(({ graphs }) => graphs.map(({ labels }) => labels.thread))"
+    pairs = in_node("pages/upload/file_pairs", expression, [left, right])
+    assert pairs == [["work", "work"], ["io", "io"], ["old", "new"]]

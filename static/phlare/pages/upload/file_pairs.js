@@ -47,9 +47,15 @@ export function tabsOf({ profiles }) {
   }));
 }
 
+/** All public labels of a tab's profile, as a key. */
+const labelsOf = ({ graph }) => JSON.stringify(distinguishingLabels(graph, [{ labels: {} }]).sort());
+
+/** The label of a pair whose profiles have different labels. It names both, unless they are alone of their type. */
+const pairLabel = (left, right) => (left === right || !`${left}${right}`.includes(' · ') ? left : `${left} ↔ ${right}`);
+
 /**
  * @returns a tab for each profile that two files have in common: the same type, or else the same kind and unit. Several
- * profiles of one type are paired in their order.
+ * profiles of one type are paired by their labels, such as the thread, and those that remain in their order.
  */
 export function pairsOf(a, b) {
   const left = tabsOf(a),
@@ -59,11 +65,11 @@ export function pairsOf(a, b) {
   const pair = (same) => {
     for (const profile of left) {
       if (pairs.some(({ graphs }) => graphs[0] === profile.graph)) continue;
-      const other = right.find((candidate) => !taken.has(candidate) && same(profile.type, candidate.type));
+      const other = right.find((candidate) => !taken.has(candidate) && same(profile, candidate));
       if (!other) continue;
       taken.add(other);
       pairs.push({
-        label: profile.label,
+        label: labelsOf(profile) === labelsOf(other) ? profile.label : pairLabel(profile.label, other.label),
         type: profile.type,
         unit: profile.unit,
         total: profile.total + other.total,
@@ -71,8 +77,12 @@ export function pairsOf(a, b) {
       });
     }
   };
-  pair((first, other) => first === other);
-  pair((first, other) => kindOf(first) === kindOf(other));
+  const sameType = (first, other) => first.type === other.type;
+  const sameKind = (first, other) => kindOf(first.type) === kindOf(other.type);
+  for (const same of [sameType, sameKind])
+    pair((first, other) => same(first, other) && labelsOf(first) === labelsOf(other));
+  pair(sameType);
+  pair(sameKind);
   return pairs;
 }
 

@@ -12,6 +12,7 @@ import { Loader } from '../../lib/loader.js';
 import { showFieldError, failure, noticeElement, showNotices, showStatus } from '../../lib/notices.js';
 import { onDemand } from '../../lib/on_demand.js';
 import { getJson, sendJson } from '../../lib/requests.js';
+import { formatSelector } from '../../lib/selector.js';
 import { PageState } from '../../lib/state.js';
 import { clock } from '../../lib/time_range.js';
 import { tenant, withParameters } from '../../lib/urls.js';
@@ -75,12 +76,18 @@ function search(text) {
 /** Options for files that do not specify them. */
 const hints = () => ({ type: $('kind').value, sample_rate: $('rate').value });
 
+/** The options belong to the files for which they were set. */
+function clearHints() {
+  $('kind').value = $('rate').value = '';
+}
+
 /** Add files: two replace the current ones, a single one is added to those that could be opened. */
 function addFiles(chosen) {
   const brought = [...chosen].slice(0, MAX_FILES).map((file) => ({ file, response: null, error: null }));
   if (!brought.length) return;
   state.set({ fn: '' }, { replace: true });
   const usable = files.filter((upload) => !upload.error);
+  if (files.length && (brought.length === MAX_FILES || !usable.length)) clearHints();
   files = brought.length < MAX_FILES ? [...usable.slice(0, MAX_FILES - 1), ...brought] : brought;
   showNotices(
     chosen.length > MAX_FILES ? [['info', `Only the first two of ${chosen.length} files are compared.`]] : [],
@@ -128,7 +135,7 @@ async function inspect(upload, signal) {
 function drawFiles() {
   $('files').hidden = !files.length;
   $('drop').classList.toggle('small', files.length > 0);
-  if (files.length) $('formats').open = false;
+  if (files.length) $('formats').open = Object.values(hints()).some(Boolean); // an option in force stays in view
   $('swap').hidden = files.length < MAX_FILES;
   const letter = (at) => (files.length > 1 ? element('strong', { class: 'letter' }, 'AB'[at]) : null);
   $('file-list').replaceChildren(
@@ -189,6 +196,7 @@ function errorNotice(upload) {
 
 function remove(upload) {
   files = files.filter((other) => other !== upload);
+  if (!files.length) clearHints();
   showNotices([]);
   read();
 }
@@ -311,7 +319,8 @@ async function save(upload, service, now) {
     // The page already shows the notes about the file. The others say what was not stored.
     const omissions = response.notes.filter((note) => !upload.response.notes.includes(note));
     const rejections = [...new Set(response.rejected.map(rejectionText)), ...omissions];
-    upload.saved = { service, stored: response.stored };
+    const types = omissions.length && count ? await storedTypes(service, response.stored) : null;
+    upload.saved = { service, stored: response.stored, types };
     upload.link = count ? element('a', { class: 'button' }, 'Open in Explore') : null;
     const text = [`Saved ${formatCount(count, 'profile')} to ${service}.`, ...rejections].join(' ');
     upload.notice = noticeElement([rejections.length ? 'warn' : 'ok', text, upload.link], { role: 'status' });
@@ -323,15 +332,28 @@ async function save(upload, service, now) {
   updateLinks();
 }
 
+/** The profile types that a service has at the times of a saved file, or null if they cannot be read. */
+async function storedTypes(service, stored) {
+  const timesMs = stored.map((entry) => entry.time_ms);
+  const parameters = {
+    query: formatSelector([{ name: 'service_name', op: '=', value: service }]),
+    from: Math.min(...timesMs),
+    until: Math.max(...timesMs) + 1,
+  };
+  const response = await getJson('/api/v1/labels/__profile_type__/values', { parameters }).catch(() => null);
+  return response?.names ?? null;
+}
+
 const rejectionText = ({ reason, message }) =>
   reason === 'not_in_ingestion_window' ? `${message}. ${TIME_ADVICE}` : message;
 
-/** Point the link of each saved file at its profile that is on the screen. */
+/** Point the link of each saved file at its profile that is on the screen, or else at one that was stored. */
 function updateLinks() {
   for (const { link, saved, response } of files.filter((upload) => upload.link)) {
-    const { profiles } = response;
+    const stored = response.profiles.filter((profile) => saved.types?.includes(profile.profile_type));
+    const profiles = stored.length ? stored : response.profiles;
     const shown = (tab?.graphs ?? [tab?.graph]).find((graph) => profiles.includes(graph));
-    const values = exploreState(shown ?? profiles[firstTab(tabsOf(response))], profiles, saved);
+    const values = exploreState(shown ?? profiles[firstTab(tabsOf({ profiles }))], profiles, saved);
     link.href = withParameters($('pages').dataset.explore, { ...values, q: state.values.q, tenant: tenant() });
   }
 }
