@@ -3,6 +3,9 @@
 A *run* is the part of a process's series between two restarts. A restart is certain if it changes a label, such as the
 pod or the session ID. Otherwise the only sign of a restart is a drop in memory, which a garbage collection could also
 cause.
+
+Such a drop counts as a restart if profiles are missing at that time, or if it follows more growth than a collector
+would allow. Without CPU profiles, slow growth is reported only after 22 hours, to rule out a daily cycle.
 """
 
 import statistics

@@ -1,4 +1,8 @@
-"""Detects services that use more CPU than is usual for the hour of the week."""
+"""Detects services that use more CPU than is usual for the hour of the week.
+
+The usual load is the median of the last four weeks at the same weekday and hour. The check covers the last 12 or 24
+hours, and the increase must exceed the variation between the earlier weeks.
+"""
 
 from collections.abc import Iterator, Mapping
 from itertools import product

@@ -1,4 +1,7 @@
-"""Finds the release, the line and the host behind a rise. Each measure is explained by its own stacks."""
+"""Finds the release, the line and the host behind a rise. Each measure is explained by its own stacks.
+
+If a rise begins some time after a deploy, the release is judged only by the time before the rise.
+"""
 
 import dataclasses
 from collections import Counter, defaultdict

@@ -1,4 +1,14 @@
-"""Follows one measure of one handler from check to check: a rise begins, ends and may return. It reads no profiles."""
+"""Follows one measure of one handler from check to check: a rise begins, ends and may return. It reads no profiles.
+
+The baseline is the last one to two hours. If those have few calls, it reaches further back, and the rise must be
+larger. It leaves out short bursts and the rises of the last day, so that a relapse is found as quickly as the first
+incident. The first call of a new process does not count. A queue that is often in use also fills up by chance, so its
+waiting time must grow far beyond its usual spread.
+
+The stated mean covers the time since the rise began, or since it last became clearly better or worse. A severe rise
+ends after about eight usual calls, a job's after one usual run, and any other after four usual minutes. From its third
+episode on, a rise stays listed during its pauses, until a pause is clearly longer than the earlier ones.
+"""
 
 import math
 from collections.abc import Callable, Iterator, Sequence

@@ -1,4 +1,8 @@
-"""Findings about worker pools in which every worker is busy."""
+"""Findings about worker pools in which every worker is busy.
+
+Queues are often meant to be busy, so task workers get no finding if they were that busy for most of the last day, or at
+about this time yesterday or a week ago.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,4 +1,8 @@
-"""Detects services that sent profiles every hour and then stopped. Regular downtime is not reported."""
+"""Detects services that sent profiles every hour and then stopped. Regular downtime is not reported.
+
+Downtime is regular if the service was down for as long, from about the same time of day, yesterday, exactly a week ago,
+or on two days of the last week.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping

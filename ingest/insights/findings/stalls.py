@@ -1,4 +1,9 @@
-"""Detects services whose event loop is repeatedly blocked, and identifies the responsible route and source line."""
+"""Detects services whose event loop is repeatedly blocked, and identifies the responsible route and source line.
+
+Garbage collection and waiting for the GIL are listed separately, and no route is blamed for them. Stalls in the first
+minute of a process cause no finding. They become an incident when a loop that serves requests is blocked at least three
+times as much as before, and either slows other routes or is blocked for a tenth of the time.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

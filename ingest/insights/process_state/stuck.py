@@ -1,4 +1,9 @@
-"""Decides from a handler's finished calls at which age a running call is stuck. Runs no queries."""
+"""Decides from a handler's finished calls at which age a running call is stuck. Runs no queries.
+
+The history is the last eight days, of all hosts and releases. A duration is usual up to the 99th percentile, or if
+calls reached it on two days (in the last two hours: in two ten-minute periods). Calls that ended with their process do
+not count.
+"""
 
 from collections.abc import Sequence
 from typing import NamedTuple
