@@ -40,7 +40,7 @@ def source_headers(sources: SourceReport) -> list[tuple[str, str]]:
     headers = [("Phlare-Complete", "true" if sources.complete else "false")]
     if sources.resolution_ms:
         headers.append(("Phlare-Resolution-Ms", str(sources.resolution_ms)))
-    if sources.approximate:
+    if sources.approximate or sources.has_merged_senders:
         headers.append(("Phlare-Approximate", "true"))
     if sources.missing:
         named = [f"{_token(source.name)}={_token(source.reason)}" for source in sources.missing[:_MAX_NAMED]]
@@ -57,7 +57,8 @@ def source_document(sources: SourceReport) -> dict[str, Any]:
         "missing": [{"name": source.name, "reason": source.reason} for source in sources.missing],
         "complete": sources.complete,
         "resolution_ms": sources.resolution_ms,
-        "approximate": sources.approximate,
+        "approximate": sources.approximate or sources.has_merged_senders,
+        **({"has_merged_senders": True} if sources.has_merged_senders else {}),
     }
 
 

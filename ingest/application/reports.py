@@ -9,6 +9,7 @@ from ingest.insights.reports.explanation import Explainer, Explanation
 from ingest.insights.reports.report import Report, Reporter
 from ingest.insights.reports.wording import Style
 from ingest.insights.service_stats.usage import Period
+from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import RepositoryRule, parse_repositories
 from ingest.querier.types import Selection
@@ -21,7 +22,9 @@ from ingest.wiring.metrics import get_comparer
 _WAITING_SECONDS = 15.0
 
 
-def get_report(tenant: str, service: str, period: Period, seconds: float = _WAITING_SECONDS) -> Report:
+def get_report(
+    tenant: str, service: str, period: Period, seconds: float = _WAITING_SECONDS, matchers: tuple[Matcher, ...] = ()
+) -> Report:
     """Return the report for one service, or for all if `service` is empty.
 
     Raises QueryRejectedError and UnavailableError.
@@ -37,6 +40,7 @@ def get_report(tenant: str, service: str, period: Period, seconds: float = _WAIT
         lambda: time.monotonic() < until,
         get_call_costs(),
         get_verdicts(),
+        matchers,
     )
     return reporter.report(service, period)
 

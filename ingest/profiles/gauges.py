@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, fingerprint, label_value
 from ingest.profiles.stacks.columns import I64, U64, Labels
-from phlareweb.common.time_units import NS_PER_MINUTE, NS_PER_SECOND
+from phlareweb.common.time_units import NS_PER_MINUTE, NS_PER_MS, NS_PER_SECOND
 
 _MAX_NS: Final = 2**63 - 1
 
@@ -40,6 +40,9 @@ _MAX_DURATION_NS: Final = 2 * NS_PER_MINUTE
 #: If a profile follows another profile within this fraction of the earlier profile's duration, it is assumed to come
 #: from a different process with the same labels.
 _OVERLAP: Final = 0.8
+#: The longest gap within a burst of profiles, and the number of bursts that are no coincidence.
+_BURST_GAP_NS: Final = 3 * NS_PER_SECOND
+_MIN_BURSTS: Final = 3
 #: Time allowed for a profile to be sent and stored.
 _DELIVERY_NS: Final = 15 * NS_PER_SECOND
 
@@ -82,6 +85,20 @@ def duration_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int) -> 
     distinct_process, _, index = distinct_timestamps(process, time_ns)
     is_newest = _is_newest(distinct_process)[index] & (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= MAX_GAP_NS)
     return _ends(time_ns, np.maximum(duration_ns, 1), is_newest, duration_ns // 10, now_ns)
+
+
+def has_merged_senders(process: U64, time_ns: I64, duration_ns: I64) -> bool:
+    """Return whether the profiles of one process come in bursts, as those of several processes with equal labels do.
+
+    Each profile then ends the hold of another sender's, so the value is too low. Profiles with a duration are added up
+    correctly, because they overlap. Senders that are spread evenly over their interval look like one.
+    """
+    is_instant = duration_ns < NS_PER_MS
+    process, time_ns, _ = distinct_timestamps(process[is_instant], time_ns[is_instant])
+    gap = np.where(process[1:] == process[:-1], np.diff(time_ns), 0)
+    ends_burst = (gap[:-1] > 0) & (gap[:-1] <= _BURST_GAP_NS) & (gap[1:] > _OUTAGE_FACTOR * _BURST_GAP_NS)
+    _, bursts = np.unique(process[1:-1][ends_burst], return_counts=True)
+    return bool(bursts.max(initial=0) >= _MIN_BURSTS)
 
 
 def is_settled(time_ns: int, now_ns: int) -> bool:

@@ -39,8 +39,8 @@ def estimated_costs(read: Callable[[Selection, CostFilter], Costs], sel: Selecti
     times = {service: time for service, time in times.items() if time.needs_estimate}
     if not times:
         return read(sel, choice)
-    markers = _table([row for service, time in times.items() for row in _marker_rows(service, time)], choice)
-    unscaled = _table([(service, UNKNOWN, NOT_SAMPLED, "", *[unseen[service]] * 3) for service in times], choice)
+    markers = table_of([row for service, time in times.items() for row in _marker_rows(service, time)], choice)
+    unscaled = table_of([(service, UNKNOWN, NOT_SAMPLED, "", *[unseen[service]] * 3) for service in times], choice)
     if choice.view is CostView.FUNCTIONS:  # this list has no services, so they share one factor, as in a flame graph
         factors = {"": SampledTime(*map(sum, zip(*times.values(), strict=True))).factor}
         stored = [read(leaving_out(part, totals.keys() - times.keys()), choice) for part in (sel, of_surplus)]
@@ -74,7 +74,8 @@ def _marker_rows(service: str, time: SampledTime) -> Iterator[tuple[str | int, .
     yield service, UNKNOWN, NOT_SAMPLED, BETWEEN_SAMPLES, time.between, time.between, 0
 
 
-def _table(rows: list[tuple[str | int, ...]], choice: CostFilter) -> Costs:
+def table_of(rows: list[tuple[str | int, ...]], choice: CostFilter) -> Costs:
+    """Return the view ``choice`` of some rows, which have the columns of ``SCHEMA``. There must be a row."""
     return narrowed(pa.table(list(map(list, zip(*rows, strict=True))), schema=SCHEMA), choice)
 
 

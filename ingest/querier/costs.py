@@ -6,16 +6,17 @@ library, such as Python's ``json`` or ``pickle``. Also, the totals of a library'
 summed.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from ingest.profiles.cost_filter import CostFilter, CostView
-from ingest.querier.cost_estimates import estimated_costs, leaving_out
+from ingest.profiles.libraries import UNKNOWN
+from ingest.querier.cost_estimates import estimated_costs, leaving_out, table_of
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
@@ -23,15 +24,14 @@ from ingest.query_executor.messages import CostsReply
 from ingest.storage.parts.costs import MAX_FUNCTIONS, Costs, added, decode_costs, summed
 from phlareweb.common.profiles.call_types import CALLS, CPU_SURPLUS, CPU_TIME
 from phlareweb.common.profiles.profile_type import ProfileType
-from phlareweb.common.time_units import NS_PER_MS
+from phlareweb.common.time_units import MS_PER_HOUR, NS_PER_MS
 
 Order = Literal["self", "total"]
 
 #: A twelfth of a year.
 HOURS_OF_MONTH: Final = 730
-#: Minimum averaging period, unless the range itself is shorter. A minimum is needed because the first profile also
-#: covers time before its timestamp.
-_MIN_MS: Final = 3_600_000
+#: If the costs exceed the CPU time of the raw profiles by this factor, roll-ups have supplied expired ones.
+_EXPIRED_FACTOR: Final = 1.001
 _compute: Any = pc
 
 
@@ -43,7 +43,15 @@ class CostQuery:
     choice: CostFilter
     order: Order
     limit: int  #: maximum rows per list
-    least_ms: int = _MIN_MS  #: the minimum averaging period
+
+
+class ServiceTime(NamedTuple):
+    """The period in which a service ran, and its CPU time that the CPU profiles do not have."""
+
+    start_ms: int
+    end_ms: int  #: exclusive
+    cpu_ns: int  #: in that period
+    unsampled_ns: Mapping[str, int]  #: by the name of a frame
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +59,7 @@ class Cost:
     """The average CPU usage, in cores, of one library, function, service or caller. One row of a :class:`CostList`.
 
     If the row describes a caller, its values are the cost of the called function or library, not of the caller itself.
+    The row of a service is an average over that service's own period, and any other over the report's.
     """
 
     library: str
@@ -60,6 +69,8 @@ class Cost:
     services: int | None  #: number of services that run it; None in the list of all functions
     service: str  #: the service in which it costs most; empty in the list of all functions
     profile_type: str  #: profile type of that service
+    self_share: float  #: of the CPU time of all services
+    total_share: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,13 +79,15 @@ class CostList:
 
     rows: tuple[Cost, ...] = ()
     count: int = 0
+    rest_share: float = 0.0  #: the sum of the shares of the rows that are left out, in the measure that sorts the list
 
 
 @dataclass(frozen=True, slots=True)
 class CostReport:
     """The result of a :class:`CostQuery`: total CPU usage, and rankings by library, function, service or caller."""
 
-    from_ms: int  #: start of the averaging period; after the start of the range if the profiles begin later
+    from_ms: int  #: the period of all services together
+    until_ms: int
     cores: float  #: total of all services
     service_count: int
     chosen: Cost | None = None  #: the requested library or function, if it ran
@@ -82,8 +95,11 @@ class CostReport:
     is_lower_bound: bool = False  #: a block may have had more functions than the list of all functions reads
 
 
-def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
-    """Return the costs in a selection. Raises QueryRejectedError and UnavailableError."""
+def cost_report(querier: Querier, query: CostQuery, services: Mapping[str, ServiceTime]) -> QueryResult[CostReport]:
+    """Return the costs in a selection. Raises QueryRejectedError and UnavailableError.
+
+    ``services`` are those that still have raw profiles.
+    """
     sel, choice = query.selection, query.choice
     types = querier.profile_types(sel.tenants, sel.start_ms, sel.end_ms)
     # Profile types are listed from raw profiles. If retention has deleted all raw profiles, the roll-ups still have the
@@ -99,7 +115,7 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
 
     def costs(of_type: Selection, view: CostFilter) -> Costs:
         if of_type.profile_type == CPU_TIME and may_be_sampled:
-            return estimated_costs(stored, of_type, view)
+            return added([estimated_costs(stored, of_type, view), *_unsampled_costs(services, view)])
         return stored(of_type, view)
 
     by_type, libraries = (
@@ -116,21 +132,28 @@ def cost_report(querier: Querier, query: CostQuery) -> QueryResult[CostReport]:
         )
     results = reads.values()
     first_ms = min((reply.first_ns // NS_PER_MS for found in results for reply in found.value), default=sel.start_ms)
-    from_ms = averaging_start(sel.start_ms, sel.until_ms, first_ms, query.least_ms)
-    lister = _Lister(query, (sel.until_ms - from_ms) * NS_PER_MS, chosen)
-    is_cut = any(view.view is CostView.FUNCTIONS and len(stored(of, view)) >= MAX_FUNCTIONS for of, view in reads)
-    report = CostReport(from_ms, sum(times_ns) / lister.range_ns, len(chosen), *lister.of(table), is_cut)
     sources = together([types.sources, *(result.sources for result in results)])
+    periods = {name: (time.start_ms, time.end_ms) for name, time in services.items() if name in chosen}
+    raw_ns = sum(services[name].cpu_ns for name in periods)
+    begins_earlier = all(first_ms < start_ms - MS_PER_HOUR for start_ms, _ in periods.values())
+    if len(periods) < len(chosen) or (begins_earlier and sum(times_ns) > _EXPIRED_FACTOR * raw_ns):
+        # Where only roll-ups remain, only the start of all services together is known, and only to the hour.
+        periods = dict.fromkeys(chosen, (max(sel.start_ms, min(first_ms, sel.until_ms - MS_PER_HOUR)), sel.until_ms))
+    from_ms = min((start_ms for start_ms, _ in periods.values()), default=sel.start_ms)
+    until_ms = max((end_ms for _, end_ms in periods.values()), default=sel.until_ms)
+    lister = _Lister(query, (until_ms - from_ms) * NS_PER_MS, sum(times_ns), chosen, periods)
+    is_cut = any(view.view is CostView.FUNCTIONS and len(stored(of, view)) >= MAX_FUNCTIONS for of, view in reads)
+    report = CostReport(from_ms, until_ms, lister.cpu_ns / lister.period_ns, len(chosen), *lister.of(table), is_cut)
     return QueryResult(report, sources, sum(reads[selection, libraries].profiles for selection in by_type.values()))
 
 
-def averaging_start(start_ms: int, until_ms: int, first_ms: int, least_ms: int = _MIN_MS) -> int:
-    """Return the start of the period over which CPU usage is averaged.
-
-    ``first_ms`` is the time of the range's first profile. Time before the first profile is excluded, so that a new
-    installation does not seem almost idle over a long range.
-    """
-    return max(start_ms, min(first_ms, until_ms - least_ms))
+def _unsampled_costs(services: Mapping[str, ServiceTime], choice: CostFilter) -> list[Costs]:
+    rows: list[tuple[str | int, ...]] = [
+        (service, UNKNOWN, frame, "", time_ns, time_ns, time_ns)
+        for service, time in services.items()
+        for frame, time_ns in time.unsampled_ns.items()
+    ]
+    return [table_of(rows, choice)] if rows else []
 
 
 def monthly(cores: float, core_hour_price: float) -> float:
@@ -171,8 +194,10 @@ class _Lister:
     """Builds each :class:`CostList` that the query's :class:`CostView` needs."""
 
     query: CostQuery
-    range_ns: int
+    period_ns: int
+    cpu_ns: int
     types: dict[str, ProfileType]  #: by service
+    periods: dict[str, tuple[int, int]]  #: by service
 
     def of(self, table: Costs) -> tuple[Cost | None, dict[str, CostList]]:
         """Return the cost of the requested library or function, if any, and the rankings for ``CostReport.lists``."""
@@ -205,10 +230,11 @@ class _Lister:
             self._cost(
                 {**row, "self": row["self_sum"], "total": row["total_sum"], "service": row["service_first"]},
                 row["service_count"] if row["service_first"] else None,
+                self.period_ns,
             )
             for row in sums.sort_by(by)[: self.query.limit].to_pylist()
         )
-        return CostList(tuple(rows), sums.num_rows)
+        return CostList(tuple(rows), sums.num_rows, self._rest_share(sums, by, f"{order}_sum"))
 
     def _services(self, table: Costs) -> CostList:
         functions = summed(table, ("service", "function"))
@@ -216,12 +242,20 @@ class _Lister:
         firsts = ranked.group_by("service", use_threads=False).aggregate([("function", "first")])
         busiest = dict(zip(firsts["service"].to_pylist(), firsts["function_first"].to_pylist(), strict=True))
         sums = summed(table, ("service", "library"))
-        ordered = sums.sort_by([(self.query.order, "descending"), ("total", "descending"), ("service", "ascending")])
-        rows = ordered[: self.query.limit].to_pylist()
-        return CostList(tuple(self._cost({**row, "function": busiest[row["service"]]}, 1) for row in rows), len(sums))
+        by = [(self.query.order, "descending"), ("total", "descending"), ("service", "ascending")]
+        rows = []
+        for row in sums.sort_by(by)[: self.query.limit].to_pylist():
+            start_ms, end_ms = self.periods[row["service"]]
+            rows.append(self._cost({**row, "function": busiest[row["service"]]}, 1, (end_ms - start_ms) * NS_PER_MS))
+        return CostList(tuple(rows), len(sums), self._rest_share(sums, by, self.query.order))
 
-    def _cost(self, row: dict[str, Any], services: int | None) -> Cost:
-        cores = row["self"] / self.range_ns, row["total"] / self.range_ns
+    def _rest_share(self, sums: Costs, by: list[tuple[str, str]], column: str) -> float:
+        rest_ns: int = _compute.sum(sums.sort_by(by)[column][self.query.limit :]).as_py() or 0
+        return rest_ns / (self.cpu_ns or 1)
+
+    def _cost(self, row: dict[str, Any], services: int | None, period_ns: int) -> Cost:
+        cores = row["self"] / period_ns, row["total"] / period_ns
+        shares = row["self"] / (self.cpu_ns or 1), row["total"] / (self.cpu_ns or 1)
         cpu_type = self.types.get(row["service"])
         type_id = "" if cpu_type is None else cpu_type.id
-        return Cost(row.get("library", ""), row.get("function", ""), *cores, services, row["service"], type_id)
+        return Cost(row.get("library", ""), row.get("function", ""), *cores, services, row["service"], type_id, *shares)

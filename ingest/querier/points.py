@@ -99,6 +99,21 @@ def total_of(lines: Sequence[TimeSeries]) -> float | None:
     return whole if all(total <= whole for total in totals) and whole >= _ADDS_UP * sum(totals) else None
 
 
+def rest_of(whole: TimeSeries, lines: Sequence[TimeSeries]) -> TimeSeries:
+    """Return what some groups leave of the ungrouped series. The average of a gauge is then over the whole time."""
+    rest = dict(zip(whole.timestamps_ms, whole.values, strict=True))
+    for line in lines:
+        for time_ms, value in zip(line.timestamps_ms, line.values, strict=True):
+            rest[time_ms] = rest.get(time_ms, 0) - value
+    times_ms = [time_ms for time_ms in whole.timestamps_ms if round(rest[time_ms], _DIGITS) > 0]
+    average = whole.average
+    if average is not None:
+        listed = sum(line.average.contribution for line in lines if line.average is not None)
+        value = round(max(0.0, average.contribution - listed), _DIGITS)
+        average = replace(average, value=value, contribution=value)
+    return TimeSeries((), times_ms, [round(rest[time_ms], _DIGITS) for time_ms in times_ms], average=average)
+
+
 def merge_integrals(integrals: Sequence[IntegralReply], start_ms: int, step_ms: int) -> tuple[TimeSeries, ...]:
     """Return the time-weighted total of each label group in each step, ordered by labels."""
     return tuple(

@@ -526,7 +526,10 @@ class Querier:
 
         # Unlike sums, roll-ups also cover the profiles that retention has deleted.
         has_rollups = from_rollups and self._fanout.has_rollups_for(request)
-        return self._read(sel, request, read_rows, may_use_sums=not has_rollups)
+        read = self._read(sel, request, read_rows, may_use_sums=not has_rollups)
+        if any(reply.has_merged_senders for reply in read.replies):
+            return replace(read, sources=replace(read.sources, has_merged_senders=True))
+        return read
 
     def _limits(self, sel: Selection) -> Limits:
         return strictest([self._limits_of(tenant) for tenant in sel.tenants])

@@ -56,4 +56,5 @@ def together(reports: Sequence[SourceReport]) -> SourceReport:
         all(report.complete for report in reports),
         max(report.resolution_ms for report in reports),
         any(report.approximate for report in reports),
+        any(report.has_merged_senders for report in reports),
     )

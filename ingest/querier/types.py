@@ -89,6 +89,7 @@ class SourceReport:
     complete: bool = True  #: the result includes all acknowledged data
     resolution_ms: int = 0  #: resolution of the roll-ups used for deleted blocks; 0 if all timestamps are exact
     approximate: bool = False  #: see :mod:`ingest.querier.rollup_accuracy`
+    has_merged_senders: bool = False  #: a gauge may be too low, see :func:`ingest.profiles.gauges.has_merged_senders`
 
 
 @dataclass(frozen=True, slots=True)

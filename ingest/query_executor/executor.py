@@ -126,12 +126,14 @@ class _Reader:
         self._start_ns, self._end_ns = request.scan_range
         self._sample_labels: set[str] = set()
         self._groups: set[Labels] = set()  # the label groups of the sums so far
+        self._has_merged_senders = False
 
     def execute(self) -> ReadReply:
         try:
-            return msgspec.structs.replace(self._operation(), whole=self._whole)
+            reply = self._operation()
         except TooManySeriesError as error:
             return ReadReply(excess=error.excess)
+        return msgspec.structs.replace(reply, whole=self._whole, has_merged_senders=self._has_merged_senders)
 
     def _operation(self) -> ReadReply:
         match self._request.op:
@@ -317,7 +319,9 @@ class _Reader:
 
         The result may include rows that do not match the selector.
         """
-        return timed_rows(self._request, weighting, self._selections[part.part_id], part, rows)
+        timed = timed_rows(self._request, weighting, self._selections[part.part_id], part, rows)
+        self._has_merged_senders |= timed.has_merged_senders
+        return timed
 
     def _matches(self, part: RowSource, rows: Rows) -> NDArray[np.bool_]:
         """Return a mask of the rows that match the selector. The other rows were read only for their timestamps."""

@@ -353,6 +353,7 @@ class ReadReply(msgspec.Struct, array_like=True, frozen=True):
     reserved_3: bool = True
     #: From an ingester, about profiles: see :func:`parts_version`. Otherwise 0.
     parts_version: int = 0
+    has_merged_senders: bool = False  #: of a gauge, see :func:`ingest.profiles.gauges.has_merged_senders`
 
 
 _request_decoder = msgspec.msgpack.Decoder(ReadRequest)

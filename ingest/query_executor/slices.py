@@ -76,6 +76,7 @@ def join_replies(replies: Sequence[ReadReply]) -> ReadReply:
         values=_value_range(replies),
         sampled=_joined_sampled(replies),
         excess=next((reply.excess for reply in replies if reply.excess), None),
+        has_merged_senders=any(reply.has_merged_senders for reply in replies),
     )
 
 

@@ -13,7 +13,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.profiles.coverage import Coverage, ranges, union_by_key
-from ingest.profiles.gauges import NEIGHBOURS, distinct_timestamps, duration_ends, validity_ends, with_unmarked_samples
+from ingest.profiles.gauges import (
+    NEIGHBOURS,
+    distinct_timestamps,
+    duration_ends,
+    has_merged_senders,
+    validity_ends,
+    with_unmarked_samples,
+)
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.query_executor.messages import (
     IntegralReply,
@@ -48,6 +55,7 @@ class TimedRows:
     start_ns: I64
     end_ns: I64  #: exclusive
     unit_ns: I64  #: the time that has a weight of 1: a nanosecond for a gauge, the duration for a sum
+    has_merged_senders: bool = False  #: see :func:`ingest.profiles.gauges.has_merged_senders`
 
     @property
     def weights(self) -> NDArray[np.float64]:
@@ -56,7 +64,8 @@ class TimedRows:
 
     def take(self, index: I64) -> TimedRows:
         """Return the rows at these ascending indexes."""
-        return TimedRows(self.rows.take(index), self.start_ns[index], self.end_ns[index], self.unit_ns[index])
+        intervals = self.start_ns[index], self.end_ns[index], self.unit_ns[index]
+        return TimedRows(self.rows.take(index), *intervals, self.has_merged_senders)
 
 
 def timed_rows(
@@ -84,7 +93,11 @@ def timed_rows(
         delay_ns = np.where(duration_ns > 0, np.minimum(NS_PER_MS, 2**63 - 1 - np.maximum(end_ns, 0)), 0)
         start_ns, end_ns, unit_ns = start_ns + delay_ns, end_ns + delay_ns, np.maximum(duration_ns, 1)
     start_ns, end_ns = np.maximum(start_ns, request.start_ns), np.minimum(end_ns, request.end_ns)
-    return TimedRows(rows, start_ns, end_ns, unit_ns).take(np.flatnonzero(start_ns < end_ns))
+    in_range = np.flatnonzero(start_ns < end_ns)
+    is_merged = weighting.is_gauge and has_merged_senders(
+        process[in_range], rows.time_ns[in_range], duration_ns[in_range]
+    )
+    return TimedRows(rows, start_ns, end_ns, unit_ns, is_merged).take(in_range)
 
 
 def timestamps_of(selection: PartSelection, part: RowSource, rows: Rows) -> TimestampsReply:

@@ -13,9 +13,12 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from rest_framework.serializers import Serializer
 
+from ingest.api.access.credentials import caller_of
+from ingest.api.access.gate import credentials_needed
 from ingest.api.access.tenancy import Scope
 from ingest.api.http.compression import compress
 from ingest.api.http.rejections import RequestRejectedError, flatten_errors
+from ingest.api.rest.access import offered_tenants
 from ingest.api.rest.serializers import SelectorQuery
 from ingest.api.rest.view import query_context
 from ingest.api.sources import check_complete
@@ -29,7 +32,7 @@ from ingest.querier.shared_reads import sharing_reads
 from ingest.querier.types import QueryRejectedError, QueryResult, Selection, UnavailableError
 from ingest.ui.tenancy import tenants_of_page, with_tenant
 from ingest.wiring.calls import get_page_reader
-from phlareweb.common.text.notices import APPROXIMATE_NOTICE
+from phlareweb.common.text.notices import APPROXIMATE_NOTICE, MERGED_SENDERS_NOTICE
 from phlareweb.common.time_units import MS_PER_HOUR
 
 DEFAULT_START: Final = "now-1h"
@@ -97,6 +100,8 @@ class FleetPage:
             )
         if result.sources.approximate:
             self.notices.append(APPROXIMATE_NOTICE)
+        if result.sources.has_merged_senders:
+            self.notices.append(MERGED_SENDERS_NOTICE)
         return result.value
 
     def link(self, path: str, parameters: Mapping[str, object]) -> str:
@@ -141,6 +146,9 @@ def fleet_page(
         context |= {**page.value(page.reader.log.result(filled)), "notices": page.notices, "own_only": page.own_only}
     except (RequestRejectedError, QueryRejectedError) as error:
         context["rejection"] = error.rejection.message
+        if error.rejection.reason is Reason.MISSING_TENANT:
+            context["rejection"] = "Select a tenant at the top of the page."
+            context["tenant_choices"] = offered_tenants(caller_of(request), bool(credentials_needed(request.META)))
     except UnavailableError as error:
         context["rejection"] = f"This cannot be shown now. {error}"
     response = render(request, f"ingest/{name}.html", context)

@@ -77,6 +77,7 @@ class IncidentCard(TypedDict):
     effects: str
     since: datetime
     ended: datetime | None
+    is_one_event: bool
     is_muted: bool
     is_unobserved: bool
     is_intended: bool
@@ -96,6 +97,7 @@ class IncidentNotice(TypedDict):
 
     headline: str
     since: datetime
+    is_one_event: bool
     cause: str  #: of the incident; empty if a line of another service would not explain this one's trouble
     own_cause: str  #: this service's line, if the incident's culprit is another service
     effects: str
@@ -130,23 +132,30 @@ def _build_context(request: HttpRequest, page: FleetPage) -> IncidentsContext:
 
 
 def incident_notices(page: FleetPage, service: str) -> list[IncidentNotice]:
-    """Return the ongoing incidents that a service causes or suffers from, if its page shows the present."""
+    """Return the incidents that a service causes or suffers from at the end of the page's range."""
     ongoing: Sequence[Incident] = ()
-    if len(page.tenants) == 1 and page.given.get("until", "now") == "now":
+    is_live, end_ms = page.given.get("until", "now") == "now", page.selection.end_ms
+    if len(page.tenants) == 1:
         with suppress(UnavailableError):
-            ongoing = get_ongoing(page.tenants[0])
+            ongoing = (
+                get_ongoing(page.tenants[0]) if is_live else get_history(page.tenants[0], end_ms, end_ms).incidents
+            )
     notices: list[IncidentNotice] = []
     for incident in ongoing:
-        own = next(
-            (symptom for symptom in incident.symptoms if symptom.service == service and not symptom.is_over), None
+        current = (
+            symptom
+            for symptom in incident.symptoms
+            if symptom.since_ms <= end_ms <= symptom.last_ms
+            or (not symptom.is_over and (is_live or symptom.since_ms <= end_ms))
         )
-        if own is None:
+        if (own := next((symptom for symptom in current if symptom.service == service), None)) is None:
             continue
         is_culprit = incident.culprit.service == service
         notices.append(
             {
                 "headline": plain(headline(incident)),
                 "since": as_datetime(period_ms(incident)[0]),
+                "is_one_event": incident.described[0].is_single_death,
                 # Processes that die together each have their own last line.
                 "cause": "" if own.is_death and not is_culprit else plain(cause(incident.culprit)),
                 "own_cause": "" if is_culprit else plain(cause(own)),
@@ -191,6 +200,7 @@ def incident_cards(
                 "effects": plain(effects(incident)),
                 "since": as_datetime(period_ms(incident)[0]),
                 "ended": as_datetime(period_ms(incident)[1]) if incident.ended_ms else None,
+                "is_one_event": incident.described[0].is_single_death,
                 "is_muted": incident.is_muted,
                 "is_unobserved": incident.is_unobserved,
                 "is_intended": incident.is_intended,
@@ -215,7 +225,7 @@ def _rows(
     for symptom in incident.described:
         if symptom.finding in dismissed:
             continue
-        kind = "over" if symptom.is_over and not incident.quiet_ms else symptom.label
+        kind = "ended" if symptom.is_over and not incident.quiet_ms else symptom.label
         row: FindingRow = {
             "text": "",
             "service": "",

@@ -11,25 +11,27 @@ from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
 from ingest.api.rest.costs import UNKNOWN_LIBRARY, CostsQuery, cost_query
+from ingest.api.rest.serializers import SelectorQuery
+from ingest.insights.service_stats.activity import aligned
+from ingest.insights.service_stats.libraries import read_costs
+from ingest.insights.service_stats.reader import narrowed
 from ingest.profiles.cost_filter import CostView
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.libraries import language_and_name
-from ingest.querier.costs import Cost, CostQuery, CostReport, cost_report, monthly
+from ingest.querier.costs import Cost, CostQuery, CostReport, monthly
 from ingest.querier.types import Selection
 from ingest.ui.figures import shown_cores, shown_share
 from ingest.ui.fleet import FleetPage, fleet_page
-from ingest.wiring import processes
 from phlareweb.common.text.notices import LOWER_BOUND_NOTICE
-from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_MINUTE
+from phlareweb.common.time_units import MS_PER_DAY
 
 #: Default row limits of the main list and of the drill-down lists, and the limit that the "more" link requests.
 _ROWS, _ROWS_OF_ONE, _ALL_ROWS = 200, 15, 1000
-#: (minimum range length, alignment of the range's start) pairs. Blocks have the same alignment, and only whole blocks
-#: have roll-ups.
-_WHOLE: Final = ((3 * MS_PER_DAY, MS_PER_DAY), (12 * MS_PER_HOUR, MS_PER_HOUR))
+#: A range of this length begins at a whole day. So do compacted blocks, and only whole blocks have roll-ups.
+_DAILY_MS: Final = 3 * MS_PER_DAY
 #: Query parameters that links between the lists preserve.
-_PRESERVED_PARAMETERS: Final = ("from", "until", "service", "order")
+_PRESERVED_PARAMETERS: Final = ("from", "until", "query", "service", "order")
 
 
 class CostRow(TypedDict):
@@ -54,6 +56,8 @@ class CostRows(TypedDict):
 
     rows: list[CostRow]
     count: int
+    rest_count: int
+    rest_share: str  #: empty if the rows overlap, and so cannot be added
 
 
 class LibrariesContext(TypedDict):
@@ -85,17 +89,23 @@ def _build_context(page: FleetPage) -> LibrariesContext:
     instead: dict[str, Any] = {"limit": page.given.get("limit", _ROWS_OF_ONE if is_of_one else _ROWS)}
     if page.given.get("by") == "function" and not is_of_one:
         instead["order"] = "self"
-    # Like the other pages, leave out the time before the first profile even in the first hour.
-    query = replace(cost_query(page.tenants, page.read(CostsQuery, **instead)), least_ms=MS_PER_MINUTE)
-    if page.given["from"].startswith("now-"):
-        query = replace(query, selection=_from_whole_blocks(query.selection))
-    report = page.value(cost_report(processes.get_querier(), query))
+    query = cost_query(page.tenants, page.read(CostsQuery, **instead))
+    sel = narrowed(query.selection, *page.read(SelectorQuery)["matchers"])
+    query = replace(query, selection=_from_whole_blocks(sel) if page.given["from"].startswith("now-") else sel)
+    report = read_costs(page.reader, query).value
     if report.is_lower_bound:
         page.notices.append(LOWER_BOUND_NOTICE)
     shown = _RowFormatter(page, query, report)
     language, name = language_and_name(query.choice.library)
     lists: dict[str, CostRows] = {
-        kind: {"rows": [shown.row(kind, row) for row in cost_list.rows], "count": cost_list.count}
+        kind: {
+            "rows": [shown.row(kind, row) for row in cost_list.rows],
+            "count": cost_list.count,
+            "rest_count": cost_list.count - len(cost_list.rows),
+            "rest_share": shown_share(cost_list.rest_share)
+            if query.order == "self" or kind in ("services", "callers")
+            else "",
+        }
         for kind, cost_list in report.lists.items()
     }
     first = next(iter(report.lists["libraries"].rows), None) if "libraries" in report.lists else report.chosen
@@ -109,7 +119,7 @@ def _build_context(page: FleetPage) -> LibrariesContext:
         "money": _money(report.cores),
         "service_count": report.service_count,
         "since": datetime.fromtimestamp(report.from_ms / 1000, UTC),
-        "until": datetime.fromtimestamp(query.selection.until_ms / 1000, UTC),
+        "until": datetime.fromtimestamp(report.until_ms / 1000, UTC),
         "all_libraries": shown.own(),
         "more": page.link("/libraries", {**page.given, "tenant": None, "limit": _ALL_ROWS}),
         "has_more": query.limit < _ALL_ROWS,
@@ -118,8 +128,9 @@ def _build_context(page: FleetPage) -> LibrariesContext:
 
 def _from_whole_blocks(sel: Selection) -> Selection:
     """Round the start of a long time range up to a whole day or hour, so that the range can be read from roll-ups."""
-    unit_ms = next((unit for least, unit in _WHOLE if sel.until_ms - sel.start_ms >= least), 1)
-    return replace(sel, start_ms=-(-sel.start_ms // unit_ms) * unit_ms)
+    if sel.until_ms - sel.start_ms < _DAILY_MS:
+        return aligned(sel, is_moving=True)
+    return replace(sel, start_ms=-(-sel.start_ms // MS_PER_DAY) * MS_PER_DAY)
 
 
 def _money(cores: float) -> str:
@@ -148,7 +159,7 @@ class _RowFormatter:
     def row(self, kind: str, cost: Cost) -> CostRow:
         """Format one table row for the template."""
         language, library = language_and_name(cost.library)
-        cores = cost.total_cores if kind == "callers" or self.query.order == "total" else cost.self_cores
+        share = cost.total_share if kind == "callers" or self.query.order == "total" else cost.self_share
         of_library = {"library": cost.library or UNKNOWN_LIBRARY}
         details = self.own(**of_library, function=cost.function) if cost.function else ""
         if kind == "libraries":
@@ -169,16 +180,18 @@ class _RowFormatter:
             "is_hidden": self.page.hides(f"{name} {note}"),
             "self": shown_cores(cost.self_cores),
             "total": shown_cores(cost.total_cores),
-            "share": shown_share(cores, self.report.cores),
-            "percent": f"{100 * cores / (self.report.cores or 1):.1f}",
-            "money": _money(cores),
+            "share": shown_share(share),
+            "percent": f"{100 * share:.1f}",
+            "money": _money(share * self.report.cores),
             "services": cost.services,
             "service": cost.service,
         }
 
     def _explore(self, cost: Cost) -> str:
         """Return the Explore URL for a row's function, in the service where that function uses the most CPU."""
-        selector = selector_text((Matcher(LABEL_SERVICE_NAME, "=", cost.service),))
+        selector = selector_text(
+            narrowed(self.query.selection, Matcher(LABEL_SERVICE_NAME, "=", cost.service)).matchers
+        )
         times = {"from": self.report.from_ms, "until": self.query.selection.until_ms}
         place = {"fn": cost.function} if cost.function else {}
         return self.page.link("/explore", {"query": selector, "type": cost.profile_type, **times, **place})

@@ -9,6 +9,7 @@ from django.conf import settings
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import reverse
+from django.utils.timezone import get_current_timezone
 from django.views.decorators.http import require_safe
 from rest_framework.serializers import Serializer, ValidationError
 
@@ -66,7 +67,7 @@ def report(request: HttpRequest) -> HttpResponse:
         if isinstance(tenant, Rejection):
             raise RequestRejectedError(tenant)
         period: Period = query["period"]
-        found = get_report(tenant, query["service"], period)
+        found = get_report(tenant, query["service"], period, matchers=query["matchers"])
         everything = Selection((tenant,), (), None, period.from_ms, period.until_ms - 1)
         names = whole(processes.get_querier().label_values(everything, LABEL_SERVICE_NAME))
     except _FAILURES as error:
@@ -135,10 +136,14 @@ def _periods(request: HttpRequest, shown: Period | None) -> ReportContext:
     """Return the options of the control for the period. They include the one that is ``shown``, if there is any."""
     monday_ms = last_monday_ms(unix_ms())
     ends = range(monday_ms, monday_ms - _WEEKS * MS_PER_WEEK, -MS_PER_WEEK)
-    weeks = {"": "Last 7 days"} | {str(end): f"Week from {format_time(end - MS_PER_WEEK, '%Y-%m-%d')}" for end in ends}
+    weeks = {"": "Last 7 days"}
+    weeks |= {str(end): f"Week from {format_time(end - MS_PER_WEEK, '%Y-%m-%d')} UTC" for end in ends}
     start, chosen = (request.GET.get(end, "") for end in ("from", "until"))
     if start:
         chosen = start + _RANGE_SEPARATOR + chosen
-    times = [format_time(time_ms, "%Y-%m-%d %H:%M") for time_ms in (shown.from_ms, shown.until_ms)] if shown else []
-    weeks.setdefault(chosen, " to ".join(times) or "The selected range")
+    zone, title = get_current_timezone(), "The selected range"
+    if shown:
+        first, last = (format_time(time_ms, "%Y-%m-%d %H:%M", zone) for time_ms in (shown.from_ms, shown.until_ms))
+        title = f"{first} to {last} {zone}"
+    weeks.setdefault(chosen, title)
     return {"weeks": list(weeks.items()), "chosen_week": chosen}

@@ -5,6 +5,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, NotRequired, TypedDict
 
+import numpy as np
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
@@ -92,6 +93,7 @@ class OverviewTab(TypedDict, total=False):
     outside: OutsideRow | None
     judged: JudgedRange | None
     total: str
+    unsampled: str  #: the part of the total CPU time that the table of lines does not have
     costs: CallCostTable | None
     table: LineTableContext | None
 
@@ -143,6 +145,7 @@ def _build_context(request: HttpRequest, page: FleetPage) -> Mapping[str, object
             (FLAME_GRAPH, scope.explore(scope.whole, scope.service.main_type)),
             (REPORT, page.onward("/report", service=scope.service.name)),
         ],
+        "ignores_query": tab == "checks",
         "alert_address": page.link("/alerts", {"new": alert, "service": scope.service.name}),
         **tab_contents(request, is_script)[tab](scope),
     }
@@ -198,7 +201,10 @@ def _overview(scope: ServiceScope, is_script: bool) -> OverviewTab:
     before = read_shares(reader, scope.before, kind) if scope.before else []
     return {
         **context,
-        "total": "" if kind.is_gauge else quantity(scope.service.activity.total, kind.sample_unit),
+        "total": ""
+        if kind.is_gauge
+        else quantity(scope.service.cpu_ns or scope.service.activity.total, kind.sample_unit),
+        "unsampled": shown_duration(unsampled_ns) if (unsampled_ns := scope.service.script.unsampled.total) else "",
         "costs": None if is_script else cost_table(scope),
         "table": table.of(read_shares(reader, scope.now, kind), before),
     }
@@ -246,7 +252,9 @@ def _charts(scope: ServiceScope, is_script: bool) -> Iterator[TimeChartContext]:
         yield from status_charts(scope, scope.whole)
     per_ms = timeline.per_ms(kind)
     if kind.is_cpu_time:
-        yield charts.chart("CPU cores", {"": [rate / NS_PER_MS for rate in per_ms]})
+        grid = charts.grid
+        unsampled = scope.service.script.unsampled.resampled(np.arange(grid.start_ms, grid.end_ms + 1, grid.step_ms))
+        yield charts.chart("CPU cores", {"": ((per_ms + unsampled / grid.step_ms) / NS_PER_MS).tolist()})
     else:
         title = f"{kind.sample_type.capitalize()} per second"
         yield charts.chart(title, {"": [1000 * rate for rate in per_ms]}, kind.sample_unit)

@@ -61,15 +61,18 @@ def frame_context(request: HttpRequest, tab: str) -> ServiceFrame:
     if not name or isinstance(tenants := tenants_of_page(request, Scope.QUERY), Rejection):
         return {}
     times = {end: request.GET.get(end) or request.GET.get(f"right_{end}") for end in ("from", "until")}
-    page = FleetPage(tenants, {"from": DEFAULT_START, **{end: time for end, time in times.items() if time}}, [])
+    # The selector of Explore and Diff is no filter of the service's pages, since it names the service itself.
+    given = times | {"query": request.GET.get("query") if tab == REPORT else None}
+    page = FleetPage(tenants, {"from": DEFAULT_START, **{name: value for name, value in given.items() if value}}, [])
     service = Matcher(LABEL_SERVICE_NAME, "=", name)
     try:
-        types = read_types(page.reader, narrowed(page.selection, service)).get(name)
+        sel = narrowed(page.selection, service)
+        types = read_types(page.reader, sel).get(name)
     except RequestRejectedError, QueryRejectedError, UnavailableError:
         return {}
     if types is None:
         return {}
     tabs = [(own, page.onward("/service", service=name, tab=own)) for own in tab_names(page, name, types)]
-    flame_address = page.onward("/explore", service=name, query=selector_text((service,)), type=types.main[0].id)
+    flame_address = page.onward("/explore", service=name, query=selector_text(sel.matchers), type=types.main[0].id)
     tabs += (FLAME_GRAPH, flame_address), (REPORT, page.onward("/report", service=name))
     return {"framed_service": name, "tab": tab, "tabs": tabs}

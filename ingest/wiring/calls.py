@@ -2,8 +2,8 @@
 
 from ingest.adapters.insights.verdict_records import OrmVerdicts
 from ingest.clock import unix_ms
-from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.verdicts import ReleaseVerdicts
+from ingest.insights.service_stats.call_costs import CallCosts
 from ingest.insights.service_stats.reader import PageReader
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_call_reader, get_comparer

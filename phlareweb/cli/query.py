@@ -17,7 +17,7 @@ from phlareweb.cli.per_call import top_per_call
 from phlareweb.cli.selection import CPU_TYPE, QueryOptions, range_options, selection_options
 from phlareweb.cli.server import Server
 from phlareweb.cli.typed_options import COUNT, PERCENTAGE
-from phlareweb.common.text.notices import APPROXIMATE_NOTICE
+from phlareweb.common.text.notices import APPROXIMATE_NOTICE, MERGED_SENDERS_NOTICE
 from phlareweb.common.text.units import (
     counted,
     format_duration,
@@ -290,4 +290,4 @@ def _warn_if_incomplete(result: dict[str, Any]) -> None:
         unavailable = ", ".join(printable(str(source["name"])) for source in sources.get("missing", []))
         click.echo(f"The result is incomplete: {unavailable} did not respond.", err=True)
     if sources.get("approximate"):
-        click.echo(APPROXIMATE_NOTICE, err=True)
+        click.echo(MERGED_SENDERS_NOTICE if sources.get("has_merged_senders") else APPROXIMATE_NOTICE, err=True)

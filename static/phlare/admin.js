@@ -111,3 +111,10 @@ document.addEventListener(
   },
   true,
 );
+
+// Cancel on a confirmation returns to the form, which the browser fills in again. A link would load it anew.
+document.addEventListener('click', (event) => {
+  if (!event.target.closest?.('form:has([name="confirmed"]) a') || history.length < 2) return;
+  event.preventDefault();
+  history.back();
+});

@@ -226,8 +226,13 @@ def test_pages_agree_on_total_memory_while_all_services_run(page: Page, shop: Sh
     expect(page.get_by_role("row", name="payments").locator("[data-figure=memory]")).to_have_text(memory_text(held))
     page.goto(f"/report?{urlencode({**times, 'service': 'checkout'})}")
     expect(page.locator(".figures")).to_contain_text(services["checkout"])
-    cores = shop.cpu_seconds(minutes, service_name="checkout") / 3600
-    expect(page.locator(".figures")).to_contain_text(f"Cores {cores:#.3g}")
+    core_hours = shop.cpu_seconds(minutes, service_name="checkout") / 3600
+    expect(page.locator(".figures")).to_contain_text(f"Core hours {core_hours:#.3g}")
+    cores = page.locator(".figures dd").first.inner_text().strip()
+    # These profiles have no duration, so the end of the period is known only to their interval, one minute in 60.
+    assert float(cores) == pytest.approx(core_hours, rel=1 / 60)
+    page.goto(f"/service?{urlencode({**times, 'service': 'checkout'})}")
+    expect(page.locator("[data-figure=cores]")).to_have_text(cores)
 
 
 def test_pages_agree_on_cpu_in_a_range_that_starts_before_the_first_profile(page: Page, shop: Shop) -> None:

@@ -5,6 +5,7 @@
 
 import os
 from collections.abc import Iterator
+from itertools import batched
 from pathlib import Path
 
 import pytest
@@ -17,9 +18,9 @@ from ingest.ui import urls as page_urls
 from ingest.ui.service import tab_contents
 from phlareweb.cli.main import cli
 from phlareweb.cli.server import Parameters, Server, ServerResponse
-from tests.support.agreement.ledger import END_MS, SCRIPT, Figure, Ledger, Range, generate
+from tests.support.agreement.ledger import END_MS, REGIONS, SCRIPTS, Figure, Ledger, Range, generate
 from tests.support.agreement.probe import Probe, Reading, rounded
-from tests.support.agreement.views import VIEWS, WITHOUT_FIGURES
+from tests.support.agreement.views import FILTERED, VIEWS, WITHOUT_FIGURES
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
 from tests.support.model.workload import HOUR_MS
@@ -59,20 +60,26 @@ def deployment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[InPr
         yield started
 
 
-def differences(deployment: InProcessDeployment, ledger: Ledger, times: Range) -> Iterator[str]:
-    """Read each service of a range through every view."""
-    unread = set(VIEWS.values())
+def deliver(deployment: InProcessDeployment, ledger: Ledger) -> None:
+    for pushes in batched(ledger.pushes(), 100, strict=False):  # a request has a deadline
+        push(deployment, list(pushes))
+
+
+def differences(deployment: InProcessDeployment, ledger: Ledger, times: Range, region: str = "") -> Iterator[str]:
+    """Read each service of a range through every view, or with a ``region`` through those that are filtered."""
+    views = dict.fromkeys(VIEWS[name] for name in (FILTERED if region else VIEWS))
+    ledger, unread = ledger.of_region(region) if region else ledger, set(views)
     for service in ledger.services(times):
         release = str(ledger.value(Figure.RELEASE, service, times))
-        probe = Probe(
-            deployment, service, times, release, service != SCRIPT, ledger.is_running(service, times.until_ms)
-        )
-        for read in dict.fromkeys(VIEWS.values()):
+        is_running = ledger.is_running(service, times.until_ms)
+        probe = Probe(deployment, service, times, release, service not in SCRIPTS, is_running, region)
+        for read in views:
             for reading in read(probe):
                 unread.discard(read)
-                true = ledger.value(reading.figure, service, reading.times or times, reading.release)
+                true = ledger.value(reading.figure, service, times, reading.release)
                 if not reading.agrees_with(true):
-                    yield f"{read.__name__}, {service}, {times}: {reading.figure} is {true}, not {reading.shown}"
+                    where = f"{read.__name__}, {probe.selector}, {times}"
+                    yield f"{where}: {reading.figure} is {true}, not {reading.shown}"
     yield from (f"{read.__name__} has read nothing" for read in unread)
 
 
@@ -82,7 +89,7 @@ def differences(deployment: InProcessDeployment, ledger: Ledger, times: Range) -
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_view_shows_the_figures_of_the_ledger(deployment: InProcessDeployment, seed: int) -> None:
     ledger, cut_ms = generate(seed)
-    push(deployment, list(ledger.pushes()))
+    deliver(deployment, ledger)
     for ingester in INGESTERS:  # SQL reads only the bucket
         deployment.flush(ingester, evict=ingester != INGESTERS[0])
     found = [
@@ -90,6 +97,7 @@ def test_every_view_shows_the_figures_of_the_ledger(deployment: InProcessDeploym
         for times in (Range(START_MS, cut_ms), Range(cut_ms, END_MS))
         for line in differences(deployment, ledger, times)
     ]
+    found += differences(deployment, ledger, Range(START_MS, END_MS), REGIONS[-1])
     deployment.wait_until_due(START_MS + HOUR_MS)
     deployment.compact()
     found += differences(deployment, ledger, Range(START_MS, START_MS + HOUR_MS))  # from roll-ups and sums
@@ -101,7 +109,7 @@ def test_every_view_shows_the_figures_of_the_ledger(deployment: InProcessDeploym
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_live_home_page_shows_the_last_minutes_of_each_service(deployment: InProcessDeployment, seed: int) -> None:
     ledger, _ = generate(seed)
-    push(deployment, list(ledger.pushes()))
+    deliver(deployment, ledger)
     for later_ms in (0, 2_000, 63_000):
         deployment.advance_to(END_MS + later_ms)
         page = html_of(deployment.get("/", {}))
@@ -110,7 +118,7 @@ def test_the_live_home_page_shows_the_last_minutes_of_each_service(deployment: I
             times = Range(last_ms - 170_000, last_ms + 1)
             shown = figures(page, f"{service} {ledger.value(Figure.RELEASE, service, times)}")
             steady = {"cores": Figure.CORES, "rate": Figure.CALLS_PER_SECOND, "memory": Figure.MEMORY}
-            for name, figure in {"failed": Figure.FAILED_SHARE, **({} if service == SCRIPT else steady)}.items():
+            for name, figure in {"failed": Figure.FAILED_SHARE, **({} if service in SCRIPTS else steady)}.items():
                 true = ledger.value(figure, service, times)
                 assert Reading(figure, rounded(shown[name])).agrees_with(true), (service, later_ms, figure, true, shown)
 
@@ -119,8 +127,8 @@ def test_the_live_home_page_shows_the_last_minutes_of_each_service(deployment: I
 @pytest.mark.django_db
 def test_a_range_with_equal_ends_selects_the_profiles_of_that_millisecond(deployment: InProcessDeployment) -> None:
     ledger, cut_ms = generate(SEEDS[0])
-    push(deployment, list(ledger.pushes()))
+    deliver(deployment, ledger)
     probe = Probe(deployment, "shop", Range(cut_ms, cut_ms), "", is_server=True, is_running=True)
     for name in ("/api/v1/top", "/api/v1/timeline", "export collapsed", "phlare top"):
-        reading = next(reading for reading in VIEWS[name](probe) if reading.figure is Figure.CPU)
-        assert reading.agrees_with(ledger.value(Figure.CPU, "shop", Range(cut_ms, cut_ms + 1))), name
+        reading = next(reading for reading in VIEWS[name](probe) if reading.figure is Figure.SAMPLED_CPU)
+        assert reading.agrees_with(ledger.value(Figure.SAMPLED_CPU, "shop", Range(cut_ms, cut_ms + 1))), name

@@ -11,8 +11,8 @@ import pytest
 from django.test import Client
 
 from ingest.insights.findings.findings import call_table
-from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.detection import Releases
+from ingest.insights.service_stats.call_costs import CallCosts
 from ingest.profiles.labels.selector import parse_selector
 from ingest.querier.types import Selection
 from phlareweb.common.calls.measures import Measure

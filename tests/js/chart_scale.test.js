@@ -1,7 +1,15 @@
 // Time chart arithmetic, compared with naive implementations.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { barAt, growth, layOut, niceStep, summary, valueAxis } from '../../static/phlare/charts/chart_scale.js';
+import {
+  barAt,
+  growth,
+  layOut,
+  niceStep,
+  summary,
+  unbrokenRuns,
+  valueAxis,
+} from '../../static/phlare/charts/chart_scale.js';
 
 for (const [value, unit, step] of [
   [1, '', 1],
@@ -91,4 +99,9 @@ test('growth ignores the partial steps at both ends of a series', () => {
     ].map(growth),
     [0, 401, -400, null],
   );
+});
+
+test('a line is broken wherever a step has no point', () => {
+  assert.deepEqual(unbrokenRuns([10, 20, 40, 70, 80], 10), [[0, 1], [2], [3, 4]]);
+  assert.deepEqual(unbrokenRuns([], 10), []);
 });

@@ -201,13 +201,18 @@ def _principal(request: HttpRequest) -> Principal:
     return raise_if_rejected(principal_of(request))
 
 
-def _who(principal: Principal, has_access_control: bool) -> dict[str, object]:
+def offered_tenants(principal: Principal, has_access_control: bool) -> list[str]:
+    """Return the sorted tenants among which a principal can choose."""
     tenants = frozenset(principal.grants)
     if settings.INGEST.multitenancy_enabled and (principal.is_operator or not has_access_control):
         with suppress(DatabaseError):  # tokens work during an outage of the database
             tenants |= all_tenants()
+    return sorted(tenants)
+
+
+def _who(principal: Principal, has_access_control: bool) -> dict[str, object]:
     return {
-        "tenants": sorted(tenants),
+        "tenants": offered_tenants(principal, has_access_control),
         "access_enabled": has_access_control,
         "multitenancy_enabled": settings.INGEST.multitenancy_enabled,
         "name": principal.name,

@@ -11,12 +11,13 @@ from rest_framework.request import Request
 
 from ingest.api.rest import serializers as shapes
 from ingest.api.rest.view import ApiView
+from ingest.insights.service_stats.libraries import read_costs
 from ingest.profiles.cost_filter import CostFilter, CostView
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import Matcher
-from ingest.querier.costs import Cost, CostQuery, cost_report, monthly
+from ingest.querier.costs import Cost, CostQuery, monthly
 from ingest.querier.types import Selection
-from ingest.wiring import processes
+from ingest.wiring.calls import get_page_reader
 
 MAX_ROWS: Final = 1000
 #: The API's name for the unnamed library. An empty string would mean that no library is selected.
@@ -163,7 +164,7 @@ class CostsView(ApiView):
         If one library or function is selected, list its services and callers instead.
         """
         query = cost_query(self.tenants(), self.read_query(CostsQuery))
-        found = cost_report(processes.get_querier(), query)
+        found = read_costs(get_page_reader(self.tenants()), query)
         report = found.value
         lists = {name: [_row(row) for row in cost_list.rows] for name, cost_list in report.lists.items()}
         if "callers" in lists:
@@ -172,7 +173,7 @@ class CostsView(ApiView):
         return self.result_response(
             found,
             from_ms=report.from_ms,
-            until_ms=query.selection.until_ms,
+            until_ms=report.until_ms,
             cores=report.cores,
             service_count=report.service_count,
             chosen=None if report.chosen is None else _row(report.chosen),

@@ -89,7 +89,8 @@ class OverviewView(ApiView):
             until_ms=query["until"],
             release_label=reader.release_label,
             cores=cores,
-            cores_from_ms=found.value.cores_from_ms,
+            cores_from_ms=found.value.cores_period[0],
+            cores_until_ms=found.value.cores_period[1],
             services=[_service(service, cores) for service in found.value.services],
         )
 

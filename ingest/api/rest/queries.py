@@ -18,7 +18,8 @@ from ingest.api.rest.view import ApiView
 from ingest.application.named_queries import get_cancelled_queries, get_query_progress
 from ingest.profiles.sample_filter import EVERY_SAMPLE, ExemplarKind
 from ingest.profiles.stacks.frame_options import EVERY_FRAME
-from ingest.querier.points import total_of
+from ingest.querier.points import rest_of, total_of
+from ingest.querier.tenants import together
 from ingest.querier.timeline_step import fitted_step_ms
 from ingest.querier.types import ProfileExemplar, Selection, TimeSeries
 from ingest.wiring import processes
@@ -182,18 +183,24 @@ class TimelineView(ApiView):
         query = self.read_query(shapes.TimelineQuery)
         querier, selection, step_ms = processes.get_querier(), _in_steps(self.tenants(), query), query["step"]
         group_by, limit = shapes.comma_separated(query["group_by"]), query["limit"] or None
-        result = querier.select_series(selection, step_ms, group_by, limit, False)
+        result = querier.select_series(selection, step_ms, group_by, limit and limit + 1, False)
         if query["is_default_step"]:
             step_ms = fitted_step_ms(querier, selection, group_by, step_ms, result.value)
         if step_ms != query["step"]:
-            result = querier.select_series(selection, step_ms, group_by, limit, False)
-        lines = [line for series in result.value if (line := _after(series, selection.start_ms)).values]
+            result = querier.select_series(selection, step_ms, group_by, limit and limit + 1, False)
+        lines = [line for series in result.value[:limit] if (line := _after(series, selection.start_ms)).values]
+        rest = []
+        if limit and len(result.value) > limit:
+            ungrouped = querier.select_series(selection, step_ms, (), None, False)
+            result = replace(result, sources=together([result.sources, ungrouped.sources]))
+            rest = [rest_of(_after(whole, selection.start_ms), lines) for whole in ungrouped.value]
         return self.result_response(
             result,
             **about_values(query["profile_type"]),
             step_ms=step_ms,
             series=list(map(_line, lines)),
-            total=total_of(lines),
+            total=total_of([*lines, *rest]),
+            **({"rest": _line(rest[0])} if rest else {}),
         )
 
 

@@ -28,7 +28,8 @@ from ingest.insights.reports.report_document import report_document
 from ingest.insights.reports.weekly import message_of
 from ingest.insights.reports.wording import Style, visible
 from ingest.insights.service_stats.usage import Period
-from ingest.profiles.reasons import Reason
+from ingest.profiles.labels.selector import parse_selector
+from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import Selection
 from phlareweb.common.time_units import MS_PER_DAY, MS_PER_WEEK, NS_PER_MS
 
@@ -50,6 +51,9 @@ class ReportQuery(RangeQuery):
         trim_whitespace=False,
         help_text="Service to report on. Default: all services.",
     )
+    query = serializers.CharField(
+        required=False, default="{}", help_text='Selector that filters all figures, such as `{region="eu"}`.'
+    )
     format = ChoiceField(
         choices=[*FORMATS, "json"],
         default="html",
@@ -66,7 +70,10 @@ class ReportQuery(RangeQuery):
                 "and before its end."
             )
             raise serializers.ValidationError(message, code=Reason.INVALID_TIME_RANGE.value)
-        return {**attrs, "period": Period.of(until_ms - length_ms, until_ms)}
+        matchers = parse_selector(attrs["query"])
+        if isinstance(matchers, Rejection):
+            raise serializers.ValidationError({"query": matchers.message}, code=matchers.reason.value)
+        return {**attrs, "matchers": tuple(matchers), "period": Period.of(until_ms - length_ms, until_ms)}
 
 
 class ComparisonFileQuery(DiffQuery):
@@ -101,7 +108,7 @@ class ReportView(ApiView):
         The report shows what changed, in which release it changed, and what the change costs.
         """
         query, tenant = self.read_query(ReportQuery), self.tenant()
-        report = get_report(tenant, query["service"], query["period"])
+        report = get_report(tenant, query["service"], query["period"], matchers=query["matchers"])
         if query["format"] == "json":
             return self.json_response(
                 dict(message_of(report, get_style(markdown.escape, tenant, _site(request._request))))

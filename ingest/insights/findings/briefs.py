@@ -11,22 +11,23 @@ ARROW = " \N{RIGHTWARDS ARROW} "
 
 
 def leading_measure(change: HandlerChange) -> Measure:
-    """Return the measure that grew by the largest factor. Failures come first."""
+    """Return the measure that grew by the largest factor, or else the one that shrank most. Failures come first."""
     left, right = change.left, change.right
 
-    def rank(measure: Measure) -> tuple[bool, bool, float]:
-        kind = MEASURE_TABLE[measure].kind
-        factor = right.mean(measure) / left.mean(measure) if left.mean(measure) else math.inf
-        return kind is MeasureKind.OUTCOME, kind is not MeasureKind.WAIT, factor  # a wait is a part of the duration
+    def rank(measure: Measure) -> tuple[int, bool, bool, float]:
+        kind, (smaller, larger) = MEASURE_TABLE[measure].kind, sorted((left.mean(measure), right.mean(measure)))
+        is_whole = kind is not MeasureKind.WAIT  # a wait is a part of the duration
+        return change.signs[measure], kind is MeasureKind.OUTCOME, is_whole, larger / smaller if smaller else math.inf
 
-    return max((measure for measure, sign in change.signs.items() if sign > 0), key=rank)
+    return max(change.signs, key=rank)
 
 
 def brief_change(change: HandlerChange) -> str:
     """Return the figure of :func:`leading_measure`, before and after."""
     left, right, measure = change.left, change.right, leading_measure(change)
-    before = "new" if change.is_new else _figure(measure, left.mean(measure))
-    return f"{before}{ARROW}{_figure(measure, right.mean(measure))}{MEASURE_TABLE[measure].suffix}"
+    if change.is_new:
+        return f"{_figure(measure, right.mean(measure))}{MEASURE_TABLE[measure].suffix} (new)"
+    return brief_means(measure, left.mean(measure), right.mean(measure))
 
 
 def brief_means(measure: Measure, before: float, after: float) -> str:

@@ -1,4 +1,8 @@
-"""Findings about services that crash again and again, or have stopped serving."""
+"""Findings about services that crash again and again, or have stopped serving.
+
+A service is busy if it had calls in each of its last three minutes. A crash loop ends only two to six minutes after the
+last death, because supervisors wait longer before each restart.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -235,7 +239,7 @@ def _finding(reader: ProcessStateReader, sel: Selection, service: str, outage: O
         kind=FindingKind.DOWN,
         subject=service,
         service=service,
-        title="Down" if is_down else "Crash loop",
+        title="No process is serving" if is_down else "Crash loop",
         change=change,
         cause=cause.brief_ending,
         condition=Condition(

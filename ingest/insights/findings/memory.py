@@ -19,7 +19,7 @@ from ingest.insights.findings.thresholds import GROWTH_HOURS
 from ingest.insights.releases.analysis.memory import responsible_function
 from ingest.insights.releases.packages import read_profilers
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.processes import process_matchers, process_name
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.profiles.stacks.site_nodes import call_sites
@@ -195,8 +195,11 @@ class MemoryCheck:
             cause=cause,
             advice="" if cause else advise_memory_option(self.querier, ends[-1]),
             text=text,
-            path=explore(selection, function=function),
-            more=(Link("All processes", service_page(service, since_ms, tab="memory")),),
+            path=service_page(service, since_ms, tab="memory", query=selector_text(selection.matchers)),
+            more=(
+                Link("All processes", service_page(service, since_ms, tab="memory")),
+                Link("Flame graph of the average", explore(selection, function=function)),
+            ),
             since_ms=since_ms,
             size=leak.growth.added,
             chart=_chart(runs, since_ms),

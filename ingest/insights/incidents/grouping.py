@@ -18,6 +18,7 @@ from ingest.insights.incidents.thresholds import (
     MIN_OCCUPANCY,
     ONSET_MS,
     SERVICE_WIDE_CAUSES,
+    SIMULTANEOUS_MS,
     TOGETHER_MS,
 )
 from ingest.insights.service_stats.destinations import is_address
@@ -105,6 +106,8 @@ def _began_together(left: Symptom, right: Symptom) -> bool:
     is_lost = left.kind is right.kind is SymptomKind.IDLE
     is_exact = is_lost or (left.is_death and right.is_death and not left.is_unconfirmed)
     limit_ms = TOGETHER_MS if is_exact and left.service != right.service else ONSET_MS
+    if left.service != right.service and all(own.is_single_death and not own.cause.is_memory for own in (left, right)):
+        limit_ms = SIMULTANEOUS_MS
     return min(abs(left.since_ms - right.since_ms), abs(left.episode_ms - right.episode_ms)) <= limit_ms
 
 

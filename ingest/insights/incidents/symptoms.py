@@ -81,9 +81,14 @@ class Symptom(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
             return "is silent", "was silent"
         if self.is_crash_loop:
             return "keeps crashing", "kept crashing"
-        if self.kind is SymptomKind.DYING and self.episodes == 1:
+        if self.is_single_death:
             return "had a crash", "had a crash"
         return self.traits.present, self.traits.past
+
+    @property
+    def is_single_death(self) -> bool:
+        """Whether it is about processes that died at one time."""
+        return self.kind is SymptomKind.DYING and self.episodes == 1
 
     @property
     def harm(self) -> Harm:

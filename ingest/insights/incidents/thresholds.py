@@ -14,6 +14,8 @@ CULPRIT_WAIT_MS: Final = 2 * MS_PER_MINUTE
 DEATH_WAIT_MS: Final = 25_000
 #: Services die together if their first or their latest deaths are at most this far apart.
 TOGETHER_MS: Final = 2 * MS_PER_MINUTE
+#: Two single deaths have a common cause only if they are this close, unless both processes ran out of memory.
+SIMULTANEOUS_MS: Final = 30_000
 #: The closing message follows this long after the last finding, so that a pause does not cause two more messages.
 CLOSING_MS: Final = 7 * MS_PER_MINUTE
 #: The same for recurring trouble, and without proof of a recovery.

@@ -79,10 +79,16 @@ class Section:
     verdict: str = ""  #: set if the section is a comparison
     lead: str = ""
     sentences: Sequence[str] = ()
+    changes: Table | None = None  #: of the routes and tasks, if the section is a comparison
     table: Table | None = None
     chart: Chart | None = None
     flames: Sequence[FlameGraphPicture] = ()
     link: Text | None = None
+
+    @property
+    def tables(self) -> list[Table]:
+        """Those that the section has, in their order."""
+        return [own for own in (self.changes, self.table) if own is not None]
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ def _section(section: Section) -> Iterator[str]:
     yield f"## {section.title}" + (f" ({section.verdict})" if section.verdict else "")
     yield section.lead and f"**{section.lead}**"
     yield " ".join(section.sentences)
-    yield "" if section.table is None else _table(section.table)
+    yield from map(_table, section.tables)
     yield "" if section.link is None else _text(section.link)
 
 

@@ -31,7 +31,7 @@ class FlameGraphPicture:
     caption: str
     frames: Sequence[FrameBox]  #: their depths count from the first row that is drawn
     total: int
-    marks: Mapping[str, str]  #: ``grew`` or ``shrank`` by function. If there are any, the other frames are grey.
+    marks: Mapping[str, str]  #: ``grew`` or ``shrank`` by function. If there are any, the other frames are pale.
     rows_above: int  #: number of rows cropped at the top
     rows_below: int
 
@@ -50,7 +50,7 @@ class FlameGraphPicture:
         mark = "same" if is_root else self.marks.get(frame.name, "same")
         tooltip = f"{frame.name}: {share(frame.total, self.total)}"
         label = frame.name if frame.total >= _MIN_NAMED * self.total else ""
-        return frame_svg(frame, self.total, tooltip, label, "" if self.marks else colour(frame.name), f"box-{mark}")
+        return frame_svg(frame, self.total, tooltip, label, colour(frame.name), f"box-{mark}")
 
 
 def flames(graph: FlameGraph, caption: str, marks: Mapping[str, str], shown: Callable[[str], str]) -> FlameGraphPicture:

@@ -9,13 +9,20 @@ from urllib.parse import urlencode
 import numpy as np
 
 from ingest.insights.findings.thresholds import MIN_CORES, MORE_THAN_USUAL
-from ingest.insights.releases.call_costs import CallCosts, CallTable
 from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Release
 from ingest.insights.releases.verdicts import ReleaseVerdicts
 from ingest.insights.reports.explanation import Explainer, Explanation
+from ingest.insights.service_stats.activity import aligned
+from ingest.insights.service_stats.call_costs import CallCosts, CallTable
 from ingest.insights.service_stats.reader import ServiceReader
-from ingest.insights.service_stats.services import ServiceSummary, read_average_memory, read_services
+from ingest.insights.service_stats.services import (
+    ServiceSummary,
+    common_period,
+    read_average_memory,
+    read_services,
+    total_cores,
+)
 from ingest.insights.service_stats.usage import (
     Period,
     Steps,
@@ -28,7 +35,7 @@ from ingest.insights.service_stats.usage import (
 )
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.profiles.repositories import RepositoryRule
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, whole
@@ -75,11 +82,12 @@ class Report:
     tenant: str
     service: str  #: empty = all
     asked: Period
-    period: Period  #: the part of the requested period that the figures cover
+    period: Period  #: the part of the requested period that the charts cover
     services: Sequence[Usage]
     earlier: Sequence[Usage]  #: in the previous period, including services that have stopped
     memory: dict[str, float]  #: bytes in use, by service
     without_cpu: Sequence[str]  #: services without CPU profiles
+    matchers: tuple[Matcher, ...] = ()  #: a filter of all figures
     events: Sequence[Event] = ()  #: those with a cause first, the most expensive at the top
     not_compared: int = 0  #: candidates skipped because of the count limit, the time limit or an error
     failures: tuple[str, ...] = ()  #: errors that left parts of the report out
@@ -88,8 +96,13 @@ class Report:
 
     @property
     def cores(self) -> float:
-        """The total CPU usage of all services in cores, averaged over the period."""
-        return sum(service.cores for service in self.services)
+        """The CPU usage of all services together, averaged over :attr:`profiled`."""
+        return total_cores([usage.service for usage in self.services])
+
+    @property
+    def profiled(self) -> Period:
+        """The period of all services together, or the requested one if there are none."""
+        return Period.of(*common_period([usage.service for usage in self.services])) if self.services else self.asked
 
     @property
     def line(self) -> Steps:
@@ -105,12 +118,13 @@ class Report:
     @property
     def cores_before(self) -> float | None:
         """The average CPU usage in cores during the previous period, or None if that period has too few profiles."""
-        return None if self.before is None else sum(service.cores for service in self.earlier)
+        return None if self.before is None else total_cores([usage.service for usage in self.earlier])
 
     @property
     def path(self) -> str:
         """The URL path of the report's page."""
         parameters = {"service": self.service, "from": self.asked.from_ms, "until": self.asked.until_ms}
+        parameters["query"] = selector_text(self.matchers) if self.matchers else ""
         return f"/report?{urlencode({name: value for name, value in parameters.items() if value})}"
 
 
@@ -126,6 +140,7 @@ class Reporter:
     has_time: Callable[[], bool]  #: whether there is time for another comparison
     call_costs: CallCosts | None = None
     verdicts: ReleaseVerdicts | None = None
+    matchers: tuple[Matcher, ...] = ()  #: a filter of all figures
 
     def report(self, service: str, requested: Period) -> Report:
         """Build a report. Raises QueryRejectedError or UnavailableError if the usage cannot be read.
@@ -157,7 +172,7 @@ class Reporter:
                     found = explainer.with_lines(event.explanation)
                     events[at] = replace(event, explanation=explainer.with_graphs(found) if at < MAX_DRAWN else found)
         if service and services:
-            whole_period = self._selection(services[0], period.from_ms, requested.until_ms)
+            whole_period = aligned(self._selection(services[0], requested.from_ms, requested.until_ms))
             with _noting(failures):
                 report = replace(report, graph=explainer.graph(whole_period))
             if self.call_costs is not None:
@@ -168,8 +183,9 @@ class Reporter:
     def _usage(self, service: str, requested: Period) -> Report:
         """Return the report without its comparisons."""
         reader = ServiceReader(self.querier, self.release_label)
-        matchers = _of_service(service) if service else ()
-        sel = reader.bounded(Selection((self.tenant,), matchers, None, requested.from_ms, requested.until_ms - 1))
+        matchers = (*(_of_service(service) if service else ()), *self.matchers)
+        sel = Selection((self.tenant,), matchers, None, requested.from_ms, requested.until_ms - 1)
+        sel = aligned(reader.bounded(sel))
         services = read_services(reader, sel, with_memory=False)
         _, earlier = read_earlier(reader, sel, requested)
         # The days before profiling began must not make services look idle.
@@ -177,12 +193,12 @@ class Reporter:
         usages = read_usage(reader, sel, period, services, earlier)
         memory = {name: gauge.value for name, gauge in read_average_memory(reader, sel, services).items()}
         without_cpu = [summary.name for summary in services if not summary.main_type.is_cpu_time]
-        report = Report(self.tenant, service, requested, period, usages, earlier, memory, without_cpu)
+        report = Report(self.tenant, service, requested, period, usages, earlier, memory, without_cpu, self.matchers)
         return whole(reader.log.result(report))
 
     def _release_event(self, candidate: Candidate, period: Period) -> Event | None:
         """Return the event of a release that has a stored verdict."""
-        if self.verdicts is None or candidate.release is None:
+        if self.verdicts is None or candidate.release is None or self.matchers:  # a verdict is of the whole service
             return None
         verdict = self.verdicts.stored_verdict(candidate.left, candidate.right, None)
         # The report knows only the step in which the release began. A month's steps are longer than a verdict's range.
@@ -197,8 +213,9 @@ class Reporter:
         yield from (self._of_release(usage, requested, release) for release in releases)
         if (baseline := usage.baseline) is None:
             return
-        rise = usage.cores - baseline.cores
-        if rise >= max(least_cores, MORE_THAN_USUAL * baseline.cores):
+        # A script that runs less often has a shorter period, and so more cores. Its CPU time must have risen too.
+        rise = min(usage.cores - baseline.cores, average(usage.line) - average(baseline.line))
+        if rise >= max(least_cores, MORE_THAN_USUAL * average(baseline.line)):
             # Compare the day with the largest rise with the same day of the previous period.
             steps = min(period.steps, max(1, _SIDE_MS // period.step_ms))
             more = np.convolve(np.nan_to_num(usage.line - baseline.line), np.ones(steps), "valid")
@@ -231,14 +248,16 @@ class Reporter:
         return Candidate(usage, release, left, right, float(np.nanmean(line)), rise)
 
     def _selection(self, usage: Usage, from_ms: int, until_ms: int, *more: Matcher) -> Selection:
-        return Selection((self.tenant,), (*_of_service(usage.name), *more), usage.cpu_type, from_ms, until_ms - 1)
+        matchers = (*_of_service(usage.name), *self.matchers, *more)
+        return Selection((self.tenant,), matchers, usage.cpu_type, from_ms, until_ms - 1)
 
 
 def _with_profiles(period: Period, services: Sequence[ServiceSummary]) -> Period:
     """Return the part of a period in which there are CPU profiles, or the period itself if there are none."""
-    runs = [service.run for service in services if service.main_type.is_cpu_time]
-    from_ms = max(period.from_ms, min((start_ms for start_ms, _ in runs), default=0))
-    return Period.of(from_ms, min(period.until_ms, max((end_ms for _, end_ms in runs), default=period.until_ms)))
+    if not (with_cpu := [service for service in services if service.main_type.is_cpu_time]):
+        return period
+    from_ms, until_ms = common_period(with_cpu)
+    return Period.of(max(period.from_ms, from_ms), min(period.until_ms, until_ms))
 
 
 def _of_service(name: str) -> tuple[Matcher, ...]:

@@ -8,20 +8,23 @@ from dataclasses import replace
 from datetime import UTC, datetime, tzinfo
 from typing import Final
 
+from ingest.insights.findings.briefs import brief_cause, brief_change
 from ingest.insights.findings.findings import call_table, difference, explore, per_call
+from ingest.insights.releases.analysis.call_changes import HandlerChange
 from ingest.insights.releases.analysis.comparison import ChangeKind, ComparisonVerdict
-from ingest.insights.releases.call_costs import CallTable
 from ingest.insights.reports.comparison_document import SHARES, comparison_section, comparison_summary, source_location
 from ingest.insights.reports.document import Column, Content, Document, Figure, Section, Text, table
 from ingest.insights.reports.pictures import Chart, Tick, flames, tick
 from ingest.insights.reports.report import Event, Report
 from ingest.insights.reports.wording import Style, change, format_time, length, number
+from ingest.insights.service_stats.call_costs import CallTable
+from ingest.insights.service_stats.services import total_cores
 from ingest.insights.service_stats.usage import Period, Steps, Usage, sum_steps
 from ingest.profiles.calls import Handler
 from ingest.profiles.exports.frames import frames
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
-from ingest.profiles.labels.selector import Matcher
+from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.types import Selection
 from phlareweb.common.calls.rows import MEAN_TITLES, ROUGH_NOTE
 from phlareweb.common.profiles.call_sites import is_own_file
@@ -33,6 +36,8 @@ _MAX_FUNCTIONS: Final = 10
 _MAX_HANDLERS: Final = 20
 #: Maximum number of changes or names in a summary.
 _MAX_LISTED: Final = 5
+#: Maximum number of routes and tasks that the summary names for one change.
+_MAX_SUMMARIZED: Final = 3
 #: The report warns if its figures cover less than this fraction of the requested period.
 _NEARLY_ALL: Final = 0.98
 #: Candidate tick intervals. The shortest that gives at most ``_MAX_TICKS`` ticks is used.
@@ -45,6 +50,11 @@ _TICK_MS: Final = (
 )
 _MAX_TICKS: Final = 7
 _COST: Final = (Column("Cores", "number"), Column("Share", "number"), Column("Cost", "number"))
+_CHANGES: Final = (Column("Route or task", "name"), Column("Change", "number"), Column("Cause"))
+_CORES: Final = (
+    "Cores are CPU time divided by the time from the first profile to the last, of one service or of all together. "
+    "The shares, costs and changes of services are those of their CPU time."
+)
 
 
 def report_document(report: Report, style: Style) -> Document:
@@ -55,13 +65,17 @@ def report_document(report: Report, style: Style) -> Document:
     document = Document(
         title=f"{name}: {'a week' if requested.length_ms == MS_PER_WEEK else length(requested.length_ms)}",
         subtitle=style.span(requested.from_ms, requested.until_ms)
+        + (f" · only {style.escape(selector_text(report.matchers))}" if report.matchers else "")
         + (f" · tenant {style.escape(style.tenant)}" if style.tenant else ""),
         file_name="-".join(filter(None, ("report", subject, format_time(requested.until_ms, "%Y-%m-%d", style.zone)))),
     )
     if not report.services:
         return replace(document, summary=["There are no CPU profiles in this period."])
     caused = [event for event in report.events if event.added_cores is not None]
-    sections = [*(_change(event, report, style) for event in caused), _others(report, style)]
+    sections = [
+        *(_change(event, report, style) for event in report.events if _has_section(event)),
+        _others(report, style),
+    ]
     sections.append(_handlers(report, report.calls, style) if report.calls and report.calls.rows else None)
     sections.append(_functions(report, report.graph, style) if report.graph is not None else None)
     sections.append(None if report.service else _services(report, style))
@@ -79,9 +93,7 @@ def report_document(report: Report, style: Style) -> Document:
             style.zone,
         ),
         sections=[section for section in sections if section is not None],
-        footnotes=list(
-            filter(None, ("Cores are the CPU time in the profiles divided by the length of the period.", price, SHARES))
-        ),
+        footnotes=list(filter(None, (_CORES, price, SHARES))),
     )
 
 
@@ -93,14 +105,14 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
         # The sentences about routes and tasks name lines of the application, which say more than one of a library.
         if cause is not None and lines and (is_own_file(lines[0].file) or not event.explanation.found.handlers):
             where = f" {'It was at' if cause.change is ChangeKind.GONE else 'See'} {source_location(lines[0], style)}."
-        result = f"{comparison_summary(event.explanation, style)} {_cost(event, style)}"
+        result = f"{_brief_result(event, style)} {_cost(event, style)}"
         yield f"{_title(event, style)}: {result}{where}{_rollback(event, style)}"
     if len(caused) > _MAX_LISTED:
         yield f"Not listed: {counted(len(caused) - _MAX_LISTED, 'more change')} with a known cause."
     unpriced = [event for event in report.events if event.added_cores is None]
     listed = [event for event in unpriced if event.of.release is None or event.explanation.found.handlers]
     for event in listed[: max(0, _MAX_LISTED - len(caused))]:
-        yield f"{_title(event, style)}. {comparison_summary(event.explanation, style)}"
+        yield f"{_title(event, style)}. {_brief_result(event, style)}"
     releases = [event for event in unpriced if event.of.release is not None and not event.explanation.found.handlers]
     if unsure := sum(release.explanation.found.verdict is ComparisonVerdict.UNSURE for release in releases):
         yield f"{counted(unsure, 'release')} could not be compared."
@@ -111,9 +123,31 @@ def _summary(report: Report, caused: Sequence[Event], style: Style) -> Iterator[
         yield "No new release was seen" + (", and no service uses clearly more than before." if is_known else ".")
 
 
+def _has_section(event: Event) -> bool:
+    return event.added_cores is not None or bool(event.explanation.found.handlers)
+
+
+def _brief_result(event: Event, style: Style) -> str:
+    """Return the result of a comparison for the summary. Its section has the causes of all routes and tasks."""
+    if not (changes := event.explanation.found.handlers):
+        return comparison_summary(event.explanation, style)
+    named = []
+    for changed in changes[:_MAX_SUMMARIZED]:
+        name, figures, _ = _change_row(changed, style)
+        position = changed.cause.site.position if changed.cause else ""
+        named.append(f"{name} {figures}{position and f' at {style.escape(position)}'}")
+    more = f"; {counted(len(rest), 'other handler')} changed too" if (rest := changes[_MAX_SUMMARIZED:]) else ""
+    return f"{'; '.join(named)}{more}."
+
+
+def _change_row(changed: HandlerChange, style: Style) -> tuple[str, str, str]:
+    name = style.escape(changed.handler.title) if changed.handler.name else "All calls"
+    return name, brief_change(changed), style.escape(brief_cause(changed.cause))
+
+
 def _warnings(report: Report, style: Style) -> Iterator[str]:
-    period = report.period
-    if report.period.length_ms < _NEARLY_ALL * report.asked.length_ms:
+    period = report.profiled
+    if period.length_ms < _NEARLY_ALL * report.asked.length_ms:
         when = style.span(period.from_ms, period.until_ms)
         yield f"Profiles cover only {length(period.length_ms)}: {when}. All figures refer to that interval."
     if report.not_compared:
@@ -123,11 +157,13 @@ def _warnings(report: Report, style: Style) -> Iterator[str]:
 
 
 def _figures(report: Report, style: Style) -> Iterator[Figure]:
-    cores, before, length_ms = report.cores, report.cores_before, report.period.length_ms
+    cores, before, length_ms = report.cores, report.cores_before, report.profiled.length_ms
     yield Figure(
         "Cores",
         number(cores),
-        "" if before is None else f"{change(cores, before)} compared with the previous {length(length_ms)}",
+        ""
+        if before is None
+        else f"{change(cores, before)} compared with the previous {length(report.period.length_ms)}",
     )
     yield Figure("Core hours", number(cores * length_ms / MS_PER_HOUR), f"in {length(length_ms)}")
     if style.price:
@@ -184,9 +220,17 @@ def _change(event: Event, report: Report, style: Style) -> Section:
     names = ("Before", "After") if release is None else (style.escape(release.before), style.escape(release.value))
     section = comparison_section(_title(event, style), event.explanation, names, style, event.of.cores)
     is_drawn = section.flames and not report.service
+    changes = event.explanation.found.handlers or ()
+    sentences = [_since(event, period, style) + _rollback(event, style)]
+    if event.added_cores is not None:
+        sentences.append(_cost(event, style))
+    if rest := changes[_MAX_HANDLERS:]:
+        sentences.append(f"Not listed: {counted(len(rest), 'other handler')} that changed less.")
     return replace(
         section,
-        sentences=[_since(event, period, style) + _rollback(event, style), _cost(event, style)],
+        lead="" if changes else section.lead,
+        changes=table(_CHANGES, [_change_row(changed, style) for changed in changes[:_MAX_HANDLERS]]),
+        sentences=sentences,
         chart=_chart(
             usage.line,
             usage.baseline.line if usage.baseline else None,
@@ -207,28 +251,31 @@ def _others(report: Report, style: Style) -> Section | None:
             comparison_summary(event.explanation, style),
         ]
         for event in report.events
-        if event.added_cores is None
+        if not _has_section(event)
     ]
     found = table((Column("What", "name"), Column("When"), Column("Result")), rows)
-    return None if found is None else Section("Comparisons that found no cause", table=found)
+    return None if found is None else Section("Other comparisons", table=found)
 
 
 def _services(report: Report, style: Style) -> Section:
-    cores, length_ms, is_comparable = report.cores, report.period.length_ms, report.before is not None
+    all_ns, is_comparable = sum(usage.service.cpu_ns for usage in report.services), report.before is not None
 
-    def cost(of: float) -> list[str]:
-        return [number(of), f"{100 * of / (cores or 1):.1f} %", style.money(of, length_ms)]
+    def cost(usages: Sequence[Usage]) -> list[str]:
+        services = [usage.service for usage in usages]
+        part = sum(service.cpu_ns for service in services) / (all_ns or 1)
+        money = style.money(part * report.cores, report.profiled.length_ms)
+        return [number(total_cores(services)), f"{100 * part:.1f} %", money]
 
     def changed(usage: Usage) -> str:
         if usage.baseline is not None:
-            return change(usage.cores, usage.baseline.cores)
+            return change(usage.service.cpu_ns, usage.baseline.service.cpu_ns)
         return "new" if is_comparable and usage.earlier is None else ""
 
     rows: list[list[Content]] = [
         [
             Text(style.service(service.name), style.url(explore(_selection(report, service)))),
             Chart(service.line),
-            *cost(service.cores),
+            *cost([service]),
             changed(service),
             quantity(round(report.memory[service.name]), "bytes") if service.name in report.memory else "",
             style.escape(service.service.current.value),
@@ -237,9 +284,7 @@ def _services(report: Report, style: Style) -> Section:
     ]
     if rest := report.services[_MAX_SERVICES:]:
         line = sum_steps([event.line for event in rest])
-        rows.append(
-            [counted(len(rest), "more service"), Chart(line), *cost(sum(usage.cores for usage in rest)), "", "", ""]
-        )
+        rows.append([counted(len(rest), "more service"), Chart(line), *cost(rest), "", "", ""])
     more = Column("Change", "number"), Column("Memory", "number"), Column("Release")
     names = [style.service(service) for service in report.without_cpu]
     listed = ", ".join(names[:_MAX_LISTED]) + (f" and {len(names) - _MAX_LISTED} more" if names[_MAX_LISTED:] else "")
@@ -279,21 +324,26 @@ def _handlers(report: Report, calls: CallTable, style: Style) -> Section:
 def _functions(report: Report, graph: FlameGraph, style: Style) -> Section:
     usage = report.services[0]
     selection, own = _selection(report, usage), Counter[str]()
+    unsampled = usage.service.script.unsampled_by_frame
+    total_ns = graph.total + unsampled.total()
     for frame in frames(graph):
         own[frame.name] += frame.own
     if graph.hidden:
         own["other"] -= graph.hidden  # "other" holds truncated frames and is not a function
+
+    def cost(time_ns: int) -> list[str]:
+        cores = usage.cores * time_ns / total_ns
+        return [number(cores), share(time_ns, total_ns), style.money(cores, usage.service.run_ms)]
+
+    ranked = (own + unsampled).most_common()
     rows: list[list[Content]] = [
-        [
-            Text(style.escape(name), style.url(explore(selection, function=name))),
-            number(cores := usage.cores * value / graph.total),
-            share(value, graph.total),
-            style.money(cores, report.period.length_ms),
-        ]
-        for name, value in (+own).most_common(_MAX_FUNCTIONS)
+        [Text(style.escape(name), style.url(explore(selection, function=name)) if name in own else ""), *cost(time_ns)]
+        for name, time_ns in ranked[:_MAX_FUNCTIONS]
     ]
+    if rest := ranked[_MAX_FUNCTIONS:]:
+        rows.append([counted(len(rest), "more function"), *cost(sum(time_ns for _, time_ns in rest))])
     cut = [
-        f"Frames too small for the flame graph make up {share(graph.hidden, graph.total)} and are not attributed "
+        f"Frames too small for the flame graph make up {share(graph.hidden, total_ns)} and are not attributed "
         "to any function."
     ]
     return Section(
@@ -305,7 +355,7 @@ def _functions(report: Report, graph: FlameGraph, style: Style) -> Section:
 
 
 def _selection(report: Report, usage: Usage) -> Selection:
-    matchers, period = (Matcher(LABEL_SERVICE_NAME, "=", usage.name),), report.period
+    matchers, period = (Matcher(LABEL_SERVICE_NAME, "=", usage.name), *report.matchers), report.period
     return Selection((report.tenant,), matchers, usage.cpu_type, period.from_ms, period.until_ms - 1)
 
 

@@ -67,7 +67,7 @@ def message_of(report: Report, style: Style) -> Mapping[str, Any]:
     link = style.url(report.path)
     lines = [f"{document.title}, {document.subtitle}", " · ".join(figures), *document.warnings]
     lines += [*(f"• {sentence}" for sentence in document.summary), link]
-    hours = report.period.length_ms / MS_PER_HOUR
+    hours = report.profiled.length_ms / MS_PER_HOUR
     return {
         "kind": "report",
         "text": "\n".join(filter(None, lines)),
@@ -75,8 +75,8 @@ def message_of(report: Report, style: Style) -> Mapping[str, Any]:
         "url": link,
         "tenant": report.tenant,
         "service_name": report.service,
-        "from_ms": report.period.from_ms,
-        "until_ms": report.period.until_ms,
+        "from_ms": report.profiled.from_ms,
+        "until_ms": report.profiled.until_ms,
         "cores": report.cores,
         "cores_before": report.cores_before,
         "cost": report.cores * hours * style.price if style.price else None,

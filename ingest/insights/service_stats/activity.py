@@ -1,6 +1,6 @@
 """Finds when each service and each of its releases sent profiles.
 
-Rates are averages over that period, so that a service that has just started does not seem idle.
+Rates are averages over that period, so that a service that has just started or has stopped does not seem idle.
 """
 
 from collections import Counter, defaultdict
@@ -10,6 +10,9 @@ from functools import cached_property
 from itertools import pairwise
 from statistics import median_low
 from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
 
 from ingest.insights.calls.steps import SHORT_PERIOD_MS, totals_by_type
 from ingest.insights.service_stats.reader import ServiceReader, any_of, including, narrowed
@@ -99,6 +102,14 @@ class ServiceActivity:
         """Return the end times of each named release's steps, in ascending order. The last ends with the release."""
         last_ms = {name: self.period_of(name)[1] for name in self.steps if name}
         return {name: sorted(min(end, last) for _, end in self.steps[name]) for name, last in last_ms.items()}
+
+    def resampled(self, edges_ms: NDArray[np.int64]) -> NDArray[np.float64]:
+        """Return the totals between the edges. Each step is spread evenly over its length."""
+        if not self.totals:
+            return np.zeros(len(edges_ms) - 1)
+        ends = np.cumsum([total for _, total in self.totals], dtype=np.float64)
+        times_ms, sums = np.ravel([step for step, _ in self.totals]), np.repeat(np.append(0, ends), 2)[1:-1]
+        return np.asarray(np.diff(np.interp(edges_ms, times_ms, sums)), np.float64)
 
     def refined(self, step: tuple[int, int], finer: ServiceActivity) -> ServiceActivity:
         """Return the activity with one step replaced by those of the finer steps that it consists of."""

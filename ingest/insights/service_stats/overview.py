@@ -10,11 +10,18 @@ from typing import Final
 import numpy as np
 
 from ingest.insights.releases.current import Rollback
+from ingest.insights.service_stats.activity import aligned
 from ingest.insights.service_stats.reader import ServiceReader, including
-from ingest.insights.service_stats.services import ServiceSummary, by_memory_type, read_average_memory, read_services
+from ingest.insights.service_stats.services import (
+    ServiceSummary,
+    by_memory_type,
+    common_period,
+    read_average_memory,
+    read_services,
+    total_cores,
+)
 from ingest.insights.service_stats.usage import MIN_COVERAGE, Period, Steps, Usage, read_earlier, read_usage
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
-from ingest.querier.costs import averaging_start
 from ingest.querier.types import GaugeAverage, QueryResult, Selection
 
 #: The minimum increases at which a service is flagged. The first is relative to the service's earlier usage, and the
@@ -86,22 +93,16 @@ class Overview:
     """The services that have CPU or memory profiles in a range."""
 
     services: tuple[ServiceUsage, ...]  #: sorted by cores in descending order
-    cores_from_ms: int  #: start of the period that cores are averaged over
-
-    @property
-    def cores(self) -> float:
-        """Total CPU usage of all services, in cores."""
-        return sum(service.cores.now or 0 for service in self.services)
+    cores: float  #: of all services together
+    cores_period: tuple[int, int]  #: over which that is averaged
 
 
 def overview(reader: ServiceReader, sel: Selection) -> QueryResult[Overview]:
     """Return the usage of all services in a range. Raises QueryRejectedError and UnavailableError."""
-    period, bounded = Period.of(sel.start_ms, sel.until_ms, _STEPS), reader.bounded(sel)
+    period, bounded = Period.of(sel.start_ms, sel.until_ms, _STEPS), aligned(reader.bounded(sel))
     services = read_services(reader, bounded, with_memory=False)
     earlier_services, earlier = read_earlier(reader, sel, period)
     usages = {usage.name: usage for usage in read_usage(reader, sel, period, services, earlier)}
-    first_ms = min((usage.service.run[0] for usage in usages.values()), default=sel.start_ms)
-    from_ms = averaging_start(sel.start_ms, sel.until_ms, first_ms)
     memory, memory_by_step = (
         read_average_memory(reader, bounded, services),
         _memory_by_step(reader, sel, period, services),
@@ -117,7 +118,7 @@ def overview(reader: ServiceReader, sel: Selection) -> QueryResult[Overview]:
         if (usage := usages.get(name)) is not None:
             row = replace(
                 row,
-                cores=_cores(usage, sel.until_ms - from_ms),
+                cores=_cores(usage),
                 cpu_type=usage.cpu_type.id,
                 previous_release=_previous_release(usage, row.release),
                 cores_by_step=_optional(usage.line),
@@ -128,7 +129,9 @@ def overview(reader: ServiceReader, sel: Selection) -> QueryResult[Overview]:
         if name in usages or name in memory:
             listed.append(row)
     listed.sort(key=lambda service: (-(service.cores.now or 0), -(service.memory.now or 0), service.name))
-    return reader.log.result(Overview(tuple(listed), from_ms))
+    with_cpu = [usage.service for usage in usages.values()]
+    cores_period = common_period(with_cpu) if with_cpu else (sel.start_ms, sel.until_ms)
+    return reader.log.result(Overview(tuple(listed), total_cores(with_cpu), cores_period))
 
 
 def _memory(now: GaugeAverage, before: GaugeAverage | None) -> Amount:
@@ -151,19 +154,13 @@ def _memory_by_step(
     return lines
 
 
-def _cores(usage: Usage, averaged_ms: int) -> Amount:
-    """Return the cores in the range and before it, both averaged over ``averaged_ms``.
-
-    Both averages represent the same number of steps with profiles. The earlier one is computed from the latest such
-    steps before the range, and is None if there are too few of them.
-    """
-    now, steps = usage.service.cores_over(averaged_ms), int(np.isfinite(usage.line).sum())
+def _cores(usage: Usage) -> Amount:
+    """Return the cores in the range and before it. The earlier ones are None if too few steps have profiles."""
     if usage.earlier is None:
-        return Amount(now)
-    before = usage.earlier.line[np.isfinite(usage.earlier.line)][-steps:]
+        return Amount(usage.cores)
+    steps, earlier_steps = (int(np.isfinite(own.line).sum()) for own in (usage, usage.earlier))
     # Allow one step fewer, because profiles may be less frequent than steps.
-    is_enough = len(before) >= min(steps - 1, MIN_COVERAGE * steps)
-    return Amount(now, steps * float(before.mean()) * usage.period.step_ms / averaged_ms if is_enough else None)
+    return Amount(usage.cores, usage.earlier.cores if earlier_steps >= min(steps - 1, MIN_COVERAGE * steps) else None)
 
 
 def _previous_release(usage: Usage, release: str) -> str:

@@ -90,7 +90,8 @@ class _Window(NamedTuple):
             return Pulse(calls, rate, None, memory=service.memory)
         if calls.calls:
             rate = _total_since(self.calls, start_ms) * MS_PER_SECOND / length_ms
-        usage = _total_since(self.main, start_ms) / NS_PER_MS / length_ms
+        time_ns = _total_since(self.main, start_ms) + _total_since(service.script.unsampled, start_ms)
+        usage = time_ns / NS_PER_MS / length_ms
         cores = usage if service.main_type.is_cpu_time else None
         return Pulse(calls, rate, cores, usage if service.has_only_wall_time else None, service.memory)
 
@@ -223,12 +224,13 @@ def read_trends(
         if _has_stopped_uploading(service, service.activity, sel.end_ms):
             (_, end_ms), _ = service.activity.totals[-1]
         has_time = service.main_type.is_cpu_time or service.has_only_wall_time
+        time_ns = service.activity.resampled(edges_ms) + service.script.unsampled.resampled(edges_ms)
         is_whole = (edges_ms[:-1] >= service.start_ms) & (edges_ms[1:] <= end_ms)
         trends[service.name] = Trends(
             calls=np.where(is_whole & calls.any(), calls, np.nan),
             mean_duration=_ratios(*durations[service.name]),
             failure_ratio=_ratios(failures, calls_with_outcome),
-            cpu=np.where(is_whole & has_time, _resample(service.activity, edges_ms), np.nan),
+            cpu=np.where(is_whole & has_time, time_ns, np.nan),
         )
     return trends
 
@@ -251,10 +253,3 @@ def _total_since(activity: ServiceActivity, start_ms: int) -> int:
 
 def _ratios(totals: NDArray[np.float64], calls: NDArray[np.float64]) -> NDArray[np.float64]:
     return totals / np.where(calls > 0, calls, np.nan)
-
-
-def _resample(activity: ServiceActivity, edges_ms: NDArray[np.int64]) -> NDArray[np.float64]:
-    """Return the totals between the edges. Each step of the activity is spread evenly over its length."""
-    ends = np.cumsum([total for _, total in activity.totals], dtype=np.float64)
-    times_ms, sums = np.ravel([step for step, _ in activity.totals]), np.repeat(np.append(0, ends), 2)[1:-1]
-    return np.asarray(np.diff(np.interp(edges_ms, times_ms, sums)), np.float64)

@@ -1,6 +1,8 @@
 """Summarizes each service: its release, calls, CPU usage and current memory.
 
 Pages, reports, the API, commands and MCP tools all get these figures from :func:`read_services`, so that they agree.
+A service's *period* lasts from the start of its first profile in the range to the end of its last profile or run, and
+is the divisor of all its rates. The period of several services is the shortest one that contains each of theirs.
 """
 
 from collections import defaultdict
@@ -16,6 +18,7 @@ from ingest.insights.service_stats.activity import ServiceActivity, read_activit
 from ingest.insights.service_stats.current import read_current
 from ingest.insights.service_stats.memory import read_memory
 from ingest.insights.service_stats.reader import PageReader, ServiceReader, including, release_of
+from ingest.insights.service_stats.script_work import ScriptWork, read_script_work
 from ingest.profiles.calls import Handler
 from ingest.profiles.labels.labels import LABEL_PROFILE_TYPE, LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.profile_type import parse_profile_type
@@ -23,6 +26,7 @@ from ingest.querier.types import GaugeAverage, Selection
 from phlareweb.common.calls.measures import MEASURE_TABLE, Measure, MeasureKind, measures_of
 from phlareweb.common.calls.summary import CallSummary
 from phlareweb.common.profiles.call_types import CALLS, COUNT_NAMES
+from phlareweb.common.profiles.process_state import RUNS
 from phlareweb.common.profiles.profile_type import ProfileType
 from phlareweb.common.time_units import MS_PER_MINUTE, MS_PER_SECOND, NS_PER_MS
 
@@ -77,9 +81,10 @@ class ServiceSummary:
     current: CurrentRelease
     start_ms: int  #: the part of the range in which the service ran; the end is exclusive
     end_ms: int
-    run: tuple[int, int]  #: the time that the totals cover; more exact than those two if the service ran briefly
+    run: tuple[int, int]  #: its period; more exact than those two if the service ran briefly
     has_stopped: bool
     memory: float | None  #: bytes at the end of the range, summed over the processes
+    script: ScriptWork = field(default_factory=ScriptWork)
     calls: Mapping[CallGroup, CallSummary] = field(default_factory=dict)  #: by release, and possibly by handler
     omitted_calls: int = 0  #: the number in the releases that ``calls`` leaves out
 
@@ -144,11 +149,17 @@ class ServiceSummary:
     @property
     def cores(self) -> float | None:
         """The CPU usage of all releases together. None without CPU time, or if the service ran only briefly."""
-        return self.cores_over(self.run_ms) if self.main_type.is_cpu_time and self.run_ms >= MIN_PERIOD_MS else None
+        return self.mean_cores if self.main_type.is_cpu_time and self.run_ms >= MIN_PERIOD_MS else None
 
-    def cores_over(self, period_ms: int) -> float:
-        """Return the CPU usage as an average over a period, such as the common one of a report's services."""
-        return self.activity.total / NS_PER_MS / period_ms if self.main_type.is_cpu_time else 0.0
+    @property
+    def mean_cores(self) -> float:
+        """Like :attr:`cores`, however short the period is. For tables in which every service has a row."""
+        return self.cpu_ns / NS_PER_MS / self.run_ms
+
+    @property
+    def cpu_ns(self) -> int:
+        """The CPU time of all releases, including that of a script's subprocesses."""
+        return self.activity.total + self.script.unsampled.total if self.main_type.is_cpu_time else 0
 
     @property
     def has_only_wall_time(self) -> bool:
@@ -174,6 +185,8 @@ def read_services(reader: ServiceReader, sel: Selection, with_memory: bool = Tru
         activities = with_exact_periods(reader, typed, read_activity(reader, typed, names))
         seen = {name: activity.step_ends_by_release() for name, activity in activities.items()}
         current = read_current(reader, typed, seen, step_of(sel))
+        scripts = {name: own for name, own in activities.items() if kind.is_cpu_time and RUNS in types[name].every}
+        works = read_script_work(reader, sel, scripts)
         for name, activity in activities.items():
             if name in services and services[name].activity.total >= activity.total:
                 continue  # two profilers cover the service
@@ -181,7 +194,10 @@ def read_services(reader: ServiceReader, sel: Selection, with_memory: bool = Tru
             is_quiet = sel.end_ms - end_ms > max(_STOPPED_MS, 2 * activity.interval_ms)
             is_idle = is_quiet and name in memory()
             end_ms = sel.end_ms + 1 if is_idle else min(end_ms, sel.end_ms + 1)
-            first_ms, last_ms = activity.exact_period or (start_ms, end_ms)
+            script, estimate = works.get(name, ScriptWork()), (start_ms, end_ms)
+            if name not in scripts and activity.interval_ms > MS_PER_MINUTE:  # a rare profile stands for its interval
+                estimate = start_ms, activity.totals[-1][0][0] + activity.interval_ms
+            first_ms, last_ms = script.widened(activity.exact_period or estimate)
             services[name] = ServiceSummary(
                 name,
                 types[name],
@@ -193,8 +209,22 @@ def read_services(reader: ServiceReader, sel: Selection, with_memory: bool = Tru
                 run=(first_ms, end_ms if is_idle else last_ms),
                 has_stopped=is_quiet and not is_idle,
                 memory=memory().get(name) if with_memory else None,
+                script=script,
             )
     return [services[name] for name in sorted(services)]
+
+
+def common_period(services: Collection[ServiceSummary]) -> tuple[int, int]:
+    """Return the period of several services. There must be one."""
+    return min(service.run[0] for service in services), max(service.run[1] for service in services)
+
+
+def total_cores(services: Collection[ServiceSummary]) -> float:
+    """Return the CPU usage of services together. It is less than the sum of theirs if they ran at different times."""
+    if not services:
+        return 0.0
+    start_ms, end_ms = common_period(services)
+    return sum(service.cpu_ns for service in services) / NS_PER_MS / (end_ms - start_ms)
 
 
 def with_calls(

@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ingest.insights.releases.detection import Release, releases_in
-from ingest.insights.service_stats.activity import read_steps
+from ingest.insights.service_stats.activity import aligned, read_steps
 from ingest.insights.service_stats.reader import ServiceReader
 from ingest.insights.service_stats.services import ServiceSummary, read_services
 from ingest.querier.types import QueryRejectedError, Selection
@@ -97,12 +97,14 @@ class Usage:
     @cached_property
     def line(self) -> Steps:
         """The CPU usage in cores at each step, summed over all releases."""
-        return sum_steps(list(self.by_release.values()))
+        edges_ms = np.array([self.period.time_of(step) for step in range(self.period.steps + 1)])
+        unsampled = self.service.script.unsampled.resampled(edges_ms) / (self.period.step_ms * NS_PER_MS)
+        return sum_steps([*self.by_release.values(), np.where(unsampled > 0, unsampled, np.nan)])
 
     @property
     def cores(self) -> float:
-        """The average CPU usage in cores over the period."""
-        return self.service.cores_over(self.period.length_ms)
+        """The average CPU usage in cores while the service ran."""
+        return self.service.mean_cores
 
     @cached_property
     def baseline(self) -> Usage | None:
@@ -163,7 +165,7 @@ def read_earlier(reader: ServiceReader, sel: Selection, period: Period) -> tuple
     """Return the services of the period before ``period`` and their usage, unless the query limits exclude it."""
     try:
         if period.before.from_ms > 0:
-            services = read_services(reader, reader.bounded(period.before.selection(sel)), with_memory=False)
+            services = read_services(reader, aligned(reader.bounded(period.before.selection(sel))), with_memory=False)
             return services, read_usage(reader, sel, period.before, services)
     except QueryRejectedError:
         pass
@@ -177,7 +179,7 @@ def read_usage(
     services: Sequence[ServiceSummary],
     earlier: Sequence[Usage] = (),
 ) -> list[Usage]:
-    """Return the usage of those of a period's ``services`` that have CPU time, highest first."""
+    """Return the usage of those of a period's ``services`` that have CPU time, the most CPU time first."""
     before, usages = {(usage.name, usage.cpu_type): usage for usage in earlier}, []
     for cpu_type in {service.main_type for service in services if service.main_type.is_cpu_time}:
         by_name = {service.name: service for service in services if service.main_type == cpu_type}
@@ -185,7 +187,7 @@ def read_usage(
         for name, activity in read_steps(reader, typed, by_name, period.step_ms).items():
             lines = {release: _cores_by_step(period, totals) for release, totals in activity.steps.items()}
             usages.append(Usage(by_name[name], period, lines, before.get((name, cpu_type))))
-    return sorted(usages, key=lambda usage: (-usage.cores, usage.name))
+    return sorted(usages, key=lambda usage: (-usage.service.cpu_ns, usage.name))
 
 
 def _cores_by_step(period: Period, totals_ns: Mapping[tuple[int, int], int]) -> Steps:

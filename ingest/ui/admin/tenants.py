@@ -19,9 +19,11 @@ from unfold.decorators import action, display
 
 from ingest.adapters.catalogue.retention_preview import limits_in_force
 from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
+from ingest.application.tenants import all_tenants
 from ingest.maintenance.retention.plan import BlockState
 from ingest.maintenance.retention.preview import RETENTION_LIMITS
 from ingest.models import ApiToken, BlockRecord, Tenant
+from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN, LIMIT_TABLE, LimitKind, format_limit
 from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, confirmation, is_confirmed
 from ingest.ui.admin.filters import OverrideFilter
@@ -85,6 +87,13 @@ class TenantAdmin(EditableAdmin):
         """Add a URL that finds a tenant by its tenant ID, because other pages do not know the row's primary key."""
         by_name = self.admin_site.admin_view(self.form_of)
         return [path("of/<str:name>/", by_name, name="ingest_tenant_of"), *super().get_urls()]
+
+    def changelist_view(self, request: HttpRequest, extra_context: dict[str, Any] | None = None) -> HttpResponse:
+        """Also offer the tenants that have no row, because none of their settings has been changed."""
+        names = all_tenants() if settings.INGEST.multitenancy_enabled else {DEFAULT_TENANT}
+        unlisted = sorted({*names} - {*Tenant.objects.values_list("name", flat=True)})
+        response: HttpResponse = super().changelist_view(request, {**(extra_context or {}), "unlisted": unlisted})
+        return response
 
     def form_of(self, request: HttpRequest, name: str) -> HttpResponseRedirect:
         """Redirect to a tenant's change form. If the tenant has no database row, redirect to a prefilled add form."""

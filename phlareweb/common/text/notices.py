@@ -9,3 +9,7 @@ APPROXIMATE_NOTICE: Final = (
 LOWER_BOUND_NOTICE: Final = (
     "There are too many functions to read all, so these values are lower bounds. Open a function for its exact cost."
 )
+MERGED_SENDERS_NOTICE: Final = (
+    "The amount in use may be too low, because several processes seem to send profiles with the same labels. "
+    "Add a label that tells them apart, such as pod or instance."
+)

@@ -24,6 +24,9 @@ export function valueAxis(largest, unit, wanted = 3, smallest = 0) {
   return { step, top: Math.ceil(most / step) * step, bottom: Math.floor(smallest / step) * step };
 }
 
+/** The lines of a response of /api/v1/timeline, with one for the groups beyond its limit. */
+export const linesOf = ({ series, rest }) => (rest ? [...series, { ...rest, isRest: true }] : series);
+
 /**
  * Align series on common timestamps.
  * @param {{timestamps_ms: number[], values: number[]}[]} series
@@ -48,6 +51,19 @@ export function layOut(series) {
     return sum.slice();
   });
   return { times, values, tops };
+}
+
+/**
+ * Divide ascending timestamps wherever a step has none, because a line across that gap would show values that are unknown.
+ * @returns {number[][]} the indexes of each run of adjacent steps
+ */
+export function unbrokenRuns(times, step) {
+  const runs = [];
+  times.forEach((time, index) => {
+    if (index && time - times[index - 1] <= step) runs.at(-1).push(index);
+    else runs.push([index]);
+  });
+  return runs;
 }
 
 /** Index of the bar that covers a timestamp, or -1. Bars end at their timestamps and are `step` wide. */

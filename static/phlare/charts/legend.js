@@ -52,7 +52,7 @@ export class Legend {
   /** A gauge's average is over the time that the group ran, and its share is that in the flame graph of all groups. */
   row({ index, sum, share, largest }) {
     const { series, unit, inUse } = this.timeline;
-    const { labels, values, average = 0 } = series[index],
+    const { labels, values, average = 0, isRest } = series[index],
       value = labels[this.label] ?? '';
     const amount = (size) => quantity(size, unit),
       grown = growth(values);
@@ -60,13 +60,13 @@ export class Legend {
       element('button', { 'aria-label': label, title: label, 'aria-pressed': pressed, onclick }, ...content);
     const side = (name) =>
       act(`Diff ${name}: ${groupName(value)}`, () => this.choose(name, value), this.sides[name] === value, name);
-    const open = act(
-      `Open ${groupName(value)}`,
-      () => this.onopen(value),
-      null,
+    const name = [
       element('span', { class: 'swatch', style: `background: ${lineColour(index)}` }),
-      element('span', { class: 'group-name' }, element('bdi', {}, groupName(value))),
-    );
+      element('span', { class: 'group-name' }, element('bdi', {}, isRest ? 'All other groups' : groupName(value))),
+    ];
+    const open = isRest
+      ? element('span', { class: 'rest' }, ...name)
+      : act(`Open ${groupName(value)}`, () => this.onopen(value), null, ...name);
     return element(
       'tr',
       { onpointerenter: () => this.onhighlight(index), onpointerleave: () => this.onhighlight(-1) },
@@ -75,7 +75,7 @@ export class Legend {
       numberCell(percent(share)),
       numberCell(amount(largest)),
       inUse ? numberCell(grown === null ? '–' : formatSigned(grown, amount)) : element('td'),
-      element('td', {}, side('A'), side('B')),
+      isRest ? element('td') : element('td', {}, side('A'), side('B')),
     );
   }
 

@@ -1,12 +1,13 @@
 // The timeline: stacked bars or lines of several groups, with a selection that can be drawn, moved and resized by
 // pointer or keyboard, and a description for screen readers.
-import { barAt, layOut, valueAxis } from './chart_scale.js';
+import { barAt, layOut, unbrokenRuns, valueAxis } from './chart_scale.js';
 import { LEFT, TOP, TimeChart, lineColour } from './time_chart.js';
 import { formatCount, quantity } from '../lib/format.js';
 import { dateTime, rangeText } from '../lib/time_range.js';
 
 const GRIP = 6; // pixels around a selection edge within which it can be dragged
 const MIN_MARK_SPACING = 10; // mean pixels between markers, below which they would cover the chart
+const POINT_RADIUS = 2; // pixels, of a point without neighbours
 const CURSORS = { from: 'ew-resize', until: 'ew-resize', move: 'grab', draw: 'crosshair' };
 
 export class Timeline extends TimeChart {
@@ -221,7 +222,14 @@ export class Timeline extends TimeChart {
     const { times, values, step } = this;
     values.forEach((column, line) => {
       const path = new Path2D();
-      times.forEach((time, index) => path.lineTo(this.px(time - step / 2), this.py(column[index])));
+      for (const run of unbrokenRuns(times, step)) {
+        const points = run.map((index) => [this.px(times[index] - step / 2), this.py(column[index])]);
+        if (points.length === 1) {
+          const [[x, y]] = points;
+          path.moveTo(x + POINT_RADIUS, y);
+          path.arc(x, y, POINT_RADIUS, 0, 2 * Math.PI);
+        } else points.forEach(([x, y], at) => (at ? path.lineTo(x, y) : path.moveTo(x, y)));
+      }
       this.trace(path, line, 'stroke');
     });
   }

@@ -90,7 +90,9 @@ export function missingNotice(responses, again) {
   ) {
     return [
       'warn',
-      'The result is approximate: it uses hourly totals of expired profiles, which may count some profiles twice or omit deleted hours.',
+      responses.some(({ sources }) => sources?.has_merged_senders)
+        ? 'The amount in use may be too low, because several processes seem to send profiles with the same labels. Add a label that tells them apart, such as pod or instance.'
+        : 'The result is approximate: it uses hourly totals of expired profiles, which may count some profiles twice or omit deleted hours.',
     ];
   }
   if (!missing.size) return null;

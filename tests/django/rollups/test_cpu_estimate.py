@@ -149,7 +149,7 @@ class Site:
 
     def costs(self, service: str, rows: str, key: str, **parameters: str) -> Values:
         report = self.get("/api/v1/costs", **self.range, **({"service": service} if service else {}), **parameters)
-        range_ns = (self.range["until"] - report["from_ms"]) * 10**6
+        range_ns = (report["until_ms"] - report["from_ms"]) * 10**6
         return {row[key]: row["self_cores"] * range_ns for row in report[rows]}
 
     def library_costs(self, service: str) -> Values:

@@ -40,7 +40,7 @@ def test_statuses_servers_and_queues_have_the_same_figures_everywhere(tmp_path: 
         f"shop queue {MARKUP}: 359 sent (9 with a delay)",
     ]
     for page in pages:
-        assert section(page, "statuses").startswith("480 × 200 · 240 × 403 · 180 × 500 ENOSPC (no space left")
+        assert section(page, "statuses").startswith("200: 480 · 403: 240 · 500 ENOSPC (no space left")
         [chart] = re.findall(r'data-chart="([^"]*)">\s*<figcaption><b>Statuses', page)
         assert [(line[0], line[-1]) for line in json.loads(unescape(chart))["lines"]] == [(80, 0), (0, 80), (20, 20)]
     assert "db:5432 postgresql 100 10.0 % 20.0 % 20 × SQLSTATE 53300 (too many connections)" in section(

@@ -10,7 +10,7 @@ from phlareweb.server.web.bundling import BUNDLES, ON_DEMAND, Form, bundled
 SCRIPTS = Path(__file__).resolve().parents[3] / "static" / "phlare"
 #: The folders of scripts, from the top layer to the bottom; see static/README.md.
 LAYERS = ("pages", "shell", "views", "query", "flame", "charts", "controls", "lib")
-MAX_BYTES = 79_000
+MAX_BYTES = 80_000
 #: The gzipped size budget of each view that is loaded when it is first opened.
 MAX_BYTES_ON_DEMAND = {
     "phlare/pages/alerts/alerts.js": 13_000,

@@ -14,7 +14,7 @@ from ingest.api.mcp.toolbox import Tools
 from ingest.profiles.tenant import DEFAULT_TENANT
 from phlareweb.cli.main import cli
 from phlareweb.common.profiles.call_types import CPU_TIME
-from tests.support.agreement.ledger import Figure, Range
+from tests.support.agreement.ledger import REGION, Figure, Range
 from tests.support.model.in_process import InProcessDeployment
 from tests.support.site.page_text import html_of
 
@@ -59,7 +59,6 @@ class Reading(NamedTuple):
     figure: Figure
     shown: float | Rounded | str | None
     release: str = ""  #: empty if the figure covers all releases
-    times: Range | None = None  #: set if the view states that the figure covers only this part of the range
 
     def agrees_with(self, true: float | str | None) -> bool:
         if isinstance(self.shown, str | None) or isinstance(true, str | None):
@@ -78,10 +77,15 @@ class Probe:
     release: str  #: the one that runs at the end
     is_server: bool
     is_running: bool  #: at the end of the range
+    region: str = ""  #: a filter, for the views in ``FILTERED``
 
     @property
     def selector(self) -> str:
-        return f'{{service_name="{self.service}"}}'
+        return f'{{service_name="{self.service}",{self._matcher}}}'.replace(",}", "}")
+
+    @property
+    def _matcher(self) -> str:
+        return self.region and f'{REGION}="{self.region}"'
 
     @property
     def cpu(self) -> dict[str, str]:
@@ -97,7 +101,9 @@ class Probe:
         return {**left, **right, "profile_type": CPU_TIME.id}
 
     def get(self, path: str, **parameters: object) -> bytes:
-        return self.deployment.get(path, {"from": self.times.from_ms, "until": self.times.until_ms, **parameters})
+        common = {"from": self.times.from_ms, "until": self.times.until_ms}
+        only_region = {"query": f"{{{self._matcher}}}"} if self.region else {}
+        return self.deployment.get(path, common | only_region | parameters)
 
     def api(self, resource: str, **parameters: object) -> Any:
         return json.loads(self.get(f"/api/v1/{resource}", **parameters))

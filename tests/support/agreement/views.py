@@ -14,11 +14,12 @@ import pyarrow.parquet as pq
 from ingest.api.proto import otlp_pb2
 from phlareweb.common.profiles.call_types import CALLS, CPU_TIME, QUERIES
 from phlareweb.common.profiles.process_state import RESIDENT
-from tests.support.agreement.ledger import ENCODE, LIBRARY, Figure, Range
+from tests.support.agreement.ledger import ENCODE, LIBRARY, Figure
 from tests.support.agreement.probe import NUMBER, Probe, Reading, Rounded, find, rounded
 from tests.support.findings.simulated_process import PAY
 from tests.support.model.readers import stacks_of_graph, stacks_of_pprof
 from tests.support.profiles.listings import stacks_of_tree
+from tests.support.site.page_modules import in_node
 from tests.support.site.page_text import figures, text_of
 
 Readings = Iterator[Reading]
@@ -68,9 +69,14 @@ WITHOUT_FIGURES: Mapping[str, Sequence[str]] = {
         *("/api/v1/history", "phlare history", "tool function_history"),
     ),
     "Its script draws responses of the API. `tests/browser/test_figure_consistency.py` reads the screen.": (
-        *("/explore", "/diff", "/graph"),
+        *("/diff", "/graph"),
     ),
 }
+#: The views that are also read with a filter by region.
+FILTERED = (
+    *("/overview", "/service", "/endpoint", "tab queries", "tab releases", "tab deaths", "/libraries", "/report"),
+    *("/api/v1/report", "/api/v1/calls", "/api/v1/flamegraph", "phlare top"),
+)
 
 
 def view(*names: str) -> Callable[[View], View]:
@@ -82,13 +88,13 @@ def view(*names: str) -> Callable[[View], View]:
 
 
 def _of_stacks(stacks: Mapping[tuple[str, ...], float]) -> Readings:
-    yield Reading(Figure.CPU, sum(stacks.values()) / 1e9)
+    yield Reading(Figure.SAMPLED_CPU, sum(stacks.values()) / 1e9)
     yield Reading(Figure.ENCODE_SELF, sum(ns for stack, ns in stacks.items() if stack[-1] == ENCODE) / 1e9)
     yield Reading(Figure.ENCODE_TOTAL, sum(ns for stack, ns in stacks.items() if ENCODE in stack) / 1e9)
 
 
 def _of_function(whole_ns: float, self_ns: float, total_ns: float) -> Readings:
-    yield Reading(Figure.CPU, whole_ns / 1e9)
+    yield Reading(Figure.SAMPLED_CPU, whole_ns / 1e9)
     yield Reading(Figure.ENCODE_SELF, self_ns / 1e9)
     yield Reading(Figure.ENCODE_TOTAL, total_ns / 1e9)
 
@@ -123,8 +129,8 @@ def _of_call_lines(probe: Probe, text: str) -> Readings:
 
 def _of_service_figures(probe: Probe, shown: Mapping[str, str]) -> Readings:
     yield Reading(Figure.FAILED_SHARE, rounded(shown["failed"]), probe.release)
+    yield Reading(Figure.CORES, rounded(shown["cores"]))
     if probe.is_server:
-        yield Reading(Figure.CORES, rounded(shown["cores"]))
         yield Reading(Figure.CALLS_PER_SECOND, rounded(shown["rate"]))
     if probe.is_running:
         yield Reading(Figure.MEMORY, rounded(shown["memory"]))
@@ -139,15 +145,20 @@ def home(probe: Probe) -> Readings:
     rows = dict(re.findall(r'<tr data-text="(\w+) ([\d.]+)"', page))
     yield Reading(Figure.SERVICES, " ".join(sorted(rows)))
     yield Reading(Figure.RELEASE, rows[probe.service])
+    row = text_of(page.partition(f'<tr data-text="{probe.service} ')[2].partition("</tr>")[0])
+    yield Reading(Figure.WITHDRAWN, "".join(re.findall(r"rolled back from (\d\.\d)", row)))
     yield from _of_service_figures(probe, figures(page, f"{probe.service} {rows[probe.service]}"))
 
 
 @view("/service", "tab overview")
 def service_page(probe: Probe) -> Readings:
+    page = probe.page("/service", service=probe.service, tab="overview")
     if probe.is_server:
-        page = probe.page("/service", service=probe.service)
         yield from _of_service_figures(probe, figures(page))
         yield from _of_call_cells(probe, page.partition('data-text="POST /pay"')[2])
+    else:
+        yield Reading(Figure.CPU, rounded(figures(page)["total"]))
+        yield Reading(Figure.CORES, rounded(figures(page)["cores"]))
 
 
 @view("tab queries")
@@ -162,7 +173,7 @@ def releases_tab(probe: Probe) -> Readings:
     table = probe.page("/service", service=probe.service, tab="releases").partition("Releases in this time range")[2]
     _, *later = reversed(re.findall(r"release=([\d.]+)", table.partition("</table>")[0]))
     yield Reading(Figure.RELEASES, " ".join(later))
-    yield from _of_call_cells(probe, table)
+    yield from _of_call_cells(probe, table.partition(f"release={probe.release}")[2])
 
 
 @view("tab memory")
@@ -194,6 +205,8 @@ def endpoint_page(probe: Probe) -> Readings:
 
 @view("/libraries")
 def libraries_page(probe: Probe) -> Readings:
+    text = text_of(probe.page("/libraries", service=probe.service))
+    yield Reading(Figure.CORES, find(f"{probe.service} takes # cores", text))
     if not probe.is_server:
         return
     for chosen, figure, row in (
@@ -211,16 +224,27 @@ def libraries_page(probe: Probe) -> Readings:
 @view("/report")
 def report_page(probe: Probe) -> Readings:
     text = text_of(probe.page("/report", service=probe.service))
+    yield Reading(Figure.CORES, find("Cores #", text))
+    yield Reading(Figure.CPU, _times(find("Core hours #", text), 3600))
+    yield Reading(Figure.CALLS_PER_SECOND, find(r"Cost of routes and tasks.*? (?:POST /pay|job\.py) #", text))
     if probe.is_server:
-        yield Reading(Figure.CPU, _times(find("Core hours #", text), 3600))
         yield Reading(Figure.MEMORY, find("Memory in use #", text))
-    yield Reading(Figure.RELEASES, " ".join(sorted(set(re.findall(rf"{probe.service} (\d\.\d) This release", text)))))
+    begun = re.findall(rf"{probe.service} (\d\.\d) (?:\w+ )?This release", text)
+    yield Reading(Figure.RELEASES, " ".join(sorted(set(begun))))
+
+
+@view("/explore")
+def explore_legend(probe: Probe) -> Readings:
+    """Run the page's own script on its response, with fewer groups than a server has."""
+    response = probe.api("timeline", **probe.cpu, group_by="version", limit=1)
+    for row in in_node("charts/chart_scale", "m.summary(m.layOut(m.linesOf(data)).values)", response):
+        yield Reading(Figure.SAMPLED_CPU, row["sum"] / row["share"] / 1e9)
 
 
 @view("/report/diff")
 def comparison_page(probe: Probe) -> Readings:
     yield Reading(
-        Figure.CPU,
+        Figure.SAMPLED_CPU,
         find(r"What was compared .*? B, after .*? UTC \d+ #", text_of(probe.page("/report/diff", **probe.sides))),
     )
 
@@ -232,9 +256,10 @@ def comparison_page(probe: Probe) -> Readings:
 def overview(probe: Probe) -> Readings:
     document = probe.api("overview")
     services = {service["name"]: service for service in document["services"]}
-    own, seconds = services[probe.service], (document["until_ms"] - document["cores_from_ms"]) / 1000
+    own = services[probe.service]
     yield Reading(Figure.SERVICES, " ".join(sorted(services)))
-    yield Reading(Figure.CPU, own["cores"]["now"] * seconds)
+    yield Reading(Figure.CORES, own["cores"]["now"])
+    yield Reading(Figure.WITHDRAWN, own["rollback"]["withdrawn"] if own["rollback"] else "")
     yield Reading(
         Figure.CPU, sum(filter(None, own["cores_by_step"])) * (probe.times.until_ms - probe.times.from_ms) / 24_000
     )
@@ -245,6 +270,7 @@ def overview(probe: Probe) -> Readings:
 @view("/api/v1/report")
 def report(probe: Probe) -> Readings:
     document = probe.api("report", service=probe.service, format="json")
+    yield Reading(Figure.CORES, document["cores"])
     yield Reading(Figure.CPU, document["cores"] * (document["until_ms"] - document["from_ms"]) / 1000)
     yield Reading(
         Figure.RELEASES, " ".join(sorted(filter(None, (change["release"] for change in document["changes"]))))
@@ -254,7 +280,7 @@ def report(probe: Probe) -> Readings:
 @view("/api/v1/report/diff")
 def comparison_file(probe: Probe) -> Readings:
     markdown = probe.get("/api/v1/report/diff", **probe.sides, format="markdown").decode()
-    yield Reading(Figure.CPU, find(r"B, after.*\| # \|\n", markdown))
+    yield Reading(Figure.SAMPLED_CPU, find(r"B, after.*\| # \|\n", markdown))
 
 
 @view("/api/v1/costs")
@@ -263,8 +289,12 @@ def costs(probe: Probe) -> Readings:
         probe.api("costs", service=probe.service, **chosen) for chosen in ({}, {"by": "function"}, {"library": LIBRARY})
     )
     seconds = (listed["until_ms"] - listed["from_ms"]) / 1000
-    yield Reading(Figure.CPU, listed["cores"] * seconds)
+    yield Reading(Figure.CORES, listed["cores"])
+    yield Reading(Figure.CPU, sum(row["self_cores"] for row in listed["libraries"]) * seconds)
     if probe.is_server:
+        # Among all services, each one still has its own period.
+        [row] = (row for row in probe.api("costs", library=LIBRARY)["services"] if row["service"] == probe.service)
+        yield Reading(Figure.LIBRARY_SELF, row["self_cores"] * seconds)
         for library in (*(row for row in listed["libraries"] if row["library"] == LIBRARY), own["chosen"]):
             yield Reading(Figure.LIBRARY_SELF, library["self_cores"] * seconds)
         for document in (functions, own):
@@ -302,14 +332,22 @@ def function(probe: Probe) -> Readings:
 def timeline(probe: Probe) -> Readings:
     for step in ("1m", "7s"):
         [line] = probe.api("timeline", **probe.cpu, step=step)["series"]
-        yield Reading(Figure.CPU, sum(line["values"]) / 1e9)
+        yield Reading(Figure.SAMPLED_CPU, sum(line["values"]) / 1e9)
+    for label, limit in (("host", 1), ("version", 1), ("version", 100)):
+        document = probe.api("timeline", **probe.cpu, group_by=label, limit=limit)
+        groups = [*document["series"], *filter(None, [document.get("rest")])]
+        yield Reading(Figure.SAMPLED_CPU, sum(value for line in groups for value in line["values"]) / 1e9)
+        yield Reading(Figure.SAMPLED_CPU, document["total"] / 1e9)
     # Explore lists the services from this request.
     lines = probe.api("timeline", profile_type=CPU_TIME.id, group_by="service_name")["series"]
     totals = {line["labels"]["service_name"]: line["total"] for line in lines}
     yield Reading(Figure.SERVICES, " ".join(sorted(totals)))
-    yield Reading(Figure.CPU, totals[probe.service] / 1e9)
+    yield Reading(Figure.SAMPLED_CPU, totals[probe.service] / 1e9)
     if probe.is_server:
         yield Reading(Figure.MEMORY, probe.api("timeline", query=RESIDENT.id + probe.selector)["total"])
+        by_host = probe.api("timeline", query=RESIDENT.id + probe.selector, group_by="host", limit=1)
+        groups = [*by_host["series"], *filter(None, [by_host.get("rest")])]
+        yield Reading(Figure.MEMORY, sum(line["contribution"] for line in groups))
 
 
 @view("/api/v1/heatmap")
@@ -320,7 +358,7 @@ def heatmap(probe: Probe) -> Readings:
 
 @view("/api/v1/diff")
 def diff(probe: Probe) -> Readings:
-    yield Reading(Figure.CPU, probe.api("diff", **probe.sides)["right_total"] / 1e9)
+    yield Reading(Figure.SAMPLED_CPU, probe.api("diff", **probe.sides)["right_total"] / 1e9)
 
 
 @view("/api/v1/diff/top")
@@ -333,15 +371,16 @@ def diff_table(probe: Probe) -> Readings:
 @view("/api/v1/compare")
 def compare(probe: Probe) -> Readings:
     right = probe.api("compare", **probe.sides)["right"]
-    yield Reading(Figure.CPU, right["total"] / 1e9)
+    yield Reading(Figure.SAMPLED_CPU, right["total"] / 1e9)
     yield Reading(Figure.CPU_PROFILES, right["profiles"])
 
 
 @view("/api/v1/releases")
 def releases(probe: Probe) -> Readings:
-    yield Reading(
-        Figure.RELEASES, " ".join(release["value"] for release in probe.api("releases", **probe.cpu)["releases"])
-    )
+    listed = probe.api("releases", **probe.cpu)["releases"]
+    # A return is listed too, unless the release was absent for less than a few steps of the range.
+    begun = (release["value"] for release in listed if release["value"] != listed[0]["before"])
+    yield Reading(Figure.RELEASES, " ".join(begun))
 
 
 @view("/api/v1/endpoints")
@@ -360,13 +399,11 @@ def lines(probe: Probe) -> Readings:
 
 @view("/api/v1/calls")
 def calls(probe: Probe) -> Readings:
-    document = probe.api("calls", **probe.cpu)
-    [handler], stated = document["handlers"], Range(document["from_ms"], document["until_ms"])
-    yield Reading(Figure.CALLS, handler["per_call"]["calls"], times=stated)
-    yield Reading(Figure.FAILED_SHARE, handler["per_call"]["failure_rate"], times=stated)
-    yield Reading(Figure.QUERIES_PER_CALL, handler["per_call"]["queries"], times=stated)
-    if probe.is_server:
-        yield Reading(Figure.CALLS_PER_SECOND, handler["per_second"])
+    [handler] = probe.api("calls", **probe.cpu)["handlers"]
+    yield Reading(Figure.CALLS, handler["per_call"]["calls"])
+    yield Reading(Figure.FAILED_SHARE, handler["per_call"]["failure_rate"])
+    yield Reading(Figure.QUERIES_PER_CALL, handler["per_call"]["queries"])
+    yield Reading(Figure.CALLS_PER_SECOND, handler["per_second"])
 
 
 @view("/api/v1/calls/denominator")
@@ -375,7 +412,7 @@ def denominator(probe: Probe) -> Readings:
         basis = probe.api("calls/denominator", **probe.cpu)
         counted = {"query": basis["query"], "from": basis["from_ms"], "until": basis["until_ms"]}
         yield Reading(Figure.CALLS, basis["calls"])
-        yield Reading(Figure.CPU, probe.api("top", **probe.cpu | counted)["total"] / 1e9)
+        yield Reading(Figure.SAMPLED_CPU, probe.api("top", **probe.cpu | counted)["total"] / 1e9)
 
 
 @view("/api/v1/runs")
@@ -384,6 +421,8 @@ def runs(probe: Probe) -> Readings:
         document = probe.api("runs", query=probe.selector)
         yield Reading(Figure.CALLS, document["count"])
         yield Reading(Figure.FAILURES, document["failed"])
+        if probe.service != "nightly":  # one of its runs spans two ranges
+            yield Reading(Figure.CPU, sum(run["cpu_ns"] for run in document["runs"]) / 1e9)
         yield Reading(Figure.CALL_QUERIES, sum(run["queries"] for run in document["runs"]))
 
 
@@ -439,17 +478,17 @@ def parquet_export(probe: Probe) -> Readings:
 def otlp_export(probe: Probe) -> Readings:
     [resource] = otlp_pb2.ExportProfilesServiceRequest.FromString(_export(probe, "otlp")).resource_profiles
     samples = (sample for scope in resource.scope_profiles for profile in scope.profiles for sample in profile.samples)
-    yield Reading(Figure.CPU, sum(sum(sample.values) for sample in samples) / 1e9)
+    yield Reading(Figure.SAMPLED_CPU, sum(sum(sample.values) for sample in samples) / 1e9)
 
 
 @view("export svg")
 def svg_export(probe: Probe) -> Readings:
-    yield Reading(Figure.CPU, find("UTC, #<", _export(probe, "svg").decode()))
+    yield Reading(Figure.SAMPLED_CPU, find("UTC, #<", _export(probe, "svg").decode()))
 
 
 @view("export dot")
 def dot_export(probe: Probe) -> Readings:
-    yield Reading(Figure.CPU, find('functions?, #"', _export(probe, "dot").decode()))
+    yield Reading(Figure.SAMPLED_CPU, find('functions?, #"', _export(probe, "dot").decode()))
 
 
 @view("export html")
@@ -469,13 +508,13 @@ def tree_export(probe: Probe) -> Readings:
 
 @view("phlare query")
 def query_command(probe: Probe) -> Readings:
-    yield Reading(Figure.CPU, find(r"#\s+100.0 %\s+total", probe.command("query", probe.selector)))
+    yield Reading(Figure.SAMPLED_CPU, find(r"#\s+100.0 %\s+total", probe.command("query", probe.selector)))
 
 
 @view("phlare top")
 def top_command(probe: Probe) -> Readings:
     text = probe.command("top", probe.selector)
-    yield Reading(Figure.CPU, find("# in ", text))
+    yield Reading(Figure.SAMPLED_CPU, find("# in ", text))
     if probe.is_server:
         yield Reading(Figure.ENCODE_SELF, find(rf"(?m)^\s*#.*  {ENCODE}$", text))
         yield Reading(Figure.ENCODE_TOTAL, find(rf"(?m)%\s+#\s+{NUMBER}  {ENCODE}$", text))
@@ -483,14 +522,14 @@ def top_command(probe: Probe) -> Readings:
 
 @view("phlare diff")
 def diff_command(probe: Probe) -> Readings:
-    yield Reading(Figure.CPU, find("compared #", probe.command("diff", probe.selector, "--against", "{}")))
+    yield Reading(Figure.SAMPLED_CPU, find("compared #", probe.command("diff", probe.selector, "--against", "{}")))
 
 
 @view("phlare compare")
 def compare_command(probe: Probe) -> Readings:
     sides = f"--base={probe.selector}", f'--head={{service_name="{probe.service}",version="{probe.release}"}}'
     document = json.loads(probe.command("compare", *sides, "--format=json"))
-    yield Reading(Figure.CPU, document["right"]["total"] / 1e9, probe.release)
+    yield Reading(Figure.SAMPLED_CPU, document["right"]["total"] / 1e9, probe.release)
 
 
 @view("phlare export")
@@ -521,7 +560,7 @@ def deaths_command(probe: Probe) -> Readings:
 @view("phlare costs")
 def costs_command(probe: Probe) -> Readings:
     document = json.loads(probe.command("costs", f"--service={probe.service}", "--json"))
-    yield Reading(Figure.CPU, document["cores"] * (document["until_ms"] - document["from_ms"]) / 1000)
+    yield Reading(Figure.CORES, document["cores"])
 
 
 @view("phlare report")
@@ -530,6 +569,7 @@ def report_command(probe: Probe) -> Readings:
     rows = {match[1]: match[0].split(" | ") for match in re.finditer(r"(?m)^\| \[(\w+)\].*", table)}
     yield Reading(Figure.SERVICES, " ".join(sorted(rows)))
     yield Reading(Figure.RELEASE, rows[probe.service][-1].removesuffix(" |"))
+    yield Reading(Figure.CORES, rounded(rows[probe.service][2]))
     yield Reading(Figure.MEMORY, rounded(rows[probe.service][-2]))
     assert "send no CPU profiles" not in table
 
@@ -539,7 +579,7 @@ def sql_command(probe: Probe) -> Readings:
     totals = "SELECT profile_type, sum(total_value)::BIGINT AS total FROM profiles GROUP BY ALL"
     text = probe.command("sql", totals, f"--service={probe.service}", "--format=csv")
     by_type = {row["profile_type"]: int(row["total"]) for row in csv.DictReader(io.StringIO(text))}
-    yield Reading(Figure.CPU, by_type[CPU_TIME.id] / 1e9)
+    yield Reading(Figure.SAMPLED_CPU, by_type[CPU_TIME.id] / 1e9)
     yield Reading(Figure.CALLS, by_type[CALLS.id])
     yield Reading(Figure.QUERIES, by_type[QUERIES.id])
 
@@ -572,12 +612,12 @@ def lines_tool(probe: Probe) -> Readings:
 @view("tool compare")
 def compare_tool(probe: Probe) -> Readings:
     text = probe.tool("compare", service=probe.service, base='host=~".+"')
-    yield from (Reading(Figure.CPU, find(f"{side}: .* UTC: #", text)) for side in ("Before", "After"))
+    yield from (Reading(Figure.SAMPLED_CPU, find(f"{side}: .* UTC: #", text)) for side in ("Before", "After"))
     # By default, the current release is compared with the previous one, which may have run before the range.
     text = probe.tool("compare", service=probe.service)
     if after := re.search(r'After: .*version="(.+?)"', text):
         yield Reading(Figure.RELEASE, after[1])
-        yield Reading(Figure.CPU, find("After: .* UTC: #", text), probe.release)
+        yield Reading(Figure.SAMPLED_CPU, find("After: .* UTC: #", text), probe.release)
 
 
 @view("tool cost_per_call")
@@ -605,7 +645,7 @@ def _function_tool(name: str, patterns: Mapping[Figure, str], **arguments: str) 
     def read(probe: Probe) -> Readings:
         if probe.is_server:
             text = probe.tool(name, service=probe.service, **arguments)
-            yield Reading(Figure.CPU, whole := find("UTC: # in ", text))
+            yield Reading(Figure.SAMPLED_CPU, whole := find("UTC: # in ", text))
             yield from (Reading(figure, _times(find(pattern, text), whole)) for figure, pattern in patterns.items())
 
 

@@ -33,12 +33,12 @@ class Fleet:
                 **labels,
             )
 
-    def held(self, service: str, size: int, hours_ago: int = 0, minutes: int = 5, **labels: str) -> None:
+    def held(self, service: str, size: int, hours_ago: int = 0, minutes: float = 5, **labels: str) -> None:
         self.push(samples(main=(size,)), hours_ago, minutes, "memory", HEAP, service_name=service, **labels)
 
     def push(self, stacks, hours_ago, minutes, name, sample_types=CPU, **labels) -> None:
         self.pushed += 1
-        time_ns = NOW_MS * 10**6 - HOUR_NS // 60 * (minutes + 60 * hours_ago)
+        time_ns = NOW_MS * 10**6 - round(HOUR_NS // 60 * (minutes + 60 * hours_ago))
         labels_of_it = tuple(sorted({"__name__": name, **labels}.items()))
         self.sources.add("a", Group(stacks, self.pushed, time_ns, labels_of_it, sample_types))
 

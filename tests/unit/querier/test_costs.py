@@ -27,7 +27,7 @@ def profile(number: int, service: str, stacks: dict[tuple[Location, ...], int], 
 
 def report(sources: MemorySources, choice: CostFilter = LIBRARIES) -> CostReport:
     selection = Selection((TENANT,), (), None, NOW_MS - HOUR_MS, NOW_MS)
-    return cost_report(sources.querier(), CostQuery(selection, choice, "self", 1000)).value
+    return cost_report(sources.querier(), CostQuery(selection, choice, "self", 1000), {}).value
 
 
 def libraries(sources: MemorySources) -> dict[str, tuple[float, float]]:

@@ -296,6 +296,7 @@ async function loadGraph(resolved) {
   }
   $('view').hidden = $('report').hidden = false;
   $('report').search = withParameters('', { ...sideParameters(resolved), tenant: tenant() });
+  $('report').textContent = resolved.focus ? 'Export without focus' : 'Export'; // its tests cover all stacks
   for (const side of SIDES) {
     const value = response[`${side}_total`];
     $(`${side}-total`).textContent = quantity(value, response.unit);
@@ -464,7 +465,11 @@ form.addEventListener('submit', (event) => {
 });
 form.elements.type.addEventListener('change', () => go({ type: form.elements.type.value }));
 form.elements.sync.addEventListener('change', () => state.set({ sync: form.elements.sync.checked ? 'on' : '' }));
-for (const button of presets) button.addEventListener('click', () => go(before(button)));
+for (const button of presets)
+  button.addEventListener('click', () => {
+    const query = form.elements.right_query.value.trim() || '{}'; // it may have been typed, but not yet submitted
+    go({ ...before(button), left_query: query, right_query: query });
+  });
 $('swap').addEventListener('click', () => go(swapSides(state.values)));
 $('halve').addEventListener('click', () => split(({ from, until }) => (from + until) / 2));
 const updateLabels = listLabels(form, $('label-details'), {

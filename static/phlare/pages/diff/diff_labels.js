@@ -12,7 +12,7 @@ import { MAX_LISTED, getJson } from '../../lib/requests.js';
  */
 export function listLabels(form, details, { selection, onnotices }) {
   const names = form.elements.label;
-  const scope = () => selection().profile_type + withoutLabel(selection().query, names.value);
+  const scope = () => JSON.stringify({ ...selection(), query: withoutLabel(selection().query, names.value) });
   let listed = ''; // the scope of the listed values
   async function list() {
     try {
@@ -26,9 +26,11 @@ export function listLabels(form, details, { selection, onnotices }) {
       );
       if (names.value !== chosen) return; // another label was selected meanwhile, and its values may already be shown
       values.sort(new Intl.Collator('en', { numeric: true }).compare); // 1.9 before 1.10
-      for (const side of SIDES)
-        form.elements[`${side}_value`].replaceChildren(...values.map((value) => new Option(value, value)));
-      form.elements.right_value.selectedIndex = Math.min(1, values.length - 1);
+      SIDES.forEach((side, index) => {
+        const field = form.elements[`${side}_value`];
+        const selected = values.includes(field.value) ? field.value : values[Math.min(index, values.length - 1)];
+        field.replaceChildren(...values.map((value) => new Option(value, value, false, value === selected)));
+      });
       onnotices(
         isTruncated ? [['info', `Not all values of ${chosen} are listed. Type any other into the queries.`]] : [],
       );

@@ -1,6 +1,7 @@
 // The chart of the explore page: the timeline with its legend and releases, or the heatmap, and a metric below it.
 import { bandOf, chartRequest, comparison, countedRange, groupQuery } from './explore_query.js';
 import { releaseComparison, releasesParameters, showReleases } from './release_list.js';
+import { linesOf } from '../../charts/chart_scale.js';
 import { Legend } from '../../charts/legend.js';
 import { MetricStrip, metricParameters } from '../../charts/metric_strip.js';
 import { Timeline } from '../../charts/timeline.js';
@@ -82,7 +83,7 @@ export class ChartPanel {
     const { from, until } = this.page.range();
     this.timeline.stacked = values.chart !== 'lines';
     this.timeline.show({
-      series: response.series,
+      series: linesOf(response),
       from,
       until,
       step: response.step_ms,

@@ -109,6 +109,7 @@ offerSkipLink($('graph-views'));
 attachShare($('share'), () => linkTo(null));
 exportMenu($('export'), {
   shown: () => panel.response && { parameters: parts.graph.parameters, flame: panel.flame, facts: panel.facts() },
+  hasPicture: () => state.values.view !== 'across',
   onfail: (error) => parts.setNotices('export', [failure('Export failed', error)]),
 });
 

@@ -4,15 +4,16 @@ import { attachPanel } from '../../controls/menu.js';
 import { $, element } from '../../lib/dom.js';
 import { onDemand } from '../../lib/on_demand.js';
 import { request } from '../../lib/requests.js';
+import { ALL_ORIGINS } from '../../query/origins.js';
 
 const loadPicture = onDemand('graphPicture');
 
 /**
  * Make a button open the export menu.
  * @param callbacks `shown()` returns the graph on the screen as {parameters, flame, facts}, or null before the first;
- * `onfail(error)` handles errors
+ * `hasPicture()` says whether the page shows that graph; `onfail(error)` handles errors
  */
-export function exportMenu(button, { shown, onfail }) {
+export function exportMenu(button, { shown, hasPicture, onfail }) {
   async function exportAs(format) {
     try {
       const graph = shown();
@@ -26,6 +27,7 @@ export function exportMenu(button, { shown, onfail }) {
     button,
     (panel) => {
       panel.append($('export-formats').content.cloneNode(true));
+      if (!hasPicture()) panel.querySelector('[value="png"]').closest('li').remove();
       panel.onclick = ({ target }) => {
         const { value: format } = target.closest('button') ?? {};
         if (!format) return;
@@ -37,10 +39,13 @@ export function exportMenu(button, { shown, onfail }) {
   );
 }
 
-/** Use fetch, not a link: a link cannot send the tenant header, and an error would replace the page. */
+/**
+ * Download the selected stacks with all their frames, files and lines, whichever of them the page hides.
+ * Use fetch, not a link: a link cannot send the tenant header, and an error would replace the page.
+ */
 async function download(parameters, format) {
   const response = await request('/api/v1/export', {
-    parameters: { ...parameters, format },
+    parameters: { ...parameters, ...ALL_ORIGINS, focus: parameters.focus, format },
     headers: { Accept: '*/*' },
   });
   const named = /filename="([^"]+)"/.exec(response.headers.get('Content-Disposition') ?? '');

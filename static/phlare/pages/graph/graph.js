@@ -284,7 +284,11 @@ $('selection-clear').addEventListener('click', () => {
   chart.pin(-1);
   chart.choose(null);
 });
-offerRule($('create-rule'), () => ruleFile(state.values.query, +chart.axis.top.toPrecision(12)));
+offerRule($('create-rule'), () => {
+  const query = $('query-text').value.trim() || state.values.query;
+  // The chart suggests a threshold only for the query that it shows.
+  return ruleFile(query, query === state.values.query.trim() ? +chart.axis.top.toPrecision(12) : 0);
+});
 allowedScopes().then(
   (scopes) => {
     $('create-rule').hidden = !scopes.has('admin');

@@ -6,8 +6,8 @@ from statistics import fmean
 import pytest
 
 from ingest.insights.calls.cost_table import by_handler, summary_of
-from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.detection import Releases
+from ingest.insights.service_stats.call_costs import CallCosts
 from ingest.profiles.calls import Handler
 from phlareweb.common.calls.measures import MEASURE_TABLE, Measure
 from phlareweb.common.calls.rows import HandlerCost

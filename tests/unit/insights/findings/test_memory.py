@@ -46,7 +46,8 @@ def add(tenant: Tenant, minutes_ago: range, leaked_mib: Callable[[int], float], 
 
 def memory_finding(tenant: Tenant) -> tuple[Finding, dict[str, list[str]]]:
     [found] = (one for one in tenant.findings() if one.kind is FindingKind.MEMORY)
-    return found, parse_qs(urlsplit(found.path).query)
+    assert parse_qs(urlsplit(found.path).query)["tab"] == ["memory"]
+    return found, parse_qs(urlsplit(found.more[-1].path).query)
 
 
 def test_one_pod_of_six_that_leaks_8_mib_per_minute_is_named_within_the_hour() -> None:

@@ -40,8 +40,8 @@ def test_ordinary_operation_is_no_finding_even_with_one_upload_per_minute(name: 
 @pytest.mark.parametrize(
     ("name", "row"),
     [
-        ("crash loop at boot", ("Down", "6 deaths", "KeyError in configure (views.py:3)")),
-        ("script crashes at boot", ("Down", "6 deaths", "KeyError in configure (views.py:3)")),
+        ("crash loop at boot", ("No process is serving", "6 deaths", "KeyError in configure (views.py:3)")),
+        ("script crashes at boot", ("No process is serving", "6 deaths", "KeyError in configure (views.py:3)")),
         ("crash loop on one host", ("Crash loop", "25 deaths", "KeyError in configure (views.py:3)")),
         (
             "web workers saturated",

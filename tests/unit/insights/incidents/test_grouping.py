@@ -3,10 +3,11 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from ingest.insights.findings.causes import Cause, Wait
 from ingest.insights.findings.findings import Finding
-from ingest.insights.findings.kinds import FindingKind
+from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.incidents.diagnosis import with_diagnosis
 from ingest.insights.incidents.grouping import group_symptoms
 from ingest.insights.incidents.symptoms import Diagnosis, Symptom
@@ -124,3 +125,16 @@ def test_services_that_wait_for_the_cores_of_one_host_are_one_incident() -> None
 def test_a_cascade_passes_through_a_service_without_a_finding(onward: tuple[str, ...], groups: int) -> None:
     culprit, caller = linked([rise("inventory", "/price"), rise("gateway", "/a", calls=ORDERS)])
     assert len(group_symptoms([culprit, with_diagnosis(caller, Diagnosis(onward=onward))])) == groups
+
+
+@pytest.mark.parametrize(
+    ("apart_seconds", "episodes", "groups"), [(5, 1, 1), (79, 1, 2), (79, 2, 1)], ids=["at once", "apart", "repeated"]
+)
+def test_single_deaths_on_a_host_are_one_incident_only_if_they_are_simultaneous(
+    apart_seconds: int, episodes: int, groups: int
+) -> None:
+    [slow] = linked([rise("web", "/a")])
+    death = replace(slow, kind=SymptomKind.DYING, evidence=None, cause=Cause(host="one"), episodes=episodes)
+    later_ms = death.since_ms + 1000 * apart_seconds
+    other = replace(death, key="other", service="nightly", since_ms=later_ms, episode_ms=later_ms)
+    assert len(group_symptoms([death, other])) == groups

@@ -166,7 +166,7 @@ def test_the_first_days_of_an_installation_are_not_spread_over_a_week() -> None:
     document = written(fortnight.report())
     assert float(document.figures[0].value) == pytest.approx(2, rel=0.01)
     assert document.figures[1].value == "96.0"
-    assert document.warnings[0].startswith("Profiles cover only 48 hours: ")
+    assert document.warnings[0].startswith("Profiles cover only 2 days: ")
 
 
 def test_one_service_has_its_functions_and_nothing_of_others() -> None:

@@ -29,7 +29,7 @@ def test_steps_have_cores_and_memory_and_none_where_there_are_no_profiles(fleet:
     fleet.held("shop", 100, minutes=4)
     shop = fleet.services()["shop"]
     assert shop.cores_by_step[:12] == shop.memory_by_step[:12] == (None,) * 12
-    assert sum(filter(None, shop.cores_by_step)) / 24 == pytest.approx(shop.cores.now)
+    assert sum(filter(None, shop.cores_by_step)) / 12 == pytest.approx(shop.cores.now)
     assert shop.memory_by_step[22] == 100
 
 
@@ -120,9 +120,9 @@ def test_a_service_that_was_started_shortly_before_the_hour_has_nothing_to_compa
     [
         (60, 60, (1, 1)),
         (60, 30, (1, None)),  # started half an hour earlier: comparing would show twice the usage now
-        (30, 60, (0.5, 0.5)),  # paused, and unchanged since then
-        (30, 30, (0.5, 0.5)),
-        (30, 12, (0.5, None)),
+        (30, 60, (1, 1)),  # paused, and unchanged since then
+        (30, 30, (1, 1)),
+        (30, 12, (1, None)),
         (60, 0, (1, None)),
     ],
 )

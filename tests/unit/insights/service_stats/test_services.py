@@ -5,9 +5,9 @@ from random import Random
 
 import pytest
 
-from ingest.insights.releases.call_costs import CallCosts
 from ingest.insights.releases.detection import Releases
 from ingest.insights.service_stats.activity import ServiceActivity, read_activity
+from ingest.insights.service_stats.call_costs import CallCosts
 from ingest.insights.service_stats.reader import PageReader
 from ingest.insights.service_stats.services import read_services, with_calls
 from ingest.profiles.labels.selector import Matcher

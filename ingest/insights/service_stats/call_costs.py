@@ -15,13 +15,16 @@ from ingest.insights.calls.denominator import Denominator, denominator_of
 from ingest.insights.calls.notes import coverage_notes, source_notes, total_cost
 from ingest.insights.calls.reader import CallReader
 from ingest.insights.calls.series import CallSource, CountedCalls
-from ingest.insights.calls.steps import PROFILE_MS, SHORT_PERIOD_MS, step_length_ms, with_profiles
+from ingest.insights.calls.steps import PROFILE_MS, step_length_ms, with_profiles
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange
 from ingest.insights.releases.call_comparer import CallComparer
 from ingest.insights.releases.detection import Release, Releases
 from ingest.insights.releases.packages import Packages
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE
-from ingest.profiles.calls import WHOLE_SERVICE, Handler
+from ingest.insights.service_stats.activity import aligned
+from ingest.insights.service_stats.reader import ServiceReader
+from ingest.insights.service_stats.services import ServiceSummary, common_period, read_services
+from ingest.profiles.calls import CALL_LABELS, WHOLE_SERVICE, Handler
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher
 from ingest.querier.query_log import QueryLog
@@ -62,15 +65,16 @@ class CallCosts:
 
         Without ``by_method``, each route has one row.
         """
-        log = QueryLog()
-        counted = with_zeros(self._read_counts(sel, (release_label,) if release_label else (), list(Measure), log))
+        log, sel = QueryLog(), aligned(sel)
+        services, by = self._read_services(sel, release_label, log), (release_label,) if release_label else ()
+        counted = with_zeros(self._read_counts(sel, services, by, list(Measure), log))
         if counted.source is CallSource.NONE:
             return log.result(CallTable(counted.source, counted.start_ms, counted.end_ms, notes=(counted.problem,)))
         table = CallTable(
             counted.source,
             counted.start_ms,
             counted.end_ms,
-            rows=cost_rows(counted if by_method else by_route(counted), self._period(sel, counted, log)),
+            rows=cost_rows(counted if by_method else by_route(counted), _period(services, counted)),
             cpu_ns=total_cost(counted.series),
             outside_ns=total_cost(line for line in counted.series if line.handler is None),
             notes=(*source_notes(counted), *coverage_notes(counted)),
@@ -90,29 +94,38 @@ class CallCosts:
             note = "This profile type measures an amount in use, so it cannot be divided by calls."
             return QueryResult(Denominator(None, sel, (note,)), SourceReport(), 0)
         log = QueryLog()
-        return log.result(denominator_of(self._read_counts(sel, (), (), log), sel))
+        is_cpu_time = sel.profile_type is not None and sel.profile_type.is_cpu_time
+        services = self._read_services(sel, "", log) if is_cpu_time else []
+        return log.result(denominator_of(self._read_counts(sel, services, (), (), log), sel))
+
+    def _read_services(self, sel: Selection, release_label: str, log: QueryLog) -> list[ServiceSummary]:
+        """Return the services of a selection. Selecting a route does not shorten their periods."""
+        reader = ServiceReader(self._querier, release_label, log=log)
+        matchers = tuple(matcher for matcher in sel.matchers if matcher.name not in CALL_LABELS)
+        whole = aligned(reader.bounded(replace(sel, matchers=matchers, profile_type=None)))
+        return read_services(reader, whole, with_memory=False)
 
     def _read_counts(
-        self, sel: Selection, by: Sequence[str], measures: Sequence[Measure], log: QueryLog
+        self,
+        sel: Selection,
+        services: Sequence[ServiceSummary],
+        by: Sequence[str],
+        measures: Sequence[Measure],
+        log: QueryLog,
     ) -> CountedCalls:
         """Read the call counts of a selection.
 
-        For CPU time, only the part of the range that has profiles is read, so that the steps are as short as possible.
+        For CPU time, only the part of the range with profiles or runs is read, so that the steps are short.
         Other profile types can have gaps while calls continue, so for them the whole range is read.
         """
         start_ms, end_ms = self._querier.bounds(sel)
         sel = replace(sel, start_ms=start_ms, end_ms=end_ms)
         if sel.profile_type is not None and sel.profile_type.is_cpu_time:
             sel = replace(log.value(with_profiles(self._querier, _of_service(sel))), matchers=sel.matchers)
+            for service in services:
+                sel = service.script.covering(sel)
+            sel = replace(sel, end_ms=min(sel.end_ms, end_ms))
         return log.value(self._calls.series(sel, step_length_ms(sel, _STEPS, PROFILE_MS), by, measures))
-
-    def _period(self, sel: Selection, counted: CountedCalls, log: QueryLog) -> tuple[int, int]:
-        """Return the start and the exclusive end of the time in which the counted calls were made."""
-        estimate = counted.start_ms, counted.end_ms + 1
-        if counted.source is not CallSource.PROFILE or estimate[1] - estimate[0] >= SHORT_PERIOD_MS:
-            return estimate
-        read = replace(_of_service(sel), start_ms=counted.start_ms, end_ms=counted.end_ms)
-        return log.value(self._querier.periods(read, ())).get((), estimate)
 
     def _with_release(
         self,
@@ -141,6 +154,13 @@ class CallCosts:
         changes, notes = _changes(sides, comparer.compare(SMALLEST_CHANGE, finds_causes=False))
         rows = tuple(replace(row, change=changes.get(Handler(*row.key))) for row in table.rows)
         return replace(table, rows=rows, release=release, notes=(*table.notes, *notes))
+
+
+def _period(services: Sequence[ServiceSummary], counted: CountedCalls) -> tuple[int, int]:
+    """Return the time in which the counted calls were made. A metric is read for exactly the counted steps."""
+    if counted.source is CallSource.PROFILE and services:
+        return common_period(services)
+    return counted.start_ms, counted.end_ms + 1
 
 
 def _of_service(sel: Selection) -> Selection:
