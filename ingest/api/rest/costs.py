@@ -86,7 +86,7 @@ def cost_query(tenants: tuple[str, ...], params: dict[str, Any]) -> CostQuery:
 
 
 class CostResponse(serializers.Serializer):
-    """The cost of a library, function, service or caller. Numbers of CPU cores are averages over the time range."""
+    """The cost of a library, function, service or caller. The cores of a service cover its own period."""
 
     library = serializers.CharField(help_text="`language:name`, or `unknown`.")
     function = serializers.CharField(
@@ -97,9 +97,11 @@ class CostResponse(serializers.Serializer):
     )
     total_cores = serializers.FloatField(help_text="CPU cores used, including callees. Each stack counts once.")
     self_per_month = serializers.FloatField(
-        allow_null=True, help_text="Monthly cost of `self_cores`. Null if `PHLARE_CORE_HOUR_PRICE` is not set."
+        allow_null=True, help_text="Monthly cost of `self_share`. Null if `PHLARE_CORE_HOUR_PRICE` is not set."
     )
     total_per_month = serializers.FloatField(allow_null=True)
+    self_share = serializers.FloatField(help_text="Self time as a fraction of the CPU time of all services.")
+    total_share = serializers.FloatField()
     services = serializers.IntegerField(
         allow_null=True, help_text="Number of services that run this code. Null with `by=function`."
     )
@@ -131,7 +133,7 @@ class CostsResponse(shapes.QueryResponse):
     from_ms = serializers.IntegerField(
         help_text="Start of the range that the averages cover. This is later than `from` if the profiles begin later."
     )
-    until_ms = serializers.IntegerField()
+    until_ms = serializers.IntegerField(help_text="Its end. This is earlier than `until` if the profiles end earlier.")
     cores = serializers.FloatField(help_text="CPU cores used by all services together.")
     service_count = serializers.IntegerField(help_text="Number of services with CPU time in the range.")
     chosen = CostResponse(
@@ -166,7 +168,7 @@ class CostsView(ApiView):
         query = cost_query(self.tenants(), self.read_query(CostsQuery))
         found = read_costs(get_page_reader(self.tenants()), query)
         report = found.value
-        lists = {name: [_row(row) for row in cost_list.rows] for name, cost_list in report.lists.items()}
+        lists = {name: [_row(row, report.cores) for row in cost_list.rows] for name, cost_list in report.lists.items()}
         if "callers" in lists:
             names = list(CallerResponse().fields)
             lists["callers"] = [{name: row[name] for name in names} for row in lists["callers"]]
@@ -176,18 +178,18 @@ class CostsView(ApiView):
             until_ms=report.until_ms,
             cores=report.cores,
             service_count=report.service_count,
-            chosen=None if report.chosen is None else _row(report.chosen),
+            chosen=None if report.chosen is None else _row(report.chosen, report.cores),
             is_lower_bound=report.is_lower_bound,
             counts={name: cost_list.count for name, cost_list in report.lists.items()},
             **lists,
         )
 
 
-def _row(cost: Cost) -> dict[str, Any]:
+def _row(cost: Cost, all_cores: float) -> dict[str, Any]:
     price = settings.INGEST.core_hour_price
     return {
         **asdict(cost),
         "library": cost.library or UNKNOWN_LIBRARY,
-        "self_per_month": monthly(cost.self_cores, price) if price else None,
-        "total_per_month": monthly(cost.total_cores, price) if price else None,
+        "self_per_month": monthly(cost.self_share * all_cores, price) if price else None,
+        "total_per_month": monthly(cost.total_share * all_cores, price) if price else None,
     }

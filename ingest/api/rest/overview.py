@@ -18,7 +18,7 @@ class AmountResponse(serializers.Serializer):
     """The average usage in the requested range and in the period before it."""
 
     now = serializers.FloatField(
-        allow_null=True, help_text="Average over the requested range. Null if there are no profiles."
+        allow_null=True, help_text="Average over the time in which the service ran. Null if there are no profiles."
     )
     before = serializers.FloatField(
         allow_null=True,
@@ -64,8 +64,9 @@ class OverviewResponse(shapes.QueryResponse):
     )
     cores = serializers.FloatField(help_text="CPU cores used by all services together.")
     cores_from_ms = serializers.IntegerField(
-        help_text="Start of the period that cores are averaged over. After `from_ms` if the profiles begin later."
+        help_text="Start of the period that `cores` is averaged over: the time in which any of the services ran."
     )
+    cores_until_ms = serializers.IntegerField(help_text="End of that period. A service's own `cores` cover its own.")
     services = ServiceResponse(many=True)
 
 

@@ -350,8 +350,11 @@ class SourcesResponse(serializers.Serializer):
     approximate = serializers.BooleanField(
         help_text=(
             "Whether the result may be inexact. Roll-ups of expired profiles may count some profiles twice, or "
-            "may omit the hour around deleted profiles."
+            "may omit the hour around deleted profiles. See also `has_merged_senders`."
         )
+    )
+    has_merged_senders = serializers.BooleanField(
+        required=False, help_text="A gauge may be too low, because several processes seem to have equal labels."
     )
 
 
@@ -506,9 +509,10 @@ class TimelineResponse(ValuesResponse):
 
     step_ms = serializers.IntegerField()
     series = LineResponse(many=True)
+    rest = LineResponse(required=False, help_text="The sum of the groups beyond `limit`, if there are any.")
     total = serializers.FloatField(
         allow_null=True,
-        help_text="Of all returned series. Null for gauges of groups that ran at different times, which do not add up.",
+        help_text="Of `series` and `rest`. Null for gauges of groups that ran at different times, which do not add up.",
     )
 
 
