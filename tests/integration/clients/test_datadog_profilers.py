@@ -67,8 +67,7 @@ def java() -> list[str]:
 
 
 def node() -> list[str]:
-    # V8's heap profiler gives the allocations of an inlined function to its caller.
-    return [require("node"), "--no-turbo-inlining", "--no-maglev-inlining", str(node_project(HERE / "node") / "app.js")]
+    return [require("node"), str(node_project(HERE / "node") / "app.js")]
 
 
 CLIENTS = {

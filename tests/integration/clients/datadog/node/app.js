@@ -8,7 +8,8 @@ require("dd-trace").init();
 const BURST_MS = 100;
 const ARRAYS_PER_ROUND = 5;
 
-const kept = [];
+// Global, because the profiler collects the garbage before its last upload.
+const kept = (globalThis.kept = []);
 
 function countTo(limit) {
   let number = 0;
