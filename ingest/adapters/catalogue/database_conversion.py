@@ -2,6 +2,9 @@
 
 The target gets the schema that the backup's migrations describe, and then every row with its id. So a backup with an
 older schema is converted as it is, and migrated afterwards like any restored database.
+
+No id is ever assigned twice, so each sequence continues where it was. A token retains the id of its deleted owner, and
+would otherwise belong to the next new user.
 """
 
 import json
@@ -17,7 +20,7 @@ from django.db.migrations.executor import MigrationExecutor
 from django.db.migrations.loader import MigrationLoader
 from django.db.migrations.recorder import MigrationRecorder
 
-from ingest.adapters.catalogue.snapshot_tables import RowReader, open_snapshot
+from ingest.adapters.catalogue.snapshot_tables import SEQUENCES_TABLE, RowReader, open_snapshot
 from ingest.maintenance.backup.errors import BackupError
 
 #: Rows per statement. A row may be an uploaded file of several megabytes.
@@ -49,6 +52,23 @@ def convert(source: Path) -> None:
             _copy_table(read_rows, model)
         for statement in connection.ops.sequence_reset_sql(no_style(), tables):
             _execute(statement)
+        _continue_sequences(read_rows, tables)
+
+
+def _continue_sequences(read_rows: RowReader, tables: list[Any]) -> None:
+    """Advance each sequence past the ids of deleted rows."""
+    last_ids = {row["name"]: row["seq"] for row in read_rows(SEQUENCES_TABLE)}
+    with connection.cursor() as cursor:
+        for model in tables:
+            table, column = model._meta.db_table, model._meta.pk.column
+            cursor.execute(f"SELECT max({connection.ops.quote_name(column)}) FROM {connection.ops.quote_name(table)}")
+            if not model._meta.auto_field or last_ids.get(table, 0) <= (cursor.fetchone()[0] or 0):
+                continue
+            if connection.vendor == "postgresql":
+                cursor.execute("SELECT setval(pg_get_serial_sequence(%s, %s), %s)", [table, column, last_ids[table]])
+            else:
+                cursor.execute("DELETE FROM sqlite_sequence WHERE name = %s", [table])
+                cursor.execute("INSERT INTO sqlite_sequence (name, seq) VALUES (%s, %s)", [table, last_ids[table]])
 
 
 def _latest_migrations(read_rows: RowReader, loader: MigrationLoader) -> list[tuple[str, str]]:

@@ -17,8 +17,11 @@ from ingest.models import BlockRecord
 
 #: Yields the rows of a table, each by column name. Values are as the database stores them: PostgreSQL's are text.
 RowReader = Callable[[str], Iterator[dict[str, Any]]]
+#: As in SQLite, this table has the last id (``seq``) that was assigned in each table (``name``), also to a deleted row.
+SEQUENCES_TABLE: Final = "sqlite_sequence"
 
 _COPY: Final = re.compile(rb"COPY (?P<schema>.+)\.(?P<table>\w+) \((?P<columns>.*)\) FROM stdin;\n")
+_SETVAL: Final = re.compile(rb"SELECT pg_catalog\.setval\('(?P<schema>.+)\.(?P<name>\w+)', (?P<value>\d+), true\);\n")
 _END_OF_COPY: Final = b"\\.\n"
 _ENCODING: Final = re.compile(rb"SET client_encoding = '(\w+)';\n")
 _ESCAPE: Final = re.compile(r"\\(.)")
@@ -54,9 +57,12 @@ class _DumpScript:
         self._script = script
         self._encoding = "utf-8"
         self._blocks: dict[tuple[bytes, str], tuple[list[str], int]] = {}  #: columns and offset, by schema and table
+        self._last_ids: dict[tuple[bytes, str], int] = {}  #: by schema and table
         while line := script.readline():
             if encoding := _ENCODING.fullmatch(line):
                 self._encoding = _codec_of(encoding[1].decode())
+            elif setval := _SETVAL.fullmatch(line):
+                self._last_ids[setval["schema"], setval["name"].decode().removesuffix("_id_seq")] = int(setval["value"])
             elif copy := _COPY.fullmatch(line):
                 columns = [name.strip('"') for name in copy["columns"].decode(self._encoding).split(", ")]
                 self._blocks[copy["schema"], copy["table"].decode()] = columns, script.tell()
@@ -68,6 +74,11 @@ class _DumpScript:
         self._schema = schemas[0]
 
     def rows(self, table: str) -> Iterator[dict[str, Any]]:
+        if table == SEQUENCES_TABLE:
+            for (schema, name), last_id in self._last_ids.items():
+                if schema == self._schema:
+                    yield {"name": name, "seq": last_id}
+            return
         if (self._schema, table) not in self._blocks:
             raise BackupError(f"The backup's database lacks the table {table}.")
         columns, offset = self._blocks[self._schema, table]

@@ -23,7 +23,7 @@ from tests.support.cluster.marked_profiles import counted_marks, marked_profile,
 from tests.support.cluster.postgresql import Databases
 from tests.support.cluster.s3_server import KEY_ID, SECRET, S3Server
 from tests.support.cluster.sender import Sender
-from tests.support.storage.sample_rows import fill_all_tables, restore_snapshot, save_snapshot
+from tests.support.storage.sample_rows import fill_all_tables, restore_snapshot, save_snapshot, use_up_ids
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
@@ -132,11 +132,12 @@ def kill_while_converting(databases: Databases, backup: Path, variables: Mapping
         blocker.rollback()
 
 
-def test_every_row_survives_the_way_to_postgresql_and_back(databases: Databases, tmp_path: Path) -> None:
+def test_every_row_and_sequence_survives_the_way_to_postgresql_and_back(databases: Databases, tmp_path: Path) -> None:
     first, last = Cluster(tmp_path / "first"), Cluster(tmp_path / "last")
     middle = Cluster(tmp_path / "middle", environment={"PHLARE_DATABASE_URL": databases.direct})
     first.manage("migrate")
     first.call(fill_all_tables)
+    first.call(use_up_ids)
     for source, target, name in ((first, middle, "phlareweb.sqlite3"), (middle, last, "database.pgdump")):
         source.call(save_snapshot, str(tmp_path / name))
         target.call(restore_snapshot, str(tmp_path / name))
@@ -150,8 +151,11 @@ def test_every_row_survives_the_way_to_postgresql_and_back(databases: Databases,
 
 
 def stored_rows(cluster: Cluster) -> dict[str, list[tuple[object, ...]]]:
-    """Return the rows of each table of the application, as SQLite stores them."""
+    """Return the rows of each table of the application and its last id, as SQLite stores them."""
     with closing(sqlite3.connect(cluster.data_dir / "phlareweb.sqlite3")) as database:
         names = {name for (name,) in database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
-        tables = names - {"django_migrations", "sqlite_sequence"}
-        return {table: database.execute(f"SELECT * FROM {table} ORDER BY 1").fetchall() for table in tables}
+        last_id = "SELECT seq FROM sqlite_sequence WHERE name = ?"
+        return {
+            table: [*database.execute(f"SELECT * FROM {table} ORDER BY 1"), *database.execute(last_id, [table])]
+            for table in names - {"django_migrations", "sqlite_sequence"}
+        }

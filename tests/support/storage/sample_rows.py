@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from django.apps import apps
-from django.db import models
+from django.db import connection, models
 
 from ingest.adapters.catalogue.database_copy import DatabaseCopy
 
@@ -54,6 +54,12 @@ def sample_value(field: Any, number: int, rng: random.Random) -> Any:
         case models.JSONField():
             return [text, number]
     return text
+
+
+def use_up_ids() -> None:
+    """Leave each sequence of a SQLite database ahead of its table, as the deletion of the newest rows does."""
+    with connection.cursor() as cursor:
+        cursor.execute("UPDATE sqlite_sequence SET seq = seq + length(name)")
 
 
 def save_snapshot(path: str) -> None:
