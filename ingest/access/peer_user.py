@@ -21,8 +21,10 @@ _NO_COOKIE: Final = b"\xff" * 8
 _TCP_LISTEN: Final = 10
 #: ``struct nlmsghdr``, and ``struct inet_diag_req_v2`` up to the socket's id.
 _REQUEST: Final = struct.Struct("=IHHII BBxxI")
-#: ``struct inet_diag_sockid``: ports, addresses, any interface, cookie.
-_SOCKET_ID: Final = struct.Struct("!HH16s16s4x8s")
+#: ``struct inet_diag_sockid``: ports, addresses, interface, cookie.
+_SOCKET_ID: Final = struct.Struct("!HH16s16s4s8s")
+#: The index of the loopback device. The kernel finds the sockets that are bound to it, and those bound to no device.
+_LOOPBACK: Final = struct.pack("=I", 1)
 #: Of ``struct nlmsghdr`` the type, and of ``struct inet_diag_msg`` the state, the user and the inode.
 _REPLY: Final = struct.Struct("=4xH10x xB2x48x12xII")
 _MAX_REPLY_BYTES: Final = 4096
@@ -61,4 +63,4 @@ def _request(client: Endpoint, server: Endpoint) -> bytes:
     addresses = socket.inet_pton(family, client[0]), socket.inet_pton(family, server[0])
     length = _REQUEST.size + _SOCKET_ID.size
     header = _REQUEST.pack(length, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST, 0, 0, family, socket.IPPROTO_TCP, _ALL_STATES)
-    return header + _SOCKET_ID.pack(client[1], server[1], *addresses, _NO_COOKIE)
+    return header + _SOCKET_ID.pack(client[1], server[1], *addresses, _LOOPBACK, _NO_COOKIE)

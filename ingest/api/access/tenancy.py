@@ -22,13 +22,13 @@ def tenants_of(request: Request, scope: Scope) -> tuple[str, ...] | Rejection:
     With multi-tenancy off, ``X-Scope-OrgID`` is ignored and the default tenant is used, so that a client configured for
     a hosted service works unchanged. Only a query whose result would include other tenants' pushes is rejected.
 
-    If the request needs credentials, they determine the permissions. If the header is missing, they also determine the
-    tenant.
+    If the request needs credentials, they determine the permissions. If the header is missing, they determine the
+    tenant, even where they are not needed.
     """
     if (cross_origin := cross_origin_rejection(request.META)) is not None:
         audit_denial(request, cross_origin)
         return cross_origin
-    if not credentials_needed(request.META, scope is Scope.PUSH):
+    if not (credentials_needed(request.META, scope is Scope.PUSH) or _has_only_credentials(request)):
         return _requested_tenants(request, scope)
     principal = principal_of(request)
     if isinstance(principal, Rejection):
@@ -62,6 +62,13 @@ def only_one(tenants: tuple[str, ...]) -> str | Rejection:
     if len(tenants) > 1:
         return Rejection(Reason.BAD_TENANT, "exactly one tenant id is allowed here, but several were sent")
     return tenants[0]
+
+
+def _has_only_credentials(request: Request) -> bool:
+    """Return whether nothing but the request's credentials can select its tenant."""
+    headers = request.META
+    is_unnamed = settings.INGEST.multitenancy_enabled and not headers.get("HTTP_X_SCOPE_ORGID")
+    return bool(is_unnamed and headers.get("HTTP_AUTHORIZATION"))
 
 
 def _resolve_tenants(request: Request, principal: Principal, scope: Scope) -> tuple[str, ...] | Rejection:

@@ -28,3 +28,10 @@ def test_an_unknown_peer_is_not_the_owner() -> None:
     assert peer_user(("192.0.2.7", 5000), ("127.0.0.1", 4040)) is None
     assert peer_user(("no address", 5000), ("127.0.0.1", 4040)) is None
     assert [is_owner(user) for user in (None, os.geteuid() + 1, os.geteuid(), 0)] == [False, False, True, True]
+
+
+def test_a_client_that_is_bound_to_the_loopback_device_has_its_user() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")
+        client.connect(server.getsockname())
+        assert peer_user(client.getsockname(), server.getsockname()) == os.geteuid()
