@@ -21,6 +21,7 @@ from django.conf import settings
 from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
 from phlareweb.server.config.checks import reject_bad_environment
+from phlareweb.server.config.multitenancy import keep_multitenancy
 
 if "REMAP_SIGTERM" in server_process.IGNORED_VARIABLES:
     # The command `celery` has imported this module before ours, and the module reads the variable only once.
@@ -54,6 +55,8 @@ if settings.ROLE:
     reject_bad_environment(settings.PHLARE_ENVIRONMENT)
     reject_old_server(settings.REDIS_URL)
     reject_newer_database()
+if settings.ROLE in ("worker", "beat"):  # an ingester stores whichever tenants it is sent
+    keep_multitenancy()
 if settings.ROLE in ("ingester", "worker", "beat") and settings.METRICS_PORT:
     from phlareweb.server.probes.role_checks import install
 

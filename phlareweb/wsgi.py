@@ -14,6 +14,7 @@ from ingest.adapters.db.database_version import reject_newer_database
 from ingest.adapters.redis.redis_connections import reject_old_server
 from ingest.jit import compilation
 from phlareweb.server.config.checks import log_warnings, reject_bad_environment
+from phlareweb.server.config.multitenancy import keep_multitenancy
 from phlareweb.server.up.launch import die_with_parent
 from phlareweb.server.up.preload import rarely_collect
 from phlareweb.server.web.base_path import BasePath
@@ -27,6 +28,7 @@ reject_bad_environment(settings.PHLARE_ENVIRONMENT)
 if settings.ROLE == "web":
     reject_old_server(settings.REDIS_URL)
     reject_newer_database()
+    keep_multitenancy()
 rarely_collect()
 _site = get_wsgi_application()
 # Imported here, because these modules need the Django apps that the line above sets up.

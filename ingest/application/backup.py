@@ -14,7 +14,8 @@ from django.db import DatabaseError, connection
 from ingest.adapters.catalogue import identity_records
 from ingest.adapters.catalogue.database_copy import DatabaseCopy
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.adapters.db.access_record import record_access
+from ingest.adapters.db.access_record import record_access, record_multitenancy
+from ingest.adapters.db.startup_queries import is_recorded_as_on
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.application import installation
 from ingest.application.ring import flush_all
@@ -33,7 +34,8 @@ from ring.errors import NotReadyError
 from ring.redis_store import RedisRingStore
 
 _ASSIGNMENT = re.compile(r"^(PHLARE_\w+)=", re.MULTILINE)
-_ACCESS_ENABLED = re.compile(rb"^PHLARE_ACCESS_ENABLED=[' ]*(?:1|true|yes|on)\b", re.MULTILINE | re.IGNORECASE)
+_ACCESS, _MULTITENANCY = "PHLARE_ACCESS_ENABLED", "PHLARE_MULTITENANCY_ENABLED"
+_SWITCHED_ON = re.compile(r"^(PHLARE_\w+)=[' ]*(?:1|true|yes|on)\b", re.MULTILINE | re.IGNORECASE)
 
 
 def backup_source(actor: Actor, folder: Path) -> BackupSource:
@@ -77,14 +79,27 @@ def mark_copy_as_older() -> None:
         identity_records.record_change(bucket)
 
 
-def keep_access_control(folder: Path) -> None:
-    """After a restore from ``folder``, keep access control on if this server or the last backed-up one had it on.
+def modes_in_force() -> set[str]:
+    """Return the variables of the modes that are on here. Call it before a restore replaces their record."""
+    is_on = {
+        _ACCESS: settings.ACCESS_ENABLED or is_recorded_as_on("is_enabled"),
+        _MULTITENANCY: settings.INGEST.multitenancy_enabled or is_recorded_as_on("is_multitenant"),
+    }
+    return {variable for variable in is_on if is_on[variable]}
 
-    The restored database alone may be from before it was switched on. Raises OSError and django.db.DatabaseError.
+
+def keep_modes(folder: Path, in_force: Collection[str]) -> None:
+    """After a restore from ``folder``, keep on the modes that were ``in_force``, or on in the last backed-up server.
+
+    The restored database alone may be from before they were switched on. Raises OSError and django.db.DatabaseError.
     """
     last_settings = folder / SETTINGS_FILE
-    if settings.ACCESS_ENABLED or (last_settings.exists() and _ACCESS_ENABLED.search(last_settings.read_bytes())):
+    backed_up = _SWITCHED_ON.findall(os.fsdecode(last_settings.read_bytes())) if last_settings.exists() else []
+    modes = {*in_force, *backed_up}
+    if _ACCESS in modes:
         record_access(True)
+    if _MULTITENANCY in modes:
+        record_multitenancy(True)
 
 
 def flush(actor: Actor) -> Collection[str]:

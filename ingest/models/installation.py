@@ -26,9 +26,10 @@ class InstallationRecord(models.Model):
 
 
 class AccessRecord(models.Model):
-    """Whether access control was on at a web server's last start. The table has one row, or none before that start."""
+    """The modes that decide who sees what, as of a web server's last start. It has one row, or none before that."""
 
     is_enabled = models.BooleanField()
+    is_multitenant = models.BooleanField(default=False, db_default=False)
 
     def __str__(self) -> str:
         return f"access control {'on' if self.is_enabled else 'off'}"

@@ -1,4 +1,7 @@
-"""Stores in the database whether access control is on, so that it survives restarts and restores."""
+"""Stores in the database the modes that decide who sees what: access control and multi-tenancy.
+
+The invariant: a mode that is on survives every restart, restore and move, until the operator sets its variable to 0.
+"""
 
 from django.db import connection
 
@@ -29,3 +32,8 @@ def record_access(is_enabled: bool) -> None:
         update_fields=["is_enabled"],
         unique_fields=["id"],
     )
+
+
+def record_multitenancy(is_multitenant: bool) -> None:
+    """Store whether multi-tenancy is on. Does nothing if no server has used the database. Raises DatabaseError."""
+    AccessRecord.objects.update(is_multitenant=is_multitenant)

@@ -15,7 +15,7 @@ from django.db import DatabaseError
 from ingest.adapters.catalogue.database_copy import DatabaseCopy
 from ingest.adapters.catalogue.identity_records import bucket_identity
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
-from ingest.application.backup import is_running, keep_access_control
+from ingest.application.backup import is_running, keep_modes, modes_in_force
 from ingest.application.installation import finish_restore
 from ingest.maintenance.backup.errors import BackupError
 from ingest.maintenance.backup.folder import SETTINGS_FILE
@@ -58,7 +58,7 @@ class Command(BaseCommand):
         if is_running():
             raise CommandError("A server is using this installation. Stop the server first.")
         folder: Path = options["folder"].absolute()
-        finish = partial(self._finish, folder, options["database_only"])
+        finish = partial(self._finish, folder, options["database_only"], modes_in_force())
         target = RestoreTarget(DatabaseCopy(), blocks_bucket(), settings.DATA_DIR, finish)
         try:
             if options["database_only"]:
@@ -86,9 +86,9 @@ class Command(BaseCommand):
             self.stdout.write(f"The previous database is in {aside}.")
         return result
 
-    def _finish(self, folder: Path, only_database: bool) -> None:
+    def _finish(self, folder: Path, only_database: bool, modes: set[str]) -> None:
         call_command("migrate", interactive=False, verbosity=0)
-        keep_access_control(folder)
+        keep_modes(folder, modes)
         mismatch = finish_restore(only_database).mismatch
         if mismatch is not None:
             self.stderr.write(f"{mismatch.message} {mismatch.advice}")

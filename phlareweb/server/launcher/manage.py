@@ -61,8 +61,10 @@ def run(argv: Sequence[str]) -> None:
             _remove_statement_timeouts()
         if argv[1] not in _ON_ANY_VERSION:
             from ingest.adapters.db.database_version import reject_newer_database
+            from phlareweb.server.config.multitenancy import keep_multitenancy
 
             reject_newer_database()
+            keep_multitenancy()
     # Announce compilation before Django loads, so that a web process that starts concurrently does not compile too.
     is_compiler = argv[1:2] == ["compile_kernels"]
     from ingest.jit.compilation import announced

@@ -8,8 +8,9 @@ from django.conf import settings
 from django.db import DatabaseError, connection
 
 from ingest.access.access_control import UndecidedAccessError, decide_access
-from ingest.adapters.db.access_record import record_access, was_access_enabled
+from ingest.adapters.db.access_record import record_access, record_multitenancy, was_access_enabled
 from phlareweb.server.config.access_settings import exposure_of
+from phlareweb.server.config.multitenancy import is_switched_off
 
 log = structlog.get_logger(__name__)
 
@@ -38,7 +39,7 @@ def access_for(configured: bool | None, binds: Collection[str]) -> bool | None:
 
 
 def settle_access() -> None:
-    """Decide whether access control is on in this process, store that for the next start, and log it."""
+    """Decide whether access control is on in this process, and log it. Store the modes for the next start."""
     configured = settings.ACCESS_ENABLED
     binds = {settings.BIND, *([settings.GRPC_BIND] if settings.GRPC_PORT else [])}
     settings.ACCESS_ENABLED = access_for(configured, binds)
@@ -46,6 +47,8 @@ def settle_access() -> None:
         # Only the operator's choice may replace a stored "on".
         if configured is not None or was_access_enabled() is None:
             record_access(bool(settings.ACCESS_ENABLED))
+        if settings.INGEST.multitenancy_enabled or is_switched_off():
+            record_multitenancy(settings.INGEST.multitenancy_enabled)
     except DatabaseError as error:
         log.warning("access_control_not_recorded", error=str(error))
     finally:

@@ -18,6 +18,7 @@ from ingest.adapters.alerting.receiver_records import ReceiverRecords
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.ingester.directory_lock import DirectoryInUseError, DirectoryLock
 from ingest.querier.types import UnavailableError
+from phlareweb.server.config.multitenancy import keep_multitenancy
 from phlareweb.server.up.launch import launcher
 
 log = structlog.get_logger(__name__)
@@ -64,6 +65,7 @@ class Command(BaseCommand):
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: ending.set())
         with ExitStack() as cleanup:
+            keep_multitenancy()
             blocklist = settings.INGEST.receiver_forbidden_networks
             proxy_url = cleanup.enter_context(EgressProxy(blocklist)).url if blocklist else ""
             running = Alertmanagers(

@@ -24,12 +24,14 @@ from ingest.adapters.catalogue.storage_format import is_upgrade_finished
 from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.cluster.roster_records import OrmRosterArchive
 from ingest.adapters.db.database_version import reject_newer_database
+from ingest.adapters.db.startup_queries import is_recorded_as_on
 from ingest.ingester.ingester_lock import check_directory
 from ingest.ingester.replica_files import ReplicaFiles
 from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import RESTORE_MARK
 from ingest.storage.files.errors import NewerFormatError, StorageError
+from phlareweb.server.config.multitenancy import MULTITENANCY_VARIABLE, is_switched_off
 from phlareweb.host.data_dir import admin_token_path, redis_socket
 from phlareweb.server.config.checks import TAG
 from phlareweb.server.config.data_folders import close_data_folders
@@ -106,6 +108,7 @@ class Command(BaseCommand):
         _reject_newer_data()
         options = _options(arguments)
         self._settle_access(options)
+        self._settle_multitenancy()
         for sentence in _placement_warnings(options):
             self.stdout.write(f"Note: {sentence}")
         is_first_start = not (options.run_dir / "up.lock").exists()
@@ -147,18 +150,26 @@ class Command(BaseCommand):
     def _settle_access(self, options: Options) -> None:
         """Decide whether access control is on, and tell the operator what they have not chosen themselves."""
         configured = settings.ACCESS_ENABLED
-        is_enabled = (configured is None and _last_start_had_access_control()) or access_for(configured, [options.bind])
+        is_enabled = (configured is None and _was_on_at_last_start(_ACCESS_VARIABLE)) or access_for(configured, [options.bind])
         if is_enabled and configured is None:
             os.environ[_ACCESS_VARIABLE] = "1"
             self.stdout.write(f"Access control is on, until you set {_ACCESS_VARIABLE}=0. {HOW_TO_GET_IN}")
         elif is_enabled is False:
             self.stdout.write("Access control is off: every client that reaches the port can read and change all data.")
 
+    def _settle_multitenancy(self) -> None:
+        """Pass multi-tenancy on to the processes if it was on, and the operator has not chosen anew."""
+        if settings.INGEST.multitenancy_enabled or is_switched_off():
+            return
+        if _was_on_at_last_start(MULTITENANCY_VARIABLE) or is_recorded_as_on("is_multitenant"):
+            os.environ[MULTITENANCY_VARIABLE] = "1"
+            self.stdout.write(f"Multi-tenancy is on, until you set {MULTITENANCY_VARIABLE}=0.")
 
-def _last_start_had_access_control() -> bool:
+
+def _was_on_at_last_start(variable: str) -> bool:
     """Read the last start's variables, which also know this if the database is unavailable, lost or not migrated."""
     try:
-        return bool(Environment(server_settings.unset_in({}, settings.DATA_DIR)).env_switch(_ACCESS_VARIABLE))
+        return bool(Environment(server_settings.unset_in({}, settings.DATA_DIR)).env_switch(variable))
     except OSError, ValueError:  # this start replaces the file
         return False
 

@@ -1,0 +1,15 @@
+from django.db import migrations, models
+
+
+class Migration(migrations.Migration):
+    dependencies = [
+        ("ingest", "0047_user_sequence"),
+    ]
+
+    operations = [
+        migrations.AddField(
+            model_name="accessrecord",
+            name="is_multitenant",
+            field=models.BooleanField(db_default=False, default=False),
+        ),
+    ]
