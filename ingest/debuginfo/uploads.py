@@ -56,10 +56,11 @@ class DebugUploads:
         self._put(tenant, replace(known, name=name or known.name), DebugState.UPLOADING)
         return Offer(True, "the server has no symbols for this build ID")
 
-    def receive(self, tenant: str, build_id: str, file: IO[bytes], path: Path) -> Rejection | None:
+    def receive(self, tenant: str, build_id: str, file: IO[bytes], path: Path, may_replace: bool) -> Rejection | None:
         """Store an uploaded file. Reject the file unless it is an ELF binary with this build ID.
 
-        ``file`` is the open file, and ``path`` is its location on disk.
+        ``file`` is the open file, and ``path`` is its location on disk. Unless ``may_replace``, existing symbols
+        remain: a pipeline may repeat its upload, but another file is rejected.
         """
         build_id = build_id.lower()
         if not is_build_id(build_id):
@@ -71,6 +72,12 @@ class DebugUploads:
             found = f"is {head.build_id}" if head.build_id else "is missing (link it with -Wl,--build-id)"
             return Rejection(Reason.BAD_REQUEST, f"The build ID of the file {found}; expected {build_id}.")
         known = self._files.get(tenant, build_id) or DebugFile(build_id, "", DebugState.WANTED)
+        if known.has_names and not may_replace:
+            if known.size_bytes == path.stat().st_size:
+                return None
+            return Rejection(
+                Reason.FORBIDDEN, f"The server has symbols for {build_id}. Replacing them needs the scope admin."
+            )
         try:
             size_bytes = self._bucket.put(object_key(tenant, build_id, "file"), path)
         except BucketError as error:
@@ -83,8 +90,9 @@ class DebugUploads:
         known = self._files.get(tenant, build_id.lower())
         if known is None or not known.size_bytes:
             return Rejection(Reason.NOT_FOUND, f"No file with the build ID {build_id[:80]} was uploaded.")
-        self._put(tenant, known, DebugState.UPLOADED)
-        self._send(tenant, known.build_id)
+        if known.state is not DebugState.READY:  # or else no new file has been stored
+            self._put(tenant, known, DebugState.UPLOADED)
+            self._send(tenant, known.build_id)
         return None
 
     def read(self, tenant: str, build_id: str, folder: Path, make: Callable[[bytes], bytes | Rejection]) -> None:

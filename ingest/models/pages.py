@@ -30,6 +30,9 @@ class AdHocProfile(models.Model):
     )
     name = models.CharField(max_length=255)
     uploaded_at_ms = models.BigIntegerField(help_text="Time of the upload, in Unix milliseconds.")
+    uploader = models.CharField(
+        max_length=150, default="", db_default="", help_text="The user or token that sent it. Empty if unknown."
+    )
     plain_bytes = models.BigIntegerField()
     stored_bytes = models.BigIntegerField(help_text="Size of the stored content, compressed with zstd.")
     content = models.BinaryField()

@@ -1,6 +1,6 @@
 """Stores ad-hoc profile uploads in the database, bounded in size, number and age.
 
-The bucket is not used, because not every web process may write to it. A tenant's oldest uploads are evicted first.
+The bucket is not used, because not every web process may write to it.
 """
 
 from collections.abc import Callable
@@ -12,7 +12,7 @@ from django.db.models import QuerySet
 from ingest.adapters.db.database import database
 from ingest.models import AdHocProfile
 from ingest.querier.types import UnavailableError
-from ingest.saved_items import MAX_UPLOADS, MAX_UPLOADS_BYTES, UPLOAD_RETENTION_MS, AdHocUpload
+from ingest.saved_items import UPLOAD_RETENTION_MS, AdHocUpload, StoredUpload, Uploader, uploads_to_evict
 
 _ZSTD = pa.Codec("zstd", compression_level=3)
 
@@ -24,23 +24,25 @@ class OrmAdHocProfiles:
         self._now_ms = now_ms
         self._new_ulid = new_ulid
 
-    def add(self, tenant: str, name: str, content: bytes) -> AdHocUpload | None:
-        """Store a file, evicting older uploads as needed. Return None if the file alone exceeds the size limit."""
+    def add(self, tenant: str, name: str, content: bytes, uploader: Uploader) -> AdHocUpload | None:
+        """Store a file, evicting older uploads as needed. Return None if no room can be made for it."""
         packed = _ZSTD.compress(content, asbytes=True)
-        if len(packed) > MAX_UPLOADS_BYTES:
-            return None
         entry = AdHocUpload(f"{self._new_ulid()}-{name}", name, self._now_ms())
         with database(UnavailableError), transaction.atomic():
+            rows = self._unexpired(tenant).reverse().values_list("id", "uploader", "stored_bytes")
+            if (evicted := uploads_to_evict([StoredUpload(*row) for row in rows], uploader, len(packed))) is None:
+                return None
+            AdHocProfile.objects.filter(id__in=evicted).delete()
             AdHocProfile.objects.create(
                 tenant=tenant,
                 key=entry.key,
                 name=name,
                 uploaded_at_ms=entry.uploaded_at_ms,
+                uploader=uploader.name,
                 plain_bytes=len(content),
                 stored_bytes=len(packed),
                 content=packed,
             )
-            self._evict(tenant)
         return entry
 
     def all(self, tenant: str) -> tuple[AdHocUpload, ...]:
@@ -66,13 +68,3 @@ class OrmAdHocProfiles:
     def _unexpired(self, tenant: str) -> QuerySet:
         rows = AdHocProfile.objects.filter(tenant=tenant, uploaded_at_ms__gt=self._now_ms() - UPLOAD_RETENTION_MS)
         return rows.order_by("-uploaded_at_ms", "-key")
-
-    def _evict(self, tenant: str) -> None:
-        stored_bytes = 0
-        doomed = []
-        rows = self._unexpired(tenant).values_list("id", "stored_bytes")
-        for position, (number, size) in enumerate(rows):
-            stored_bytes += size
-            if position >= MAX_UPLOADS or stored_bytes > MAX_UPLOADS_BYTES:
-                doomed.append(number)
-        AdHocProfile.objects.filter(id__in=doomed).delete()

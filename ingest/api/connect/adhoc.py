@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from ingest.api.access.credentials import caller_of
 from ingest.api.access.tenancy import Scope
 from ingest.api.connect.selection import max_nodes
 from ingest.api.proto import adhocprofiles_pb2 as messages
@@ -21,7 +22,7 @@ from ingest.profiles.flamegraph.flamegraph import build_flamegraph
 from ingest.profiles.reasons import ConnectCode, Rejection
 from ingest.profiles.uploads import UploadedProfile, read_upload
 from ingest.querier.service import checked_nodes
-from ingest.saved_items import MAX_UPLOAD_NAME_CHARS, AdHocUpload
+from ingest.saved_items import MAX_UPLOAD_NAME_CHARS, MAX_UPLOADS, MAX_UPLOADS_BYTES, AdHocUpload, Uploader
 from ingest.wiring import pages, processes
 
 SERVICE = "adhocprofiles.v1.AdHocProfileService"
@@ -41,9 +42,14 @@ def upload(call: RpcCall, request: messages.AdHocProfilesUploadRequest) -> RpcRe
         raise invalid("The field `profile` is not base64.") from None
     profiles = _read(tenant, content)
     name = _OTHER.sub("_", request.name)[:MAX_UPLOAD_NAME_CHARS] or "profile"
-    entry = pages.get_adhoc_profiles().add(tenant, name, content)
+    caller = caller_of(call.request)
+    uploader = Uploader(caller.name or ("the operator" if caller.is_operator else ""), caller.may(tenant, Scope.ADMIN))
+    entry = pages.get_adhoc_profiles().add(tenant, name, content, uploader)
     if entry is None:
-        raise invalid("The file exceeds the total size allowed for uploads.")
+        raise invalid(
+            f"The file exceeds the total size allowed for uploads: {MAX_UPLOADS} files and {MAX_UPLOADS_BYTES >> 20} "
+            "MiB per tenant. Only an admin's upload replaces the files of others."
+        )
     return _profile_response(entry, profiles, "", nodes)
 
 

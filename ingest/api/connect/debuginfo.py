@@ -14,6 +14,7 @@ from typing import Any
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
 
+from ingest.api.access.credentials import caller_of
 from ingest.api.access.middleware import Audience, audience
 from ingest.api.access.tenancy import Scope, only_one, tenants_of
 from ingest.api.http.body import copy_body
@@ -105,7 +106,8 @@ def _receive(request: HttpRequest, build_id: str) -> Rejection | None:
             if problem is not None:
                 return problem
             file.flush()
-            return debuginfo.get_debug_uploads().receive(tenant, build_id, file, Path(file.name))
+            may_replace = caller_of(request).may(tenant, Scope.ADMIN)
+            return debuginfo.get_debug_uploads().receive(tenant, build_id, file, Path(file.name), may_replace)
     finally:
         _ROOM.release()
 

@@ -28,6 +28,7 @@ QUERY_BODY_BYTES = 1 << 20
 class RpcCall(NamedTuple):
     """The request metadata that a handler receives."""
 
+    request: Request
     tenants: tuple[str, ...]  #: sorted; only the query scope allows more than one
     accept: str = ""  #: the Accept header as sent
     user_agent: str = ""  #: as sent
@@ -96,6 +97,7 @@ def perform[RequestT: Message](rpc: Rpc[RequestT], incoming: IncomingCall) -> Rp
         raise rejection_error(tenants)
     headers = request.META
     call = RpcCall(
+        request,
         tenants,
         headers.get("HTTP_ACCEPT", ""),
         headers.get("HTTP_USER_AGENT", ""),

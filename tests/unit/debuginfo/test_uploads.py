@@ -31,9 +31,9 @@ class Scene:
     def uploads(self) -> DebugUploads:
         return DebugUploads(self.files, self.bucket, lambda: self.now_ms, lambda *job: self.sent.append(job))
 
-    def bring(self, path: Path, build_id: str) -> Rejection | None:
+    def bring(self, path: Path, build_id: str, may_replace: bool = True) -> Rejection | None:
         with path.open("rb") as file:
-            return self.uploads().receive("team-a", build_id, file, path)
+            return self.uploads().receive("team-a", build_id, file, path, may_replace)
 
     def is_wanted(self, build_id: str = ID) -> bool:
         offer = self.uploads().offer("team-a", build_id, "shop")
@@ -57,6 +57,17 @@ def test_binary_is_uploaded_by_one_agent_and_read_once(tmp_path: Path) -> None:
 
     assert scene.uploads().delete("team-a", made.build_id) is None
     assert (scene.bucket.objects, scene.files.files) == ({}, {})
+
+
+def test_a_pusher_can_repeat_an_upload_but_not_replace_symbols(tmp_path: Path) -> None:
+    made, scene = program("shop.cpp"), Scene()
+    for symbols in (b"first", b"second"):
+        assert scene.bring(made.whole, made.build_id, may_replace=False) is None
+        assert scene.uploads().finish("team-a", made.build_id) is None
+        scene.uploads().read("team-a", made.build_id, tmp_path, lambda _path, symbols=symbols: symbols)
+
+    assert "needs the scope admin" in scene.bring(made.stripped, made.build_id, may_replace=False).message
+    assert scene.bucket.objects == {f"team-a/debuginfo/{made.build_id}/symbols": b"first"}
 
 
 def test_symbols_stay_when_a_file_without_any_comes_later(tmp_path: Path) -> None:
