@@ -1,10 +1,11 @@
 # A single Redis without persistence: when its pod moves, ingesters register again and clients retry their in-flight
-# pushes. The network policy below blocks all other clients. With a managed Redis, omit this file and change
-# PHLARE_REDIS_URL.
+# pushes. It needs a password, because not every cluster enforces the network policy below. With a managed Redis, omit
+# this file and change PHLARE_REDIS_URL.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: redis
+  labels: {app: redis}
 spec:
   replicas: 1
   # Never run two at once: the processes would be split between them.
@@ -18,6 +19,13 @@ spec:
       containers:
         - name: redis
           image: valkey/valkey:8.1-alpine
+          command:
+            - sh
+            - -c
+            - |
+              case $REDISCLI_AUTH in ""|change-me) echo "Set REDIS_PASSWORD in the Secret." >&2; exit 1 ;; esac
+              exec "$0" "$@" --requirepass "$REDISCLI_AUTH"
+          env: [{name: REDISCLI_AUTH, valueFrom: {secretKeyRef: {name: secrets, key: REDIS_PASSWORD}}}]
           args: [valkey-server, --save, "", --appendonly, "no", --maxmemory, 1gb, --maxmemory-policy, noeviction,
             --dir, /tmp]
           ports: [{containerPort: 6379, name: redis}]

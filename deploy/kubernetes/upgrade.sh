@@ -57,10 +57,15 @@ roll() {
 sets=$(kube get statefulset --selector app=ingester --output name)
 [ -n "$sets" ] || fail "no ingesters in the namespace $namespace; install with: kubectl apply -k $overlay"
 
+has_redis=$(kube get deployment redis --ignore-not-found --output name)
+if [ -n "$has_redis" ] && [ -z "$(field secret/secrets .data.REDIS_PASSWORD)" ]; then
+    fail "the Secret lacks REDIS_PASSWORD; add it, and put it into PHLARE_REDIS_URL, as in secret.yaml"
+fi
+
 echo "== settings and services"
 # The overlay may have the template's placeholders where the cluster has real values.
 echo "Secrets are left alone. To change them, first run: kubectl apply -k $overlay --selector app=secrets"
-apply 'app notin (migrate, ingester, worker, beat, web, secrets)'
+apply 'app notin (migrate, ingester, worker, beat, web, redis, secrets)'
 
 echo "== database"
 kube delete job migrate --ignore-not-found
@@ -94,3 +99,10 @@ done
 
 echo "== storage formats"
 kube exec deployment/worker -- python manage.py migrate --finish-upgrade
+
+# Last, so that all its clients have the password before it asks for one. It restarts only if it has changed.
+if [ -n "$has_redis" ]; then
+    echo "== redis"
+    apply app=redis
+    kube rollout status deployment/redis --timeout "${patience}s"
+fi

@@ -369,6 +369,18 @@ def test_units_of_one_host_have_different_ports_for_their_metrics() -> None:
     assert len({read_unit(name, INSTANCE).environment["PHLARE_METRICS_PORT"] for name in names}) == 3
 
 
+@pytest.mark.parametrize("password", ["", "change-me", "f00d"])
+def test_redis_on_kubernetes_starts_only_with_a_password_of_the_operator(password: str) -> None:
+    [redis] = [m for m in MANIFESTS if m["kind"] == "Deployment" and m["metadata"]["name"] == "redis"]
+    [container] = redis["spec"]["template"]["spec"]["containers"]
+    [variable] = container["env"]
+    environment = {"PATH": os.defpath, variable["name"]: password}
+
+    done = subprocess.run([*container["command"], "echo"], env=environment, capture_output=True, text=True)
+
+    assert (done.returncode, done.stdout) == ((0, "--requirepass f00d\n") if password == "f00d" else (1, ""))
+
+
 def test_redis_never_evicts() -> None:
     deployments = [m for m in MANIFESTS if m["kind"] == "Deployment" and m["metadata"]["name"] == "redis"]
     (container,) = deployments[0]["spec"]["template"]["spec"]["containers"]

@@ -14,6 +14,8 @@ case "$*" in
     apply*) echo "apply ${*: -1}" >>"$CHANGES" ;;
     delete*|"rollout restart"*) echo "$*" >>"$CHANGES" ;;
     "get statefulset --selector"*) printf 'statefulset.apps/ingester-zone-%s\n' a b c ;;
+    "get deployment redis"*) echo "$REDIS" ;;
+    "get secret/"*) echo "$REDIS_PASSWORD" ;;
     "get job/migrate"*) echo "$MIGRATION" ;;
     *.labels.zone*) echo "$zone" ;;
     *.readyReplicas*) ! is_ready || echo 1 ;;
@@ -24,7 +26,7 @@ case "$*" in
 esac
 """
 BEFORE = [
-    "apply app notin (migrate, ingester, worker, beat, web, secrets)",
+    "apply app notin (migrate, ingester, worker, beat, web, redis, secrets)",
     "delete job migrate --ignore-not-found",
     "apply app=migrate",
     "apply app=ingester",
@@ -71,3 +73,9 @@ def test_no_zone_is_stopped_while_another_is_behind(tmp_path: Path) -> None:
 
 def test_a_zone_that_is_down_goes_first(tmp_path: Path) -> None:
     assert upgrade(tmp_path, DOWN="zone-b") == (0, [*BEFORE, *restarts("bac"), *AFTER])
+
+
+def test_redis_asks_for_its_password_only_once_all_clients_have_it(tmp_path: Path) -> None:
+    assert upgrade(tmp_path, REDIS="deployment.apps/redis") == (1, [])
+    status, changes = upgrade(tmp_path, REDIS="deployment.apps/redis", REDIS_PASSWORD="c2VjcmV0")
+    assert (status, changes) == (0, [*BEFORE, *restarts("abc"), *AFTER, "apply app=redis"])
