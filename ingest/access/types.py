@@ -49,6 +49,7 @@ class AccessAction(StrEnum):
     CHANGE_RULES = "change-rules"
     CHANGE_SILENCES = "change-silences"
     CHANGE_RECEIVERS = "change-receivers"
+    CANCEL_QUERY = "cancel-query"
     DELETE_BLOCKS = "delete-blocks"
     DELETE_PROFILES = "delete-profiles"
     REMOVE_TENANT = "remove-tenant"

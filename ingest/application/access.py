@@ -2,11 +2,13 @@
 
 import secrets
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
+from uuid import UUID
 
 from django.conf import settings
-from django.db import transaction
+from django.db import DatabaseError, transaction
 from django.utils.crypto import salted_hmac
 
 from ingest.access.tokens import RANDOM_BYTES, KnownToken, is_prefix, new_token
@@ -175,6 +177,12 @@ def note_password_change(actor: Actor) -> None:
     """Record that a user has changed their own password. Raises django.db.DatabaseError."""
     record_access(actor, AccessAction.CHANGE_USER, "", f"{actor.name} (changed: password)")
     write_revocations_on_commit()
+
+
+def note_cancellation(actor: Actor, query: UUID) -> None:
+    """Record that an operator has cancelled a query. That must also work while the database is unavailable."""
+    with suppress(DatabaseError):
+        record_access(actor, AccessAction.CANCEL_QUERY, "", f"query {query}")
 
 
 def note_denial(actor: Actor, tenant: str, reason: str, message: str) -> None:

@@ -19,6 +19,7 @@ _RING_SECONDS = 10
 groups_of = rule_records.groups_of
 save_groups = rule_records.save_groups
 delete_groups = rule_records.delete_groups
+StaleGroupError = rule_records.StaleGroupError
 
 
 def shown_tenant(tenant: str) -> str:

@@ -116,11 +116,14 @@ class RingActions:
             actor, RingAction.RESTART, instance, lambda: self._send_command(instance, IngesterCommand.RESTART)
         )
 
-    def forget(self, actor: Actor, instance: str, force: bool, queue_action: QueueAction) -> ActionResult:
+    def forget(
+        self, actor: Actor, instance: str, force: bool, queue_action: QueueAction, accepted_loss: str = ""
+    ) -> ActionResult:
         """Remove a permanently lost instance from the ring, and apply `queue_action` to its queue.
 
         Without ``force``, the action is rejected if the instance sent a heartbeat recently, because the next heartbeat
-        would register the instance again. It is also rejected if the instance may have the last copy of some data.
+        would register the instance again. It is also rejected if the instance may have the last copy of some data,
+        unless ``accepted_loss`` is the warning that applies now.
         """
 
         def act() -> ActionResult:
@@ -131,7 +134,7 @@ class RingActions:
                     "force option."
                 )
                 return ActionResult(ActionOutcome.CONFLICT, message)
-            if not force and (loss := self._entries.loss_by_forgetting(instance)):
+            if not force and (loss := self._entries.loss_by_forgetting(instance)) not in ("", accepted_loss):
                 return ActionResult(ActionOutcome.CONFLICT, f"{loss} To forget it anyway, use the force option.")
             if not self._entries.remove(instance, f"forgotten by {actor.name}"):
                 return _unknown(instance)

@@ -160,8 +160,14 @@ def test_the_first_remote_write_can_be_charted_and_its_query_saved_as_a_rule(
     page.get_by_role("button", name="Edit").click()
     text = page.get_by_role("textbox", name="Prometheus rule group")
     text.fill(text.input_value().replace(str(600 * MIB), "1e9"))
+    other = open_page(port=server.port, expected=("412",))
+    other.goto(page.url)
+    other.get_by_role("button", name="Edit").click()
+    expect(other.get_by_role("button", name="Save group")).to_be_visible()
     page.get_by_role("button", name="Save group").click()
     expect(page.locator("#rules code")).to_have_text([f"{METRIC} > 1e9"])
+    other.get_by_role("button", name="Save group").click()
+    expect(other.locator("#group-notices")).to_contain_text("has been changed or deleted since you opened it")
 
 
 def test_a_spike_leads_to_the_profiles_of_its_pod_and_time(open_page: OpenPage, server: Cluster) -> None:

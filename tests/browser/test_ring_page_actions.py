@@ -193,6 +193,20 @@ def test_an_ingester_without_a_ring_entry_is_counted_and_can_be_forgotten(open_p
     picture(page, "ring-absent")
 
 
+def test_an_action_is_confirmed_again_if_its_consequences_have_changed(open_page: OpenPage) -> None:
+    page = signed_in(open_page())
+    dialog = act(page, "ingester-0", controls.SHUT_DOWN)
+    expect(dialog).not_to_contain_text("Checking which requests")
+    forecast = page.request.get("/api/v1/ring/instances/ingester-0/forecast?action=shutdown").json()
+    answer_with(page, "**/forecast?*", 200, json.dumps({**forecast, "loss": "It now has the last copy."}))
+
+    dialog.get_by_role("button", name=controls.SHUT_DOWN).click()
+
+    expect(dialog).to_contain_text("the consequences have changed")
+    expect(dialog).to_contain_text("It now has the last copy.")
+    expect(page.locator("#outcome")).to_be_empty()
+
+
 def test_an_ingester_that_was_shut_down_can_be_restarted(open_page: OpenPage) -> None:
     page = signed_in(open_page(expected=("404",)))
     act(page, "ingester-0", controls.SHUT_DOWN).get_by_role("button", name=controls.SHUT_DOWN).click()

@@ -1,7 +1,7 @@
 """Stores rule groups in the database, together with the workers' leases on them."""
 
 import time
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
 
@@ -16,7 +16,7 @@ from ingest.adapters.db.orm_audit import record_access
 from ingest.alerting.rules.alerts import AlertState
 from ingest.alerting.rules.clock_steps import rewound
 from ingest.alerting.rules.evaluation import RetryLaterError, RuleState, States, last_evaluation_ms
-from ingest.alerting.rules.groups import Group
+from ingest.alerting.rules.groups import Group, version_of
 from ingest.alerting.rules.worker import StoredRuleGroup
 from ingest.models import RuleGroup
 from ingest.operations.types import Actor
@@ -39,6 +39,14 @@ _CLAIM = f"UPDATE {_TABLE} SET token = token + 1, due_ms = %s WHERE id = %s AND 
 _SAVE_STATE = f"UPDATE {_TABLE} SET state = %s, due_ms = %s WHERE id = %s AND token = %s"
 
 
+class StaleGroupError(Exception):
+    """A change would replace or delete rule groups in a version that its author has not seen."""
+
+    def __init__(self, versions: Mapping[str, str]) -> None:
+        super().__init__()
+        self.versions = versions  #: of those groups now, by name
+
+
 def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[StoredRuleGroup]:
     """Return the rule groups of `tenants`, sorted by tenant, namespace and name. Raises UnavailableError."""
     rows = RuleGroup.objects.filter(tenant__in=tenants).exclude(definition="")
@@ -47,14 +55,23 @@ def groups_of(tenants: Iterable[str], namespace: str | None = None) -> Sequence[
         return [_stored_group(row, now_ms) for row in (rows if namespace is None else rows.filter(namespace=namespace))]
 
 
-def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Actor, is_all: bool = False) -> None:
+def save_groups(
+    tenant: str,
+    namespace: str,
+    groups: Sequence[Group],
+    actor: Actor,
+    is_all: bool = False,
+    seen: Collection[str] | None = None,
+) -> None:
     """Add groups to a namespace, replacing groups of the same name.
 
-    If `is_all` is set, all other groups of the namespace are deleted. Raises ValidationError and UnavailableError.
+    If `is_all` is set, all other groups of the namespace are deleted. With `seen`, only groups that have one of those
+    versions are replaced. Raises StaleGroupError, ValidationError and UnavailableError.
     """
     names = [group.name for group in groups]
     rows = RuleGroup.objects.filter(tenant=tenant)
     with database(UnavailableError), transaction.atomic():
+        _check_versions(tenant, namespace, names, seen)
         for group in groups:
             definition = msgspec.json.encode(group).decode()
             RuleGroup(tenant=tenant, namespace=namespace, name=group.name, definition=definition).clean_fields()
@@ -68,17 +85,32 @@ def save_groups(tenant: str, namespace: str, groups: Sequence[Group], actor: Act
         record_access(actor, AccessAction.CHANGE_RULES, tenant, f"{namespace}: {', '.join(names) or 'no groups'}")
 
 
-def delete_groups(tenant: str, namespace: str, name: str | None, actor: Actor) -> int:
+def delete_groups(
+    tenant: str, namespace: str, name: str | None, actor: Actor, seen: Collection[str] | None = None
+) -> int:
     """Delete one group, or the whole namespace if `name` is None, and return the number of deleted groups.
 
-    The alerts of the deleted groups are resolved. Raises UnavailableError.
+    The alerts of the deleted groups are resolved. For `seen`, see :func:`save_groups`. Raises StaleGroupError and
+    UnavailableError.
     """
     rows = RuleGroup.objects.filter(tenant=tenant, namespace=namespace).exclude(definition="")
     with database(UnavailableError), transaction.atomic():
+        _check_versions(tenant, namespace, None if name is None else [name], seen)
         deleted: int = (rows if name is None else rows.filter(name=name)).update(definition="", due_ms=0)
         if deleted:
             record_access(actor, AccessAction.CHANGE_RULES, tenant, f"deleted {namespace}/{name or '*'}")
     return deleted
+
+
+def _check_versions(tenant: str, namespace: str, names: Collection[str] | None, seen: Collection[str] | None) -> None:
+    """Lock a namespace. Raise StaleGroupError if a named group has an unseen version, or a seen one is gone."""
+    if seen is None:
+        return
+    rows = RuleGroup.objects.filter(tenant=tenant, namespace=namespace).exclude(definition="")
+    versions = {row.name: version_of(decode_group(row)) for row in rows.select_for_update().order_by("id")}
+    affected = {name: version for name, version in versions.items() if names is None or name in names}
+    if not set(affected.values()) <= set(seen) <= set(versions.values()):
+        raise StaleGroupError(affected)
 
 
 def claim_due_group(busy: Collection[str], is_reserved_lane: bool) -> StoredRuleGroup | None:

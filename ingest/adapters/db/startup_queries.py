@@ -8,9 +8,9 @@ from django.db import DatabaseError, connection
 
 def rows_at_start(statement: str) -> list[Any]:
     """Return the rows of a query, or none if the database is unavailable or not migrated, which may change later."""
-    if connection.vendor == "sqlite" and not os.path.exists(connection.settings_dict["NAME"]):
-        return []  # connecting would create the file
     was_connected = connection.connection is not None
+    if not was_connected and connection.vendor == "sqlite" and not os.path.exists(connection.settings_dict["NAME"]):
+        return []  # connecting would create the file
     try:
         connection.ensure_connection()
         with connection.wrap_database_errors:  # the driver's cursor, because Django's warns if apps are not loaded

@@ -18,7 +18,7 @@ from ingest.adapters.db.database import renew
 from ingest.adapters.db.orm_audit import record_access
 from ingest.models import Tenant, TenantChange, limit_value
 from ingest.operations.types import Actor
-from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
+from ingest.profiles.tenant_limits.limit_table import BY_COLUMN, LIMIT_TABLE, format_limit
 from ring.core.shard_sizes import SizeChange, in_order
 
 SHARD_SIZE = "ingestion_tenant_shard_size"
@@ -121,12 +121,12 @@ def _record(
                 changed_by=changed_by[:255],
             )
             if tenant:
-                detail = f"{column}: {_format_value(before[column])} -> {_format_value(value)}"
+                detail = f"{column}: {_format_value(column, before[column])} -> {_format_value(column, value)}"
                 record_access(Actor(changed_by, source), AccessAction.CHANGE_SETTING, tenant, detail)
 
 
-def _format_value(value: int | str | None) -> str:
-    return "default" if value is None else str(value)
+def _format_value(column: str, value: int | str | None) -> str:
+    return "default" if value is None else format_limit(BY_COLUMN[column], value)
 
 
 def _ms(when: Any) -> int:

@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
@@ -315,6 +316,11 @@ def _texts(node: yaml.Node | None, with_templates: bool = False) -> Texts:
 
 
 # ------------------------------------------------------------------------------------------------------------ writing
+
+
+def version_of(group: Group) -> str:
+    """Return a digest of a group's name and definition, by which an editor finds out that the group has changed."""
+    return blake2b(msgspec.json.encode(group), digest_size=8).hexdigest()
 
 
 def group_document(group: Group) -> dict[str, Any]:

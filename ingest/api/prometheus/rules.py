@@ -1,6 +1,7 @@
 """Prometheus' rules and alerts API, and Mimir's ruler configuration API."""
 
 import math
+import re
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -20,6 +21,7 @@ from ingest.alerting.rules.groups import (
     Rule,
     group_document,
     parse_groups,
+    version_of,
     yaml_text,
 )
 from ingest.alerting.rules.payloads import explore_path, timestamp
@@ -31,7 +33,7 @@ from ingest.api.http.rejections import raise_if_rejected
 from ingest.api.prometheus import responses
 from ingest.api.prometheus.serializers import PrometheusResponse
 from ingest.api.prometheus.view import BadParameterError, PrometheusView, both
-from ingest.application.rule_groups import delete_groups, groups_of, save_groups, shown_tenant
+from ingest.application.rule_groups import StaleGroupError, delete_groups, groups_of, save_groups, shown_tenant
 from ingest.profiles.formats.text import settings_text
 from ingest.profiles.reasons import Rejection
 
@@ -54,7 +56,7 @@ class RulesView(PrometheusView):
         """List rules with their state and alerts.
 
         Each alert has the path of the page that shows its profiles. Each group has a `lag`: how many seconds its
-        evaluation is overdue.
+        evaluation is overdue. Its `etag` is for the header `If-Match` of a change.
         """
         given = self.request_parameters(request)
         kind = given.get("type", "")
@@ -116,6 +118,15 @@ class _ConfigView(PrometheusView):
             return responses.failure(400, "bad_data", str(exc))
         if isinstance(exc, ValidationError):
             return responses.failure(400, "bad_data", " ".join(exc.messages))
+        if isinstance(exc, StaleGroupError):
+            message = (
+                "The group has been changed or deleted since you opened it. Open it again, and repeat your change."
+            )
+            if "HTTP_IF_MATCH" not in self.request.META:
+                message = (
+                    f"The namespace {self.kwargs['namespace']} already has a group named {', '.join(exc.versions)}."
+                )
+            return responses.failure(412, "bad_data", message, etag=_etag(*exc.versions.values()))
         return super().handle_exception(exc)
 
     def list_groups(self, namespace: str | None = None) -> HttpResponse:
@@ -127,7 +138,7 @@ class _ConfigView(PrometheusView):
 
     def delete_of(self, request: Request, namespace: str, name: str | None) -> HttpResponse:
         """Delete one group, or the whole namespace if ``name`` is None."""
-        if not delete_groups(self.tenant(), namespace, name, actor_in(request._request)):
+        if not delete_groups(self.tenant(), namespace, name, actor_in(request._request), _seen_versions(request)):
             return responses.failure(404, "not_found", "group does not exist")
         return _accepted_response()
 
@@ -138,12 +149,7 @@ class _ConfigView(PrometheusView):
         if isinstance(text, Rejection):
             raise InvalidRulesError(text.message)
         groups = parse_groups(text)
-        if request.META.get("HTTP_IF_NONE_MATCH") == "*":
-            existing = {stored.group.name for stored in groups_of((self.tenant(),), namespace)}
-            if taken := [group.name for group in groups if group.name in existing]:
-                message = f"The namespace {namespace} already has a group named {', '.join(taken)}."
-                return responses.failure(412, "bad_data", message)
-        save_groups(self.tenant(), namespace, groups, actor_in(request._request))
+        save_groups(self.tenant(), namespace, groups, actor_in(request._request), seen=_seen_versions(request))
         return _accepted_response()
 
 
@@ -173,6 +179,7 @@ class NamespaceView(_ConfigView):
         """Save a rule group, or all groups of a rule file, given as YAML.
 
         Groups with the same names are replaced. With the header `If-None-Match: *`, the request fails with 412 instead.
+        With a group's ETag in `If-Match`, it fails with 412 if the group has changed since.
         """
         return self.set_groups(request, namespace)
 
@@ -193,7 +200,9 @@ class GroupView(_ConfigView):
             return self.list_groups(namespace)
         for stored in groups_of((self.tenant(),), namespace):
             if stored.group.name == group:
-                return yaml_response(group_document(stored.group))
+                response = yaml_response(group_document(stored.group))
+                response["ETag"] = _etag(version_of(stored.group))
+                return response
         return responses.failure(404, "not_found", "group does not exist")
 
     @extend_schema(exclude=True)
@@ -224,6 +233,17 @@ class GroupView(_ConfigView):
         return next(iter(found), (first, rest))
 
 
+def _etag(*versions: str) -> str:
+    return f'"{".".join(versions)}"'
+
+
+def _seen_versions(request: Request) -> list[str] | None:
+    """Return the versions of the groups that a request may replace or delete, or None if it has no condition."""
+    if (condition := request.META.get("HTTP_IF_MATCH", "*")) != "*":
+        return re.findall(r"[0-9a-f]+", condition)  # a proxy that compresses responses marks their ETags as weak
+    return [] if request.META.get("HTTP_IF_NONE_MATCH") == "*" else None
+
+
 def _accepted_response() -> HttpResponse:
     response = responses.success(None)
     response.status_code = 202
@@ -243,6 +263,7 @@ def _group(group: Group, namespace: str, rules: list[dict[str, Any]], behind_ms:
     return {
         "name": group.name,
         "file": namespace,
+        "etag": _etag(version_of(group)),
         "interval": group.every_ms / 1000,
         "limit": group.limit,
         "rules": rules,

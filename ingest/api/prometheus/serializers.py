@@ -56,6 +56,7 @@ class FailureResponse(serializers.Serializer):
 
     status = serializers.CharField(help_text="`error`.")
     errorType = serializers.CharField(help_text="Kind of error, such as `bad_data`.")
+    etag = serializers.CharField(required=False, help_text="With 412: for `If-Match`, to replace the present groups.")
     error = serializers.CharField()
     location = ErrorLocationResponse(
         required=False, help_text="Present only in responses of `query` and `query_range`."

@@ -249,4 +249,5 @@ class ForgetView(AdministrationView):
         """
         query = self.read_query(shapes.ForgetQuery)
         queue_action = QueueAction(query["queue"])
-        return self.report(instance, get_ring_actions().forget(self.actor, instance, query["force"], queue_action))
+        result = get_ring_actions().forget(self.actor, instance, query["force"], queue_action, query["accepted_loss"])
+        return self.report(instance, result)

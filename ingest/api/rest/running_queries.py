@@ -12,6 +12,7 @@ from rest_framework.request import Request
 from ingest.api.http.json_responses import json_response
 from ingest.api.rest.ring import AdministrationView
 from ingest.api.rest.serializers import ErrorResponse
+from ingest.application.access import note_cancellation
 from ingest.application.named_queries import get_cancelled_queries
 from ingest.application.running_queries import current_load
 
@@ -75,4 +76,5 @@ class RunningQueryView(AdministrationView):
         """Cancel a listed query within a few seconds. Its client gets the status 499."""
         get_cancelled_queries().add(query)
         log.info("query_cancelled", id=str(query), actor=self.actor.name)
+        note_cancellation(self.actor, query)
         return HttpResponse(status=204)

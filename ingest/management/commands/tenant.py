@@ -1,6 +1,7 @@
 """``phlareweb tenant``: shows and changes tenant settings, and removes tenants."""
 
 from argparse import ArgumentParser
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -10,10 +11,9 @@ from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError
 from django.db import DatabaseError, transaction
 
-from ingest.adapters.catalogue.retention_preview import previews
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.tenants.tenant_records import PROPAGATION, SHARD_SIZE, save_tenant
-from ingest.maintenance.retention.preview import RETENTION_LIMITS, sentences
+from ingest.maintenance.retention.preview import RETENTION_LIMITS
 from ingest.management.examples import CommandWithExamples
 from ingest.management.operator_name import operator_name
 from ingest.management.tenant_prompt import add_yes, confirm_if_new, confirm_loss, is_interactive
@@ -32,8 +32,12 @@ from phlareweb.cli.output import printable
 from ring.config import RingConfig
 from ring.core.hashring import Snapshot
 from ring.core.shard_report import shard_report
+from ring.errors import NotReadyError
 from ring.redis_store import RedisRingStore
+lazy from ingest.application.retention import retention_effect
+lazy from ingest.wiring.processes import get_ring
 
+_RING_SECONDS = 3
 _DEFAULT = "default"
 #: The timeout for reading the ring from Redis.
 _TIMEOUT_SECONDS = 5.0
@@ -161,11 +165,11 @@ class Command(CommandWithExamples):
             raise CommandError(value.message)
         confirm_if_new(name, options)
         if info in RETENTION_LIMITS and is_interactive(options):
-            effects = previews(
-                name, replace(settings.LIMITS, **_changed(Tenant.objects, name, info, value).own_limits())
-            )
-            if any(effect.deletes_something for effect in effects):
-                confirm_loss(sentences(effects))
+            limits = replace(settings.LIMITS, **_changed(Tenant.objects, name, info, value).own_limits())
+            with suppress(NotReadyError):  # the preview then says that profiles could not be counted
+                get_ring().wait_until_ready(_RING_SECONDS)
+            if (effect := retention_effect(name, limits)).deletes_something:
+                confirm_loss(effect.sentences)
         with transaction.atomic():  # the row is read after the prompts, so that no change made meanwhile is undone
             save_tenant(_changed(Tenant.objects.select_for_update(), name, info, value), operator_name())
         when = f"; takes effect for writes in {PROPAGATION.total_seconds():.0f} s" if info.name == SHARD_SIZE else ""

@@ -5,11 +5,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from django.conf import settings
+from django.contrib import messages
 from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
 from django.db import connection
 from django.db.models import DateTimeField, Model
 from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect
 from django.template.response import TemplateResponse
+from django.utils.crypto import salted_hmac
 from unfold.admin import ModelAdmin
 
 from ingest.adapters.login_backend import source_address
@@ -20,6 +23,13 @@ from ingest.ui.admin.time_fields import SplitTimestampField
 
 #: Rows listed on a confirmation page; the others are only counted.
 MAX_NAMED = 20
+#: The hidden field with the digests of the facts that the user has confirmed.
+_FACTS_FIELD = "confirmed_facts"
+#: The key in ``request.META`` of the subjects that need no further confirmation.
+_SETTLED_KEY = "phlare.settled_confirmations"
+#: The key in the session of what the latest deletion pages have shown. Django's templates have no field for it.
+_SHOWN_DELETIONS_KEY, _MAX_SHOWN_DELETIONS = "shown_deletions", 20
+_FACTS_CHANGED = "Nothing was done, because the consequences have changed since you were asked. Check them again."
 
 
 class ReadOnlyAdmin(ModelAdmin):
@@ -43,20 +53,30 @@ class ReadOnlyAdmin(ModelAdmin):
 
 @dataclass(frozen=True, slots=True)
 class Confirmation:
-    """What the user must confirm before a form is saved."""
+    """What the user must confirm before a form is saved. It is valid only while its facts stay the same."""
 
     question: str
     consequence: str
     about: Sequence[str]
     pinned: Mapping[str, str] = field(default_factory=dict)  #: replaces submitted values, such as a relative time
+    facts: object = None  #: stands for ``about``, if that has details that change by themselves
+
+    @property
+    def digest(self) -> str:
+        """Identifies the question with its facts."""
+        return _digest((self.question, self.consequence, self.about if self.facts is None else self.facts))
 
 
 class UnconfirmedError(Exception):
     """Aborts saving a form and rolls back its transaction. ``describe`` is called afterwards, so it may be slow."""
 
-    def __init__(self, describe: Callable[[], Confirmation]) -> None:
+    def __init__(self, subject: str, describe: Callable[[], Confirmation | None]) -> None:
         super().__init__()
-        self.describe = describe
+        self.subject, self.describe = subject, describe
+
+
+class _StaleDeletionError(Exception):
+    """Aborts the deletion of rows that have changed since the user was asked."""
 
 
 class EditableAdmin(ModelAdmin):
@@ -73,14 +93,48 @@ class EditableAdmin(ModelAdmin):
         return {**only, **super().get_changeform_initial_data(request)}
 
     def changeform_view(self, request: HttpRequest, *args: Any, **options: Any) -> HttpResponse:
-        """Show or save the form. If saving raises :class:`UnconfirmedError`, show a confirmation page instead."""
-        try:
-            response: HttpResponse = super().changeform_view(request, *args, **options)
-        except UnconfirmedError as error:
-            needed = error.describe()
-            sent = [(name, needed.pinned.get(name, value)) for name, values in request.POST.lists() for value in values]
-            return ask(self, request, needed.question, needed.consequence, needed.about, sent)
-        return response
+        """Show or save the form, or show the first confirmation that is missing or outdated."""
+        settled = request.META.setdefault(_SETTLED_KEY, set())
+        while True:
+            try:
+                response: HttpResponse = super().changeform_view(request, *args, **options)
+                return response
+            except UnconfirmedError as error:
+                if (needed := error.describe()) is not None and not _is_confirmed(request, error.subject, needed):
+                    fields = [(name, value) for name, values in request.POST.lists() for value in values]
+                    sent = [(name, needed.pinned.get(name, value)) for name, value in fields]
+                    return _ask(self, request, error.subject, needed, sent)
+                settled.add(error.subject)
+
+    def delete_view(self, request: HttpRequest, *args: Any, **options: Any) -> HttpResponse:
+        """Confirm or perform a deletion."""
+        return _asking_again(super().delete_view, request, *args, **options)
+
+    def changelist_view(self, request: HttpRequest, *args: Any, **options: Any) -> HttpResponse:
+        """Show the list, or perform an action on the selected rows."""
+        return _asking_again(super().changelist_view, request, *args, **options)
+
+    def get_deleted_objects(self, objs: Any, request: HttpRequest) -> Any:
+        """Return what a deletion would remove. Abort a confirmed one if its page has shown something else."""
+        found = super().get_deleted_objects(objs, request)
+        rows = sorted(objs, key=lambda row: row.pk)
+        versions = [
+            versions_of(self.get_form(request, row, change=True)(instance=row), self._inline_rows(request, row))
+            for row in rows
+        ]
+        subject = _digest((self.opts.label, [row.pk for row in rows]))
+        facts = _digest((versions, self.deletion_facts(rows)))
+        shown = dict(request.session.get(_SHOWN_DELETIONS_KEY, ()))
+        if not request.POST.get("post"):
+            shown.pop(subject, None)
+            request.session[_SHOWN_DELETIONS_KEY] = [*shown.items(), (subject, facts)][-_MAX_SHOWN_DELETIONS:]
+        elif shown.get(subject, facts) != facts:
+            raise _StaleDeletionError
+        return found
+
+    def deletion_facts(self, rows: Sequence[Any]) -> object:
+        """Return the consequences of deleting ``rows`` that do not follow from their fields."""
+        return None
 
     def get_object(self, request: HttpRequest, object_id: str, from_field: str | None = None) -> Any:
         """Return a row. While it is being changed it is locked, so that two saves cannot both find it unchanged."""
@@ -118,28 +172,48 @@ def actor_of(request: HttpRequest) -> Actor:
     return Actor(user.get_username(), source_address(request.META), user.pk)
 
 
-def is_confirmed(request: HttpRequest) -> bool:
-    """Return whether the user has confirmed the action."""
-    return request.POST.get("confirmed") == "yes"
+def require_confirmation(request: HttpRequest, subject: str, describe: Callable[[], Confirmation | None]) -> None:
+    """Abort saving a form, unless its user has confirmed what ``describe`` returns now, or that is None."""
+    if subject not in request.META[_SETTLED_KEY]:
+        raise UnconfirmedError(subject, describe)
 
 
-def confirmation(
-    model_admin: ModelAdmin, request: HttpRequest, action: str, rows: Sequence[Model], question: str, consequence: str
-) -> TemplateResponse:
-    """Return the confirmation page for a bulk action. Confirming resubmits the action."""
+def question_for(
+    model_admin: ModelAdmin, request: HttpRequest, action: str, rows: Sequence[Model], needed: Confirmation
+) -> TemplateResponse | None:
+    """Return the confirmation page of a bulk action, or None if the user has confirmed it with its present facts."""
+    if _is_confirmed(request, action, needed):
+        return None
     sent = [("action", action), *((ACTION_CHECKBOX_NAME, str(row.pk)) for row in rows)]
-    return ask(model_admin, request, question, consequence, [str(row) for row in rows], sent)
+    return _ask(model_admin, request, action, needed, sent)
 
 
-def ask(
-    model_admin: ModelAdmin,
-    request: HttpRequest,
-    question: str,
-    consequence: str,
-    about: Sequence[str],
-    sent: Sequence[tuple[str, str]],
+def _asking_again(view: Callable[..., HttpResponse], request: HttpRequest, *args: Any, **options: Any) -> HttpResponse:
+    try:
+        return view(request, *args, **options)
+    except _StaleDeletionError:
+        messages.warning(request, _FACTS_CHANGED)
+        return redirect(request.get_full_path())
+
+
+def _digest(facts: object) -> str:
+    return str(salted_hmac(__name__, repr(facts), algorithm="sha256").hexdigest()[:16])
+
+
+def _is_confirmed(request: HttpRequest, subject: str, needed: Confirmation) -> bool:
+    """A request without any facts is not from a page, and confirms whatever they are."""
+    confirmed = request.POST.getlist(_FACTS_FIELD)
+    return request.POST.get("confirmed") == "yes" and (not confirmed or f"{subject}:{needed.digest}" in confirmed)
+
+
+def _ask(
+    model_admin: ModelAdmin, request: HttpRequest, subject: str, needed: Confirmation, sent: Sequence[tuple[str, str]]
 ) -> TemplateResponse:
-    """Return a confirmation page that lists the items in ``about``. Confirming resubmits the fields in ``sent``."""
+    """Return a confirmation page. Confirming resubmits the fields in ``sent``."""
+    if any(facts.startswith(f"{subject}:") for facts in request.POST.getlist(_FACTS_FIELD)):
+        messages.warning(request, _FACTS_CHANGED)
+    question, consequence, about = needed.question, needed.consequence, needed.about
+    sent = [*sent, (_FACTS_FIELD, f"{subject}:{needed.digest}")]
     context = {
         **model_admin.admin_site.each_context(request),
         "title": question,

@@ -16,7 +16,7 @@ from ingest.models import ProfileDeletion
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Rejection
 from ingest.querier.types import QueryRejectedError, Selection, UnavailableError, included_range
-from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, is_confirmed
+from ingest.ui.admin.base import Confirmation, EditableAdmin, actor_of, require_confirmation
 from ingest.ui.admin.filters import TenantNameFilter
 from ingest.ui.admin.time_fields import TimestampField, local_time_ns
 from phlareweb.common.new_tenants import find_new
@@ -106,9 +106,9 @@ class ProfileDeletionAdmin(EditableAdmin):
 
     def save_model(self, request: HttpRequest, obj: ProfileDeletion, form: Any, change: bool) -> None:
         """Delete the profiles, once the user has confirmed their number."""
-        if not is_confirmed(request):
-            raise UnconfirmedError(lambda: _confirmation(form.cleaned_data["deletion"], form.cleaned_data["selection"]))
-        saved = save_deletion(form.cleaned_data["deletion"], actor_of(request))
+        deletion, selection = form.cleaned_data["deletion"], form.cleaned_data["selection"]
+        require_confirmation(request, "deletion", lambda: _confirmation(deletion, selection))
+        saved = save_deletion(deletion, actor_of(request))
         obj.pk, obj.selector = saved.pk, saved.selector
 
 

@@ -7,14 +7,12 @@ from django.http import HttpRequest
 
 from ingest.application.tenants import all_tenants
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.ui.admin.base import Confirmation, UnconfirmedError, is_confirmed
+from ingest.ui.admin.base import Confirmation, require_confirmation
 from phlareweb.common.new_tenants import find_new
 
 
 def check_tenants(request: HttpRequest, names: Iterable[str]) -> None:
     """Abort the save if any of these tenants is new and the user has not confirmed creating it."""
-    if is_confirmed(request):
-        return
     known = all_tenants()
     found = [new for name in sorted(set(names)) if (new := find_new(name, known)) is not None]
     if not found:
@@ -23,4 +21,4 @@ def check_tenants(request: HttpRequest, names: Iterable[str]) -> None:
     if not settings.INGEST.multitenancy_enabled:
         consequence += f" Multi-tenancy is off, so all data belongs to {DEFAULT_TENANT}, and this has no effect on it."
     question = f"Create tenant {', '.join(new.name for new in found)}?"
-    raise UnconfirmedError(lambda: Confirmation(question, consequence, [new.notice for new in found]))
+    require_confirmation(request, "tenant", lambda: Confirmation(question, consequence, [new.notice for new in found]))

@@ -8,8 +8,9 @@ from django import forms
 from django.conf import settings
 from django.utils.timezone import get_current_timezone
 
-from ingest.adapters.catalogue.retention_preview import limits_in_force, previews
-from ingest.maintenance.retention.preview import PERIOD, ROLLUP_PERIOD, RULES, sentences
+from ingest.adapters.catalogue.retention_preview import limits_in_force
+from ingest.application.retention import retention_effect
+from ingest.maintenance.retention.preview import PERIOD, ROLLUP_PERIOD, RULES
 from ingest.models import Tenant, limit_value
 from ingest.profiles.limits import Limits
 from ingest.profiles.tenant_limits.limit_rules import retention_contradiction
@@ -28,6 +29,7 @@ class FormattedPreview:
     title: str
     sentences: tuple[str, ...]
     deletes_something: bool
+    facts: object  #: changes if more or less would be deleted, but not with the time alone
 
 
 class RetentionPreviewForm(forms.Form):
@@ -55,17 +57,18 @@ class RetentionPreviewForm(forms.Form):
 
 def preview_limits(tenant: str, limits: Limits) -> FormattedPreview:
     """Return the effect of the retention settings on a tenant's blocks. Raises ``django.db.DatabaseError``."""
-    found = previews(tenant, limits)
+    effect = retention_effect(tenant, limits, get_current_timezone())
     period_ns = limits.compactor_blocks_retention_period_ns
     period = format_limit(PERIOD, period_ns) if period_ns else "0 (keep indefinitely)"
     if limits.compactor_retention_rules:
         period += " and these rules"
-    deletes = any(preview.deletes_something for preview in found)
+    title = "Profiles will be deleted" if effect.has_other_expired else "No blocks will be deleted"
     return FormattedPreview(
         period=period,
-        title="Blocks will be deleted" if deletes else "No blocks will be deleted",
-        sentences=tuple(sentences(found, get_current_timezone())),
-        deletes_something=deletes,
+        title="Blocks will be deleted" if effect.deleted_blocks else title,
+        sentences=effect.sentences,
+        deletes_something=effect.deletes_something,
+        facts=(effect.deleted_blocks, effect.has_other_expired),
     )
 
 
@@ -77,3 +80,8 @@ def losses_by_defaults(tenants: Iterable[Tenant]) -> list[str]:
         for tenant, preview in found
         if preview.deletes_something
     ]
+
+
+def facts_of_defaults(tenants: Iterable[Tenant]) -> list[object]:
+    """Return the facts behind :func:`losses_by_defaults`. Raises ``django.db.DatabaseError``."""
+    return [preview_limits(tenant.name, settings.LIMITS).facts for tenant in tenants]

@@ -11,7 +11,7 @@ from unfold.widgets import UnfoldAdminTextareaWidget
 from ingest.adapters.alerting.rule_records import decode_group, delete_groups, save_groups
 from ingest.alerting.rules.groups import InvalidRulesError, group_document, parse_group, parse_groups, yaml_text
 from ingest.models import RuleGroup
-from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, is_confirmed
+from ingest.ui.admin.base import Confirmation, EditableAdmin, actor_of, require_confirmation
 from ingest.ui.admin.filters import TenantNameFilter
 from ingest.ui.admin.new_tenants import check_tenants
 
@@ -94,9 +94,10 @@ class RuleGroupAdmin(EditableAdmin):
         """Abort adding groups that exist already, unless the user has confirmed replacing them."""
         rows = self.get_queryset(request).filter(tenant=new.tenant, namespace=new.namespace, name__in=names)
         replaced = [f"{row.name}: {self.rules(row) or 'no rules'}" for row in rows]
-        if replaced and not is_confirmed(request):
+        if replaced:
             consequence = "These groups exist already. Their present rules are lost."
-            raise UnconfirmedError(lambda: Confirmation("Replace rule groups?", consequence, replaced))
+            needed = Confirmation("Replace rule groups?", consequence, replaced, facts=[row.definition for row in rows])
+            require_confirmation(request, "replacement", lambda: needed)
 
     def delete_model(self, request: HttpRequest, obj: RuleGroup) -> None:
         """Delete the group. Receivers are notified that its alerts are resolved."""

@@ -6,6 +6,7 @@ from django.contrib import messages
 from django.contrib.auth.forms import UsernameField
 from django.forms import TextInput
 from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect
 from unfold.forms import AuthenticationForm
 from unfold.sites import UnfoldAdminSite
 
@@ -37,6 +38,10 @@ class OperatorsSite(UnfoldAdminSite):
         if request.method == "GET" and user.is_authenticated and not self.has_permission(request):
             messages.warning(request, f"{user.get_username()} is not a staff user. Sign in with a staff account.")
         return super().login(request, extra_context)
+
+    def password_change(self, request: HttpRequest, extra_context: dict[str, Any] | None = None) -> HttpResponse:
+        """Change the user's own password on the site's page, which limits wrong guesses and records the change."""
+        return redirect("password")
 
     def index(self, request: HttpRequest, extra_context: dict[str, Any] | None = None) -> HttpResponse:
         """Show the overview. Its module is imported lazily, because only web processes need the ring."""

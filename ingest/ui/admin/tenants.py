@@ -1,5 +1,6 @@
 """The admin pages for tenants: limits, the settings history, a relabelling rule tester and a retention preview."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
@@ -17,7 +18,6 @@ from django.utils import timezone
 from django.utils.html import format_html
 from unfold.decorators import action, display
 
-from ingest.adapters.catalogue.retention_preview import limits_in_force
 from ingest.adapters.tenants.tenant_records import delete_tenant, save_tenant
 from ingest.application.tenants import all_tenants
 from ingest.maintenance.retention.plan import BlockState
@@ -25,19 +25,27 @@ from ingest.maintenance.retention.preview import RETENTION_LIMITS
 from ingest.models import ApiToken, BlockRecord, Tenant
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.profiles.tenant_limits.limit_table import BY_COLUMN, LIMIT_TABLE, LimitKind, format_limit
-from ingest.ui.admin.base import Confirmation, EditableAdmin, UnconfirmedError, actor_of, confirmation, is_confirmed
+from ingest.ui.admin.base import Confirmation, EditableAdmin, actor_of, question_for, require_confirmation
 from ingest.ui.admin.filters import OverrideFilter
 from ingest.ui.admin.limit_fields import LimitField
 from ingest.ui.admin.limit_rows import MAX_CHANGES, shown_changes, shown_limits, used_share
 from ingest.ui.admin.navigation import list_url
 from ingest.ui.admin.new_tenants import check_tenants
-from ingest.ui.admin.retention_preview import PREVIEWED, RetentionPreviewForm, losses_by_defaults, preview_limits
+from ingest.ui.admin.retention_preview import (
+    PREVIEWED,
+    RetentionPreviewForm,
+    facts_of_defaults,
+    losses_by_defaults,
+    preview_limits,
+)
 from ingest.ui.admin.rule_tester import RuleTestForm, run_rules
 from ingest.ui.admin.time_fields import local_time_ns
 from ingest.wiring.tenants import get_limits
 from phlareweb.common.text.units import counted, quantity
 
 SERIES = "max_global_series_per_tenant"
+#: The key in ``request.META`` of the retention preview, which is made outside the transaction because it may be slow.
+_PREVIEW_KEY = "phlare.retention_preview"
 
 
 def _rows_of(group: str) -> list[Any]:
@@ -176,20 +184,15 @@ class TenantAdmin(EditableAdmin):
         """Save the tenant and record the change in the settings history. Retention that deletes blocks is confirmed."""
         if not change:
             check_tenants(request, [obj.name])
-        if not is_confirmed(request) and _changes_retention(form):
-            preview = preview_limits(obj.name, replace(settings.LIMITS, **obj.own_limits()))
-            if preview.deletes_something:
-                question = f"Delete the expired data of {obj.name}?"
-                consequence = f"With a retention period of {preview.period}:"
-                raise UnconfirmedError(lambda: Confirmation(question, consequence, preview.sentences))
+        if _changes_retention(form):
+            require_confirmation(request, "retention", lambda: _retention_question(request, obj))
         _save(request, obj)
 
     def save_related(self, request: HttpRequest, form: Any, formsets: Any, change: bool) -> None:
         """If a retention setting changed, show which blocks will be deleted as a result."""
         super().save_related(request, form, formsets, change)
         if _changes_retention(form):
-            tenant = form.instance.name
-            preview = preview_limits(tenant, limits_in_force(tenant))
+            preview = request.META[_PREVIEW_KEY]
             level = messages.WARNING if preview.deletes_something else messages.INFO
             self.message_user(request, f"{preview.title}. {' '.join(preview.sentences)}", level)
 
@@ -207,6 +210,10 @@ class TenantAdmin(EditableAdmin):
         listed, *others = super().get_deleted_objects(objs, request)
         return [*listed, *(losses_by_defaults(objs) or ["No profiles are deleted."])], *others
 
+    def deletion_facts(self, rows: Sequence[Tenant]) -> object:
+        """Return how much the default retention settings would delete."""
+        return facts_of_defaults(rows)
+
     @admin.action(description="Reset selected tenants to default limits", permissions=["change"])
     def reset_to_defaults(self, request: HttpRequest, queryset: QuerySet[Tenant]) -> HttpResponse | None:
         """Remove all overrides after a confirmation."""
@@ -214,14 +221,18 @@ class TenantAdmin(EditableAdmin):
         if not tenants:
             self.message_user(request, "The selected tenants already use the default limits.")
             return None
-        if not is_confirmed(request):
-            consequence = (
-                "This removes all limits and relabelling rules of these tenants. The defaults take effect within "
-                f"seconds, the default shard size after 30 s. The history keeps the previous values. "
-                f"{' '.join(losses_by_defaults(tenants)) or 'No profiles are deleted.'}"
-            )
-            title = f"Reset {counted(len(tenants), 'tenant')} to the default limits?"
-            return confirmation(self, request, "reset_to_defaults", tenants, title, consequence)
+        consequence = (
+            "This removes all limits and relabelling rules of these tenants. The defaults take effect within "
+            "seconds, the default shard size after 30 s. The history keeps the previous values."
+        )
+        needed = Confirmation(
+            f"Reset {counted(len(tenants), 'tenant')} to the default limits?",
+            consequence,
+            [*(losses_by_defaults(tenants) or ["No profiles are deleted."]), *map(str, tenants)],
+            facts=([(tenant.name, tenant.own_limits()) for tenant in tenants], facts_of_defaults(tenants)),
+        )
+        if (question := question_for(self, request, "reset_to_defaults", tenants, needed)) is not None:
+            return question
         for tenant in tenants:
             for info in LIMIT_TABLE:
                 setattr(tenant, info.column, None)
@@ -271,6 +282,15 @@ class TenantAdmin(EditableAdmin):
             else None,
         }
         return TemplateResponse(request, "ingest/admin/retention_preview.html", context)
+
+
+def _retention_question(request: HttpRequest, tenant: Tenant) -> Confirmation | None:
+    preview = request.META[_PREVIEW_KEY] = preview_limits(tenant.name, replace(settings.LIMITS, **tenant.own_limits()))
+    if not preview.deletes_something:
+        return None
+    consequence = f"With a retention period of {preview.period}:"
+    question = f"Delete the expired data of {tenant.name}?"
+    return Confirmation(question, consequence, preview.sentences, facts=preview.facts)
 
 
 def _changes_retention(form: Any) -> bool:

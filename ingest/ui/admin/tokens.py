@@ -15,7 +15,7 @@ from ingest.adapters.tenants.token_owners import lost_scopes, owner_names, suspe
 from ingest.adapters.tenants.token_records import scopes_of
 from ingest.application.access import change_token, create_token_once, revoke_token, take_over_token
 from ingest.models import ApiToken
-from ingest.ui.admin.base import EditableAdmin, actor_of, confirmation, is_confirmed
+from ingest.ui.admin.base import Confirmation, EditableAdmin, actor_of, question_for
 from ingest.ui.admin.filters import TenantNameFilter, TokenScopeFilter, TokenStateFilter
 from ingest.ui.admin.new_tenants import check_tenants
 from phlareweb.common.text.units import counted
@@ -116,10 +116,10 @@ class ApiTokenAdmin(EditableAdmin):
         if not tokens:
             self.message_user(request, "The selected tokens are already revoked.")
             return None
-        if not is_confirmed(request):
-            consequence = "Clients that use these tokens lose access within seconds. This cannot be undone."
-            title = f"Revoke {counted(len(tokens), 'token')}?"
-            return confirmation(self, request, "revoke", tokens, title, consequence)
+        consequence = "Clients that use these tokens lose access within seconds. This cannot be undone."
+        needed = _confirmation(f"Revoke {counted(len(tokens), 'token')}?", consequence, tokens)
+        if (question := question_for(self, request, "revoke", tokens, needed)) is not None:
+            return question
         revoked = sum(revoke_token(token, actor_of(request)) for token in tokens)
         self.message_user(request, f"Revoked {counted(revoked, 'token')}. This takes effect within seconds.")
         return None
@@ -131,17 +131,22 @@ class ApiTokenAdmin(EditableAdmin):
         if not tokens:
             self.message_user(request, "The selected tokens are revoked.")
             return None
-        if not is_confirmed(request):
-            consequence = (
-                "Your rights then limit these tokens, and their suspended scopes work again. If the previous owner "
-                "still has a copy of a token, they can use it: create a new token instead."
-            )
-            title = f"Take over {counted(len(tokens), 'token')}?"
-            return confirmation(self, request, "take_over", tokens, title, consequence)
+        consequence = (
+            "Your rights then limit these tokens, and their suspended scopes work again. If the previous owner "
+            "still has a copy of a token, they can use it: create a new token instead."
+        )
+        needed = _confirmation(f"Take over {counted(len(tokens), 'token')}?", consequence, tokens)
+        if (question := question_for(self, request, "take_over", tokens, needed)) is not None:
+            return question
         for token in tokens:
             take_over_token(token, actor_of(request))
         self.message_user(request, f"You now own {counted(len(tokens), 'token')}. This takes effect within seconds.")
         return None
+
+
+def _confirmation(question: str, consequence: str, tokens: list[ApiToken]) -> Confirmation:
+    facts = [(token.pk, token.changes) for token in tokens]
+    return Confirmation(question, consequence, [str(token) for token in tokens], facts=facts)
 
 
 def _seed_of(request: HttpRequest) -> str:

@@ -1,9 +1,12 @@
 """Users, memberships and groups in the admin. Every change is in the audit log."""
 
+from collections.abc import Collection
 from typing import Any
 
 from django.contrib.auth.admin import GroupAdmin, UserAdmin
-from django.contrib.auth.models import Permission
+from django.contrib.auth.models import Permission, User
+from django.core.exceptions import ValidationError
+from django.db import connection
 from django.db.models import QuerySet
 from django.http import HttpRequest
 from unfold.admin import TabularInline
@@ -36,6 +39,20 @@ USEFUL_PERMISSIONS = frozenset(
     }.items()
     for verb in verbs
 )
+_LAST_SUPERUSER = "No active superuser would remain to manage this server. Make another user a superuser first."
+#: A superuser needs all of these to use the admin.
+_SUPERUSER_FLAGS = ("is_active", "is_staff", "is_superuser")
+
+
+class OperatorUserForm(UserChangeForm):
+    """Rejects a change that would lock everyone out of the admin."""
+
+    def clean(self) -> dict[str, Any]:
+        """Validate the flags."""
+        found: dict[str, Any] = super().clean() or {}
+        if not all(found.get(flag, True) for flag in _SUPERUSER_FLAGS) and _are_last_superusers([self.instance.pk]):
+            raise ValidationError(_LAST_SUPERUSER)
+        return found
 
 
 class RolesOfUser(TabularInline):
@@ -62,7 +79,7 @@ class OperatorUserAdmin(RightsAdmin, UserAdmin, EditableAdmin):
     """
 
     effect_note = "Changes apply to the user's next request. Changing the password signs the user out everywhere."
-    form = UserChangeForm
+    form = OperatorUserForm
     add_form = UserCreationForm
     change_password_form = AdminPasswordChangeForm
     inlines = (RolesOfUser,)
@@ -126,6 +143,11 @@ class OperatorUserAdmin(RightsAdmin, UserAdmin, EditableAdmin):
             delete_membership(membership, actor_of(request))
         for membership in changed:
             save_membership(membership, actor_of(request))
+
+    def get_deleted_objects(self, objs: Any, request: HttpRequest) -> Any:
+        """Protect the last superusers."""
+        *others, protected = super().get_deleted_objects(objs, request)
+        return *others, [_LAST_SUPERUSER] if _are_last_superusers([user.pk for user in objs]) else protected
 
     def delete_queryset(self, request: HttpRequest, queryset: QuerySet) -> None:
         """Delete the selected users. Only superusers may delete staff users."""
@@ -244,6 +266,15 @@ def _name_of(permission: Any) -> str:
 def _is_superuser(request: HttpRequest) -> bool:
     user: Any = request.user
     return bool(user.is_superuser)
+
+
+def _are_last_superusers(user_ids: Collection[int]) -> bool:
+    """In a transaction, the superusers are locked, so that two of them cannot each leave the server to the other."""
+    superusers = User.objects.filter(**dict.fromkeys(_SUPERUSER_FLAGS, True)).order_by("pk")
+    found = set(
+        (superusers.select_for_update() if connection.in_atomic_block else superusers).values_list("pk", flat=True)
+    )
+    return bool(found) and found <= set(user_ids)
 
 
 def _can_edit(request: HttpRequest, user: Any) -> bool:

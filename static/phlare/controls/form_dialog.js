@@ -3,8 +3,12 @@ import { $ } from '../lib/dom.js';
 import { failure, showNotices } from '../lib/notices.js';
 import { request } from '../lib/requests.js';
 
-export const postJson = (path, body) =>
-  request(path, { method: 'POST', body: JSON.stringify(body), headers: { 'Content-Type': 'application/json' } });
+export const postJson = (path, body, headers = {}) =>
+  request(path, {
+    method: 'POST',
+    body: JSON.stringify(body),
+    headers: { 'Content-Type': 'application/json', ...headers },
+  });
 
 /**
  * Open a dialog. Submitting it awaits `send()`; if that fails, the dialog stays open and shows `problem` with the
@@ -38,6 +42,6 @@ export function confirmAction(question, send) {
 }
 
 /** Send DELETE to `path` after a confirmation, then call `ondone`. */
-export function confirmDeletion(question, path, ondone) {
-  confirmAction(question, () => request(path, { method: 'DELETE' }).then(ondone));
+export function confirmDeletion(question, path, ondone, headers = {}) {
+  confirmAction(question, () => request(path, { method: 'DELETE', headers }).then(ondone));
 }

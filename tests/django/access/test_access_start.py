@@ -106,7 +106,9 @@ def test_a_restored_database_from_before_a_mode_does_not_switch_it_off(
 ) -> None:
     variable, record = MODES[column]
     settings.ACCESS_ENABLED = (evidence, column) == ("variable", "is_enabled") or None
-    settings.INGEST = replace(settings.INGEST, multitenancy_enabled=(evidence, column) == ("variable", "is_multitenant"))
+    settings.INGEST = replace(
+        settings.INGEST, multitenancy_enabled=(evidence, column) == ("variable", "is_multitenant")
+    )
     (tmp_path / "settings.env").write_text(backed_up.format(variable))
     record_access(False)
     record(evidence == "replaced database")

@@ -16,7 +16,9 @@ def test_a_token_needs_no_header(site: Site, settings, is_enabled: bool | None, 
     settings.ACCESS_ENABLED = is_enabled
 
     def tenants_for(token: str):
-        return tenants_of(RequestFactory().post("/", HTTP_HOST="localhost", HTTP_AUTHORIZATION=f"Bearer {token}"), scope)
+        return tenants_of(
+            RequestFactory().post("/", HTTP_HOST="localhost", HTTP_AUTHORIZATION=f"Bearer {token}"), scope
+        )
 
     assert tenants_for(site.tokens[Persona.STRANGER]) == ("theirs",)
     assert tenants_for(site.tokens[Persona.EXPIRED_TOKEN]).reason is Reason.UNAUTHENTICATED

@@ -22,7 +22,7 @@ from tests.support.site.admin_site import (
     make_token,
     staff_with,
 )
-from tests.support.site.fakes import default_settings
+from tests.support.site.fakes import MemoryQuerier, default_settings
 from tests.support.site.fixed_ring import FixedRingView, ring_of
 
 
@@ -37,7 +37,7 @@ def site(db: None) -> Iterator[Admin]:
     ProfileDeletion.objects.create(tenant="ours", selector="{}", start_ns=0, end_ns=1, created_ms=1, created_by="ada")
     save_groups("ours", "shop", [Group("checkout", ())], BY)
     ring_view, inbox = FixedRingView(ring_of("ingester-0")), CountingInbox()
-    with override(tenant_settings=default_settings(), ring_view=ring_view, inbox=inbox):
+    with override(tenant_settings=default_settings(), ring_view=ring_view, inbox=inbox, querier=MemoryQuerier([], 0)):
         yield Admin(
             superuser=client_of(User.objects.create_superuser("root", password="right")),
             staff=staff_with("staff"),

@@ -1,6 +1,7 @@
 """A form of the admin shows what it would lose first, overwrites nothing unseen, and acts once."""
 
 import re
+import time
 from collections.abc import Iterator
 from datetime import timedelta
 from html.parser import HTMLParser
@@ -12,11 +13,12 @@ from django.contrib.auth.models import Group, Permission, User
 from django.test import RequestFactory
 
 from ingest.adapters.alerting.rule_records import save_groups
+from ingest.adapters.tenants.token_records import take_over_token
 from ingest.alerting.rules.groups import parse_groups
-from ingest.models import ApiToken, Membership, ProfileDeletion, RuleGroup, Tenant
+from ingest.models import ApiToken, AuditEntry, Membership, ProfileDeletion, RuleGroup, Tenant
 from tests.support.singletons import override
-from tests.support.site.admin_site import BY, Admin
-from tests.support.site.fakes import MemoryQuerier
+from tests.support.site.admin_site import BY, Admin, make_block
+from tests.support.site.fakes import MemoryQuerier, Row
 from tests.support.site.page_text import html_of
 
 RULES = "name: checkout\nrules:\n  - {alert: Up, expr: up > %d}\n"
@@ -66,6 +68,7 @@ def querier() -> Iterator[MemoryQuerier]:
 
 
 def test_every_change_form_is_tested(site: Admin) -> None:
+    admin.autodiscover()
     request = RequestFactory().get("/")
     request.user = User.objects.get(username="root")
     editable = {model for model, page in admin.site._registry.items() if page.has_change_permission(request)}
@@ -149,3 +152,116 @@ def test_a_missing_permission_is_explained(site: Admin) -> None:
     response = site.staff.get("/admin/ingest/tenant/")
     assert response.status_code == 403
     assert "A superuser can grant it" in html_of(response.content)
+
+
+def test_a_period_is_confirmed_for_profiles_that_are_not_uploaded_yet(site: Admin, querier: MemoryQuerier) -> None:
+    site.block.delete()
+    querier.rows.append(Row("ours", (), time.time_ns() // 10**6 - 10 * 86_400_000, {}, b""))
+    path = f"/admin/ingest/tenant/{site.tenant.pk}/change/"
+
+    def save(period: str):
+        return site.superuser.post(path, {**form_of(site, path), "compactor_blocks_retention_period": period})
+
+    assert "1 profile, counted once per sample type, would be expired" in html_of(save("3d").content)
+    assert Tenant.objects.get().compactor_blocks_retention_period is None
+    assert save("90d").status_code == 302
+    assert AuditEntry.objects.latest("id").detail == "compactor_blocks_retention_period: default -> 90d"
+
+
+def _bulk(action: str, model: Any) -> tuple[str, dict[str, Any]]:
+    path = f"/admin/{model._meta.app_label}/{model._meta.model_name}/"
+    return path, {"action": action, "_selected_action": model.objects.order_by("pk")[0].pk}
+
+
+#: For each confirmation: the request that leads to it, and a change of its facts. Deletions of rows follow below.
+CONFIRMATIONS = {
+    "retention": (
+        lambda site: (
+            f"/admin/ingest/tenant/{site.tenant.pk}/change/",
+            {"compactor_blocks_retention_period": "30d"},
+        ),
+        lambda querier: make_block("01KATEST0000000000000000BB"),
+    ),
+    "replacement": (
+        lambda site: ("/admin/ingest/rulegroup/add/", {"tenant": "ours", "namespace": "shop", "text": RULES % 1}),
+        lambda querier: OTHER_CHANGES[RuleGroup](),
+    ),
+    "deletion": (
+        lambda site: (
+            "/admin/ingest/profiledeletion/add/",
+            {"tenant": "ours", "selector": '{a="b"}', "start": "now-1d", "end": "now"},
+        ),
+        lambda querier: querier.rows.append(Row("ours", (("a", "b"),), time.time_ns() // 10**6 - 60_000, {}, b"")),
+    ),
+    "reset_to_defaults": (lambda site: _bulk("reset_to_defaults", Tenant), lambda querier: OTHER_CHANGES[Tenant]()),
+    "revoke": (lambda site: _bulk("revoke", ApiToken), lambda querier: take_over_token(ApiToken.objects.get(), BY)),
+    "take_over": (
+        lambda site: _bulk("take_over", ApiToken),
+        lambda querier: take_over_token(ApiToken.objects.get(), BY),
+    ),
+}
+
+
+def test_every_bulk_action_is_tested(site: Admin) -> None:
+    admin.autodiscover()
+    assert {action for page in admin.site._registry.values() for action in page.actions or ()} <= set(CONFIRMATIONS)
+
+
+@pytest.mark.parametrize("subject", CONFIRMATIONS)
+def test_a_confirmation_is_repeated_if_its_facts_have_changed(
+    site: Admin, querier: MemoryQuerier, subject: str
+) -> None:
+    request_of, change_facts = CONFIRMATIONS[subject]
+    path, form = request_of(site)
+    outdated = FormValues(site.superuser.post(path, form).content).values
+    change_facts(querier)
+    changes = AuditEntry.objects.count()
+
+    again = site.superuser.post(path, outdated)
+
+    assert "the consequences have changed" in html_of(again.content)
+    assert AuditEntry.objects.count() == changes
+    assert site.superuser.post(path, FormValues(again.content).values).status_code == 302
+    assert AuditEntry.objects.count() > changes
+
+
+@pytest.mark.parametrize("is_bulk", [False, True])
+@pytest.mark.parametrize("model", [model for model in OTHER_CHANGES if model is not ApiToken])
+def test_a_row_is_not_deleted_if_it_has_changed_since_the_question(site: Admin, model: Any, is_bulk: bool) -> None:
+    Group.objects.create(name="operators")
+    path, selection = _bulk("delete_selected", model)
+    if not is_bulk:
+        path, selection = f"{path}{selection['_selected_action']}/delete/", {}
+    admin.autodiscover()
+    rows = admin.site._registry[model].get_queryset(RequestFactory().get("/"))
+    remaining = [rows.count()]
+
+    for is_changed in (True, False):
+        assert (site.superuser.post if is_bulk else site.superuser.get)(path, selection).status_code == 200
+        if is_changed:
+            OTHER_CHANGES[model]()
+        site.superuser.post(path, {**selection, "post": "yes"})
+        remaining.append(rows.all().count())
+
+    assert remaining == [remaining[0], remaining[0], remaining[0] - 1]
+
+
+@pytest.mark.parametrize("loss", ["is_superuser", "is_staff", "is_active", "account"])
+@pytest.mark.parametrize("has_successor", [False, True])
+def test_the_last_superuser_remains(site: Admin, loss: str, has_successor: bool) -> None:
+    User.objects.create(username="successor", is_superuser=True, is_staff=True, is_active=has_successor)
+    root = User.objects.filter(username="root", is_superuser=True, is_staff=True, is_active=True)
+    path = f"/admin/auth/user/{root.get().pk}"
+
+    if loss == "account":
+        response = site.superuser.post(f"{path}/delete/", {"post": "yes"})
+    else:
+        form = {name: value for name, value in form_of(site, f"{path}/change/").items() if name != loss}
+        response = site.superuser.post(f"{path}/change/", form)
+
+    assert root.exists() is not has_successor
+    assert ("No active superuser would remain" in html_of(response.content)) is not has_successor
+
+
+def test_the_admin_changes_the_own_password_on_the_page_that_records_it(site: Admin) -> None:
+    assert site.superuser.get("/admin/password_change/")["Location"] == "/accounts/password/"

@@ -125,7 +125,7 @@ def test_an_unknown_id_is_not_found() -> None:
 
 
 def test_a_file_beyond_the_quota_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ingest.adapters.tenants.orm_adhoc.MAX_UPLOADS_BYTES", 10)
+    monkeypatch.setattr("ingest.saved_items.MAX_UPLOADS_BYTES", 10)
     response = call("Upload", {"name": "a", "profile": base64.b64encode(pprof()).decode()})
     assert (response.status_code, response.json()["code"]) == (400, "invalid_argument")
     assert MAX_UPLOADS_BYTES > 10

@@ -1,5 +1,6 @@
 """deploy/ starts the same processes as the supervisor, with valid settings and long enough stop timeouts."""
 
+import os
 import re
 import shutil
 import subprocess

@@ -31,12 +31,12 @@ from ingest.jit import compilation, kernel_cache
 from ingest.management.typed_options import whole_number
 from ingest.operations.identity import RESTORE_MARK
 from ingest.storage.files.errors import NewerFormatError, StorageError
-from phlareweb.server.config.multitenancy import MULTITENANCY_VARIABLE, is_switched_off
 from phlareweb.host.data_dir import admin_token_path, redis_socket
 from phlareweb.server.config.checks import TAG
 from phlareweb.server.config.data_folders import close_data_folders
 from phlareweb.server.config.env import Environment
 from phlareweb.server.config.logs import logging_config
+from phlareweb.server.config.multitenancy import MULTITENANCY_VARIABLE, is_switched_off
 from phlareweb.server.host import disk_reserve, server_settings
 from phlareweb.server.up import probes, redis_server
 from phlareweb.server.up.plan import Launch, Options, ring_environment
@@ -150,7 +150,9 @@ class Command(BaseCommand):
     def _settle_access(self, options: Options) -> None:
         """Decide whether access control is on, and tell the operator what they have not chosen themselves."""
         configured = settings.ACCESS_ENABLED
-        is_enabled = (configured is None and _was_on_at_last_start(_ACCESS_VARIABLE)) or access_for(configured, [options.bind])
+        is_enabled = (configured is None and _was_on_at_last_start(_ACCESS_VARIABLE)) or access_for(
+            configured, [options.bind]
+        )
         if is_enabled and configured is None:
             os.environ[_ACCESS_VARIABLE] = "1"
             self.stdout.write(f"Access control is on, until you set {_ACCESS_VARIABLE}=0. {HOW_TO_GET_IN}")

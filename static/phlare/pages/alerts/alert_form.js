@@ -127,16 +127,18 @@ export function openAlertForm({ measure: name, scope = {}, threshold, minutes },
   };
   $('alert-handler').onchange = update;
   const target = group ?? { file: NAMESPACE, name: `alert-${Date.now().toString(36)}` };
+  const condition = group ? { 'If-Match': group.etag } : { 'If-None-Match': '*' };
   openForm('alert', 'Could not save the alert', () =>
-    postJson(rulesPath(target.file), { name: target.name, rules: [ruleOf(readForm())] }).then(onsaved),
+    postJson(rulesPath(target.file), { name: target.name, rules: [ruleOf(readForm())] }, condition).then(onsaved),
   );
   update();
 }
 
 /** Open a group as YAML. Rejects if the group cannot be loaded. */
 export async function openGroupEditor({ file, name }, onsaved) {
-  $('group-text').value = await (await request(rulesPath(file, name))).text();
-  const headers = { 'Content-Type': 'application/yaml' };
+  const response = await request(rulesPath(file, name));
+  $('group-text').value = await response.text();
+  const headers = { 'Content-Type': 'application/yaml', 'If-Match': response.headers.get('ETag') };
   openForm('group', 'Could not save the group', () =>
     request(rulesPath(file), { method: 'POST', body: $('group-text').value, headers }).then(onsaved),
   );

@@ -184,7 +184,9 @@ function ruleRows(group, isAdmin) {
       ? openAlertForm(preset, reportSaved, group)
       : openGroupEditor(group, reportSaved).catch((error) => report(failure('Could not load the group', error)));
   const remove = () =>
-    confirmDeletion(`Delete ${subject}?`, rulesPath(file, name), () => report(['ok', `Deleted ${subject}.`]));
+    confirmDeletion(`Delete ${subject}?`, rulesPath(file, name), () => report(['ok', `Deleted ${subject}.`]), {
+      'If-Match': group.etag,
+    });
   return rules.map((rule) => [
     rule.lastError ? 'error' : (rule.state ?? 'recording'),
     element('a', { href: graphAddress(rule.query) }, rule.name),

@@ -6,9 +6,10 @@ import { address, tenant, withParameters } from '../../lib/urls.js';
 
 const EXISTS = 412;
 
-async function save(mayReplace) {
+/** `replaced` is the ETag of the existing groups, if the user has agreed to replace them. */
+async function save(replaced = '') {
   const namespace = $('rule-namespace').value.trim();
-  const headers = { 'Content-Type': 'application/yaml', ...(mayReplace ? {} : { 'If-None-Match': '*' }) };
+  const headers = { 'Content-Type': 'application/yaml', ...(replaced ? { 'If-Match': replaced } : { 'If-None-Match': '*' }) };
   showNotices([], $('rule-notices'));
   try {
     await sendJson('POST', `/prometheus/config/v1/rules/${encodeURIComponent(namespace)}`, {
@@ -16,7 +17,7 @@ async function save(mayReplace) {
       headers,
     });
   } catch (error) {
-    const replace = element('button', { type: 'button', onclick: () => save(true) }, 'Replace');
+    const replace = element('button', { type: 'button', onclick: () => save(error.body.etag) }, 'Replace');
     showNotices(
       [error.status === EXISTS ? ['warn', error.message, replace] : failure('Could not save the rule', error)],
       $('rule-notices'),
@@ -46,6 +47,6 @@ export function offerRule(button, draft) {
   $('rule-form').addEventListener('input', () => showNotices([], $('rule-notices')));
   $('rule-form').addEventListener('submit', (event) => {
     event.preventDefault();
-    save(false);
+    save();
   });
 }

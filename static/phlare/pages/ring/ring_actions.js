@@ -89,12 +89,24 @@ function confirm(
     }
   };
   const controller = new AbortController();
-  let isLossShown = false;
-  showForecast(instance.id, forecast, controller.signal).then((hasLoss) => (isLossShown = hasLoss));
+  let shown = showForecast(instance.id, forecast, controller.signal);
   dialog.onclose = async () => {
-    controller.abort();
-    if (dialog.returnValue !== 'go') return;
-    await act(`${plain}: ${instance.id}`, method, `${pathOf(instance.id)}/${path}${isLossShown ? '?force=true' : ''}`);
+    if (dialog.returnValue !== 'go') {
+      controller.abort();
+      return;
+    }
+    // The ring may have changed while the dialog was open. The user then confirms the new consequences.
+    const confirmed = await shown;
+    shown = showForecast(instance.id, forecast, controller.signal);
+    const current = await shown;
+    if (current.summary !== confirmed.summary) {
+      $('confirm-title').textContent = `${plain}: ${instance.id} (the consequences have changed)`;
+      dialog.returnValue = '';
+      dialog.showModal();
+      return;
+    }
+    const query = current.loss ? `?${new URLSearchParams({ accepted_loss: current.loss })}` : '';
+    await act(`${plain}: ${instance.id}`, method, `${pathOf(instance.id)}/${path}${query}`);
     document.dispatchEvent(new Event('ringacted'));
   };
   dialog.returnValue = '';
@@ -102,18 +114,21 @@ function confirm(
   if (typed) field.focus();
 }
 
-/** Show in the dialog which requests would be rejected after an action. Return whether it warns of lost data. */
+/**
+ * Show in the dialog which requests would be rejected after an action. Return its warning of lost data, and a summary
+ * that changes if the consequences do.
+ */
 async function showForecast(id, action, signal) {
   const host = $('confirm-forecast');
   showNotices(action ? [['info', 'Checking which requests would be rejected…']] : [], host);
-  if (!action) return false;
+  if (!action) return {};
   try {
     const status = await getJson(`${pathOf(id)}/forecast`, { parameters: { action }, signal });
     showNotices([...(status.loss ? [['bad', status.loss]] : []), ...healthNotices(status)], host);
-    return Boolean(status.loss);
+    return { loss: status.loss, summary: `${status.state} ${status.loss}` };
   } catch (error) {
     if (!signal.aborted) showNotices([failure('Could not check which requests would be rejected', error)], host);
-    return false;
+    return {};
   }
 }
 
