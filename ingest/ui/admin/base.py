@@ -174,7 +174,7 @@ def actor_of(request: HttpRequest) -> Actor:
 
 def require_confirmation(request: HttpRequest, subject: str, describe: Callable[[], Confirmation | None]) -> None:
     """Abort saving a form, unless its user has confirmed what ``describe`` returns now, or that is None."""
-    if subject not in request.META[_SETTLED_KEY]:
+    if subject not in request.META.get(_SETTLED_KEY, ()):
         raise UnconfirmedError(subject, describe)
 
 

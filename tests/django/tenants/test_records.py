@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 from django.contrib.admin import autodiscover, site
-from django.test import RequestFactory
+from django.test import Client, RequestFactory
 
 from ingest.adapters.tenants.tenant_records import (
     PROPAGATION,
@@ -81,13 +81,13 @@ def test_the_default_size_is_recorded_when_it_changes() -> None:
     assert history() == [("", SHARD_SIZE, 6, "web"), ("", SHARD_SIZE, 0, "web")]
 
 
-def test_the_admin_writes_the_history_too(admin_user: object) -> None:
-    request = RequestFactory().post("/", {"confirmed": "yes"})
+def test_the_admin_writes_the_history_too(admin_user: object, admin_client: Client) -> None:
+    request = RequestFactory().post("/")
     request.user = admin_user  # type: ignore[assignment]
     autodiscover()  # as the site's URL configuration does
     admin = site._registry[Tenant]
-    tenant = Tenant(name="team-a", ingestion_tenant_shard_size=6)
-    admin.save_model(request, tenant, None, False)
+    form = {"name": "team-a", "ingestion_tenant_shard_size": "6", "confirmed": "yes"}
+    assert admin_client.post("/admin/ingest/tenant/add/", form).status_code == 302
     admin.delete_queryset(request, Tenant.objects.all())
     assert history() == [
         ("team-a", SHARD_SIZE, 6, "admin"),
