@@ -50,9 +50,10 @@ from ingest.ui.statuses import status_charts
 from phlareweb.common.calls.measures import Measure
 from phlareweb.common.calls.summary import CallSummary
 from phlareweb.common.line_costs.costs import CostKind
-from phlareweb.common.profiles.call_types import CALL_DURATION, PROFILER_COST, QUERY_DURATION
+from phlareweb.common.profiles.call_types import CALL_DURATION, PROFILER_COST, PROFILER_LOSSES, QUERY_DURATION
 from phlareweb.common.profiles.process_state import RUNS
 from phlareweb.common.profiles.profile_type import ProfileType
+from phlareweb.common.text.losses import describe_losses
 from phlareweb.common.text.profiler_cost import NOT_INCLUDED, describe_cost
 from phlareweb.common.text.service_lines import SHOW_OUTSIDE
 from phlareweb.common.text.units import quantity
@@ -88,6 +89,7 @@ class OverviewTab(TypedDict, total=False):
     has_memory: bool
     main_type: ProfileType
     profiler_cost: str
+    losses: str
     figure_columns: int
     endpoints: list[EndpointRow]
     outside: OutsideRow | None
@@ -191,6 +193,7 @@ def _overview(scope: ServiceScope, is_script: bool) -> OverviewTab:
         "has_memory": scope.service.memory is not None,
         "main_type": kind,
         "profiler_cost": _profiler_cost(scope),
+        "losses": _losses(scope),
     }
     handlers = {} if is_script else scope.service.handlers(scope.release)
     if any(summary.total(Measure.DURATION) for summary in handlers.values()):
@@ -228,6 +231,17 @@ def _profiler_cost(scope: ServiceScope) -> str:
     [rows] = scope.page.process_state.rows(sel, [PROFILER_COST], (), step_ms=sel.end_ms - sel.start_ms + 1)
     sentence = describe_cost({row.leaf: row.total for row in rows})
     return f"{sentence} {NOT_INCLUDED}" if sentence else ""
+
+
+def _losses(scope: ServiceScope) -> str:
+    if PROFILER_LOSSES[0] not in scope.service.types.every:
+        return ""
+    sel, by_cause = scope.now, dict[str, list[int]]()
+    columns = scope.page.process_state.rows(sel, PROFILER_LOSSES, (), step_ms=sel.end_ms - sel.start_ms + 1)
+    for column, rows in enumerate(columns):
+        for row in rows:
+            by_cause.setdefault(row.leaf, [0] * len(columns))[column] += row.total
+    return describe_losses(by_cause)
 
 
 def _charts(scope: ServiceScope, is_script: bool) -> Iterator[TimeChartContext]:

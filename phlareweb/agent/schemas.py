@@ -102,6 +102,8 @@ THREAD_STATES = ProfileSchema("thread_states", (("state", _NS),))
 PACKAGES = ProfileSchema("packages", (("packages", _COUNT),))
 #: The CPU time of the profiler's threads, of the uploader and of the program, for all workers of a service.
 PROFILER_COST = ProfileSchema("profiler_cost", (("used", _NS),))
+#: What did not reach the server, by cause, at the time when the count did. See ``delivery/losses.py``.
+PROFILER_LOSSES = ProfileSchema("profiler_losses", (("losses", _COUNT), ("lost_runs", _COUNT), ("gap", _NS)))
 #: The uploader makes ``PACKAGES`` of it.
 IMPORTS = ProfileSchema("imports", (("imports", _COUNT),))
 #: At the end of a process, its wall time on the critical path of its run.

@@ -61,7 +61,12 @@ class Outbox:
                 response = self._server.request("POST", "/api/v1/profiles", self._labels, pprof, retries=WHILE_BUSY)
             except ServerUnreachableError as error:
                 return error.message
-            if response.status == 429 or response.status >= 500:
+            # Without a reason, the response is a proxy's, whose backend may be restarting.
+            if (
+                response.status == 429
+                or response.status >= 500
+                or (response.status != 200 and not response.rejection.reason)
+            ):
                 return response.rejection.message
             if response.status != 200:
                 raise response.rejection

@@ -14,6 +14,7 @@ import click
 
 from phlareweb.cli import forks
 from phlareweb.cli.context import Context, TokenType, server_options
+from phlareweb.cli.lost_profiles import local_losses, reported_losses
 from phlareweb.cli.output import print_json, printable
 from phlareweb.cli.server import RejectedError, Server, ServerResponse, ServerUnreachableError
 from phlareweb.common.proto import profile_pb2, push_pb2, types_pb2
@@ -105,6 +106,8 @@ def doctor(context: Context, flush: bool, admin_token: str) -> None:
 
 def examine(server: Server, admin_token: str) -> Iterator[CheckResult]:
     """Run the checks in the order in which a profile passes through the components. Stop at the first failure."""
+    for line in local_losses():  # first, because an unavailable server is their likeliest cause
+        yield CheckResult("losses", CheckStatus.WARNING, f"on this machine, {line}", "No server has this count yet.")
     profile = _TestProfile(time.time_ns())
     steps: list[tuple[str, Callable[[], CheckResult]]] = [
         ("server", lambda: _server(server)),
@@ -130,6 +133,8 @@ def examine(server: Server, admin_token: str) -> Iterator[CheckResult]:
     yield from judge_data(response.document().get("findings", []) if response.status == 200 else [])
     response = server.request("GET", "/api/v1/limits/labels", [("partial", "true")])
     yield from judge_labels(response.document() if response.status == 200 else {})
+    for line in reported_losses(server):
+        yield CheckResult("losses", CheckStatus.WARNING, f"reported in the last day: {line}")
     yield from profiler_costs(server)
     yield from unseen_forks()
 

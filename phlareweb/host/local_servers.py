@@ -12,7 +12,7 @@ import os
 import platform
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -24,6 +24,8 @@ from phlareweb.host.user_folders import create_private_folder, user_cache_folder
 #: The URL of a server with default settings.
 DEFAULT_URL = "http://127.0.0.1:4040"
 _OF_THIS_MACHINE = frozenset({"localhost", "127.0.0.1", "::1"})
+_HEALTH_FIELDS = frozenset({"state", "pushes", "queries", "causes"})
+_HEALTH_SECONDS, _MAX_HEALTH_BYTES = 2.0, 1 << 20
 
 
 class AmbiguousServerError(Exception):
@@ -53,13 +55,27 @@ def server_url() -> str:
 def is_own(url: str) -> bool:
     """Return whether this user runs the server at a URL from :func:`server_url`.
 
-    The owner of the listening socket decides, so a forwarded port counts too. If the kernel shows none, as while a
-    server starts or on macOS, the server must be registered.
+    The user must own the listening socket, and the server must be registered or identify itself. So a forwarded port
+    counts too, but no other program of this user does. If the kernel shows no socket, as while a server starts or on
+    macOS, the server must be registered.
     """
     port = urlsplit(url).port
     if owners := {listener.uid for listener in tcp_listeners() if listener.port == port}:
-        return owners <= _own_uids()
+        return owners <= _own_uids() and (at(url, running()) is not None or _identifies_itself(url))
     return at(url, running()) is not None
+
+
+def _identifies_itself(url: str) -> bool:
+    """Return whether the listener has phlareweb's health status. The request has no credentials and no data."""
+    from http.client import HTTPConnection, HTTPException  # slow to import
+
+    parts = urlsplit(url)
+    connection = HTTPConnection(parts.hostname or "", parts.port, timeout=_HEALTH_SECONDS)
+    with suppress(OSError, HTTPException, ValueError, RecursionError), closing(connection):
+        connection.request("GET", f"{parts.path.rstrip('/')}/api/v1/health")
+        status = json.loads(connection.getresponse().read(_MAX_HEALTH_BYTES))
+        return isinstance(status, dict) and status.keys() >= _HEALTH_FIELDS
+    return False
 
 
 def _own_uids() -> set[int]:

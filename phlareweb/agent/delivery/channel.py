@@ -109,6 +109,7 @@ class Channel:
         self._origin_pid = os.getpid()
         self._uploader = _uploader()
         self._next_spawn = 0.0
+        self._followed_pid = 0  #: the process whose event log an uploader reads. That uploader outlives it.
         self._exit_call: tuple[int, Stack] = 0, ()
         self._checkout, self._checkout_pid = config.checkout, self._origin_pid
         self.is_test_suite = is_test_run(sys.orig_argv)
@@ -137,6 +138,7 @@ class Channel:
             self._checkout, self._checkout_pid = checkout_of_fork(self._checkout), _getpid()
         run, self._run = self._run if _getpid() == self._origin_pid else None, None
         with closing(self._send(self._message(Request.NOTHING, run=run), descriptors or {})) as connection:
+            self._followed_pid = _getpid() if protocol.EVENT_LOG in (descriptors or {}) else 0
             if not self._config.is_injected and _getpid() == self._origin_pid:
                 with suppress_own(TimeoutError):  # the uploader is slow, but it runs
                     if not _is_acknowledged(connection, protocol.EXIT_WAIT_SECONDS):
@@ -246,9 +248,14 @@ class Channel:
         try:
             connection = self._uploader.connect()
         except ConnectionRefusedError:
-            if message.request is not Request.EXIT:
+            if self._followed_pid == _getpid():
+                message = message._replace(is_abandoned=True, may_be_run=self.may_be_run and not message.is_server)
+            # At exit, a new uploader has nothing to do but to report the loss.
+            if message.request is not Request.EXIT or (message.is_abandoned and _getpid() == self._origin_pid):
                 self._spawn()
             connection = self._uploader.connect()
+        if message.request in (Request.STOP, Request.EXIT):
+            self._followed_pid = 0
         with ExitStack() as on_error, ExitStack() as afterwards:
             on_error.callback(connection.close)
             with suppress_own(OSError):

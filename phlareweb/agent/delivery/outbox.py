@@ -6,13 +6,13 @@ import time
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import partial
 
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, split_by_labels
 from phlareweb.agent.delivery.cell_tables import CellTable
 from phlareweb.agent.delivery.cell_texts import CellTexts
 from phlareweb.agent.delivery.cgroups import MemoryCgroup
+from phlareweb.agent.delivery.custody import Custody
 from phlareweb.agent.delivery.distributions import PackageInventories
 from phlareweb.agent.delivery.endings import Ending, LastStacks, death_samples, likely_cause
 from phlareweb.agent.delivery.event_log import EventLog
@@ -29,11 +29,9 @@ from phlareweb.agent.delivery.profiles import (
     unix_offset_ns,
 )
 from phlareweb.agent.delivery.protocol import Destination, InterpreterExit
-from phlareweb.agent.delivery.push_client import PushClient
 from phlareweb.agent.delivery.reporter import EndedProcess, Reporter
 from phlareweb.agent.delivery.running_calls import RunningCall, cut_off_calls, running_samples
 from phlareweb.agent.delivery.source_text import SourceReader, SystemNames
-from phlareweb.agent.delivery.spool import Spool, spool_folder
 from phlareweb.agent.delivery.upload_queue import UploadQueue
 from phlareweb.agent.delivery.worker_groups import WorkerGroup, group_key
 from phlareweb.agent.delivery.worker_time import worker_profile
@@ -62,6 +60,7 @@ class _Window:
     last_gauges: dict[LabelPairs, list[ProcessProfile]] = field(default_factory=dict)
     #: The oldest process of each series. A series can have several, because a restarted process may continue it.
     senders: dict[LabelPairs, ProfiledProcess] = field(default_factory=dict)
+    opened_ns: int = field(default_factory=time.monotonic_ns)
 
 
 class Outbox:
@@ -74,6 +73,7 @@ class Outbox:
         self._sources, self._packages = SourceReader(self._cells.read_source), PackageInventories()
         self._windows: dict[Destination, _Window] = {}
         self.queues: dict[Destination, UploadQueue] = {}
+        self.custody = Custody(reporter)
         self.tables: dict[int, CellTable] = {}  #: by the pid of the kernel
         self._groups: dict[Hashable, WorkerGroup] = {}
         self._charged_ns = 0  #: the uploader's CPU time that the groups have been charged
@@ -187,6 +187,7 @@ class Outbox:
         """Take the snapshots of the running processes, and queue the requests for each destination."""
         now = time.monotonic()
         for destination, window in self._windows.items():
+            self._note_collected(destination)
             if only_due and not (now >= window.due if window.due else window.profiles):
                 continue
             running = [process for process in self._processes.running() if process.message.destination == destination]
@@ -199,11 +200,25 @@ class Outbox:
                     self.add(process, process.log.drain(is_flush=not only_due))
             self._update_groups(destination)
             self._add_snapshots(running)
+            self._note_collected(destination)
             for request in _batched(self._push_requests(window), _MAX_REQUEST_BYTES):
                 if not self.queues[destination].put(request):
                     self._reporter.queue_overflowed(destination.url)
             on_schedule = window.due <= now < window.due + destination.upload_seconds
             self._windows[destination] = _Window((window.due if on_schedule else now) + destination.upload_seconds)
+            self._note_collected(destination)
+
+    def release_processes(self) -> None:
+        """Note that this uploader has ended in order, although processes without an event log may run on."""
+        for destination in self._windows:
+            self.custody.note_collected(destination, 0, (), ())
+
+    def _note_collected(self, destination: Destination) -> None:
+        if self.queues[destination].has_server:
+            window = self._windows[destination]
+            running = [process for process in self._processes if process.message.destination == destination]
+            processes = dict.fromkeys([*running, *window.senders.values()])
+            self.custody.note_collected(destination, window.opened_ns, processes, window.stamped)
 
     def _update_groups(self, destination: Destination) -> None:
         """Plan the next upload interval of the destination's groups, and report what they cost."""
@@ -289,9 +304,7 @@ class Outbox:
     def _window_for(self, process: ProfiledProcess, profiles: list[ProcessProfile]) -> _Window:
         """Return the window to which the caller adds ``profiles``, and pass them to the reporter."""
         if (destination := process.message.destination) not in self._windows:
-            on_result = partial(self._reporter.upload_ended, destination.url)
-            push, spool = PushClient(destination).push, Spool(spool_folder(), destination)
-            self.queues[destination] = UploadQueue(push, spool, on_result, self._reporter.notice)
+            self.queues[destination] = self.custody.open_queue(destination)
             self._windows[destination] = _Window()
         window, labels = self._windows[destination], process.labels
         self._reporter.record(dict(labels), profiles, process.source)

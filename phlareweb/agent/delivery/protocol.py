@@ -26,7 +26,7 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, ProfileSchema, Stack
 
 #: Part of every address, so that processes of incompatible releases never share an uploader.
-ADDRESS_PREFIX = "phlare-uploader-9-"
+ADDRESS_PREFIX = "phlare-uploader-10-"
 #: ``phlare run`` passes the address and the secret of its uploader in this variable, separated by a space.
 UPLOADER_VARIABLE = "_PHLARE_UPLOADER"
 #: ``phlare run`` passes the project's folder in this variable, so that all processes find the same git commit.
@@ -144,6 +144,8 @@ class ProcessMessage(NamedTuple):
     timed_out_pid: int = 0  #: a worker that the sender is about to end, because it has exceeded a time limit
     kill_target: int = 0  #: a process to which the sender is about to send SIGKILL, or a negated process group
     is_stopping: bool = False  #: a signal has asked the server to stop
+    is_abandoned: bool = False  #: the uploader that read the sender's event log is gone
+    may_be_run: bool = False  #: with ``is_abandoned``: that uploader would have counted the sender as a run
     checkout: tuple[str, str, int] | None = None  #: the fields of a ``Checkout``
     #: With ``Request.BEGIN_TABLE``: for each cell of the notebook, IPython's file name, its frames' path and its text.
     cells: tuple[tuple[str, str, str], ...] = ()

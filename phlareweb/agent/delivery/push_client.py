@@ -1,17 +1,26 @@
-"""Sends one push request to the configured server. Redirects are not followed: they could leak the token."""
+"""Sends one push request to the configured server. Redirects are not followed: they could leak the token.
+
+The invariant: only phlareweb's own rejection, which has the header ``Phlare-Reason``, drops a profile. Any other
+response may be that of a proxy whose backend is restarting, and is an outage.
+"""
 
 from __future__ import annotations
 
 import base64
 import json
+import os
 import ssl
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from email.utils import parsedate_to_datetime
+from hashlib import sha256
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from pathlib import Path
 from urllib.parse import unquote, unquote_to_bytes, urlsplit
 
 from phlareweb.agent.delivery.protocol import Destination
+from phlareweb.host.private_folders import secure_folder
 
 TIMEOUT_SECONDS = 10.0
 _PATH = "/push.v1.PusherService/Push"
@@ -42,6 +51,10 @@ class ServerBusyError(PushError):
     """The server or a proxy returned a retryable status."""
 
 
+class ForeignResponseError(ServerBusyError):
+    """Something other than phlareweb has responded, and not as a proxy usually does during a restart."""
+
+
 class ServerStartingError(PushError):
     """The server is starting, and will accept the push afterwards."""
 
@@ -50,10 +63,10 @@ class NoOwnServerError(PushError):
     """No URL is configured, and this user runs no server. Nothing was sent."""
 
 
-def attempt_push(push: Push, body: bytes, queued_ns: int) -> PushError | None:
-    """Send a request that was queued at the Unix time ``queued_ns``, and return the error, if any."""
+def attempt_push(push: Push, body: bytes, waited_ns: int) -> PushError | None:
+    """Send a request, and return the error, if any."""
     try:
-        push(body, max(time.time_ns() - queued_ns, 0) // 10**9)
+        push(body, max(waited_ns, 0) // 10**9)
     except PushError as error:
         return error
     return None
@@ -68,8 +81,12 @@ def public_url(url: str) -> str:
 class PushClient:
     """The HTTP client for one destination."""
 
-    def __init__(self, destination: Destination) -> None:
+    def __init__(self, destination: Destination, records_folder: Path) -> None:
         self._url = url = urlsplit(destination.url)
+        #: Exists once the URL has acknowledged a push with its id.
+        self._mark = records_folder / f"{sha256(ascii(public_url(destination.url)).encode()).hexdigest()[:16]}.server"
+        self._has_seen_id = False
+        self._server_offset_ns: int | None = None  #: from the monotonic clock to the server's Unix time
         self._is_discovered = destination.is_discovered
         self._tls = ssl.create_default_context() if url.scheme == "https" else None
         self._headers: dict[str, str | bytes] = {"Content-Type": "application/proto", "User-Agent": "phlare-agent"}
@@ -106,8 +123,12 @@ class PushClient:
         except HTTPException as error:
             raise PushError(f"invalid HTTP exchange ({type(error).__name__})") from error
         except ValueError as error:  # its message would repeat the header
-            raise PushRejectedError("the URL or the tenant contains characters that HTTP does not allow") from error
+            raise PushError("the URL or the tenant contains characters that HTTP does not allow") from error
         self._check(response, content)
+
+    def server_time_ns(self) -> int | None:
+        """Return the server's Unix time, or None if it has stored nothing yet or sends no date."""
+        return None if self._server_offset_ns is None else time.monotonic_ns() + self._server_offset_ns
 
     def _is_own_server(self) -> bool:
         """Checked before each request, because any user can take the port of a server that has stopped."""
@@ -141,15 +162,19 @@ class PushClient:
     def _check(self, response: HTTPResponse, content: bytes) -> None:
         status = response.status
         if status < 300:
-            if response.headers.get_content_type() == "text/html":
-                raise PushRejectedError("the response is a web page, not that of a profiling server")
+            if not self._is_acknowledgement(response, content):
+                what = "a web page" if response.headers.get_content_type() == "text/html" else f"HTTP {status}"
+                raise ForeignResponseError(f"the response is {what}, not that of a profiling server")
+            with suppress(ValueError, TypeError):
+                date = parsedate_to_datetime(response.getheader("Date", ""))
+                self._server_offset_ns = int(date.timestamp()) * 10**9 - time.monotonic_ns()
             return
         if status < 400:
             try:
                 target = public_url(response.getheader("Location", "")).removesuffix(_PATH)
             except ValueError:
                 target = "an invalid URL"
-            raise PushRejectedError(
+            raise ForeignResponseError(
                 f"HTTP {status} redirect to {self._redact(target)}, which is not followed: configure the final URL"
             )
         try:
@@ -160,8 +185,24 @@ class PushClient:
             raise ServerStartingError(_STARTING)
         reason = response.getheader("Phlare-Reason", "")
         can_succeed = (status in (408, 429) or status >= 500) and status != 501 and reason not in _FINAL_REASONS
-        error_type = ServerBusyError if can_succeed else PushRejectedError
+        error_type = ServerBusyError if can_succeed else PushRejectedError if reason else ForeignResponseError
         raise error_type(f"HTTP {status}: {self._redact(text).rstrip('.')}", reason)
+
+    def _is_acknowledgement(self, response: HTTPResponse, content: bytes) -> bool:
+        """Return whether a response with a status below 300 is that of a server that has stored the request."""
+        if response.getheader("Phlare-Push-Id"):
+            if not self._has_seen_id:
+                self._has_seen_id = True
+                with suppress(OSError):
+                    secure_folder(self._mark.parent)
+                    self._mark.touch(0o600)
+            return True
+        if response.status != 200 or content:
+            return False
+        if (content_type := response.getheader("Content-Type")) is not None:
+            return content_type == "application/proto"
+        # Either a proxy removes all headers, or it responds itself, as Caddy does without a route.
+        return not (self._has_seen_id or os.path.exists(self._mark))
 
     def _redact(self, text: str) -> str:
         for secret in filter(None, self._secrets):

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
 from phlareweb.agent.delivery.protocol import ProcessMessage
 from phlareweb.agent.delivery.push_client import (
+    ForeignResponseError,
     NoOwnServerError,
     PushError,
     PushRejectedError,
@@ -23,7 +24,7 @@ from phlareweb.agent.delivery.source_files import SourceRequest
 from phlareweb.agent.delivery.spool import MAX_AGE_DAYS
 
 _MAX_NOTICES = 100
-_OUTAGE_ERRORS = (PushError, ServerBusyError, NoOwnServerError)
+_OUTAGE_ERRORS = (PushError, ServerBusyError, ForeignResponseError, NoOwnServerError)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,10 +6,12 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from phlareweb.agent.delivery.losses import NO_SPOOL, REJECTED, losses_in
 from phlareweb.agent.delivery.pacing import UploadPacer
 from phlareweb.agent.delivery.push_client import (
+    ForeignResponseError,
     NoOwnServerError,
     Push,
     PushError,
@@ -33,27 +35,43 @@ class _Request:
     queued_ns: int  #: Unix time
     failures: int = 0  #: error responses to this request
     spooled: SpooledRequest | None = None  #: its copy on disk
+    queued_monotonic_ns: int = field(default_factory=time.monotonic_ns)
+
+    @property
+    def waited_ns(self) -> int:
+        """The Unix time may have been set back, and the monotonic clock stops while the machine is suspended."""
+        return max(time.time_ns() - self.queued_ns, time.monotonic_ns() - self.queued_monotonic_ns)
 
 
 class UploadQueue:
     """Sends requests in order. A retry is safe because the server identifies a profile by its content.
 
     Later requests overtake one that keeps getting error responses, in case its content is the cause. Requests are
-    copied to the spool when an attempt or a flush fails, so a healthy server causes no writes to disk.
+    copied to the spool when an attempt or a flush fails, so no profile for a healthy server is written to disk.
     """
 
     def __init__(
-        self, push: Push, spool: Spool, on_result: Callable[[PushError | None], None], notice: Callable[[str], None]
+        self,
+        push: Push,
+        spool: Spool,
+        on_result: Callable[[PushError | None], None],
+        notice: Callable[[str], None],
+        server_time_ns: Callable[[], int | None] = lambda: None,
+        on_safety: Callable[[bool], None] = lambda _is_safe: None,
     ) -> None:
         """Create the queue.
 
         The sender thread calls ``on_result`` with None after each success, and with the error after each failure that
-        is worth reporting. ``notice`` gets a message if profiles may be lost for another reason.
+        is worth reporting. ``notice`` gets a message if profiles may be lost for another reason. ``on_safety``
+        gets False for each new request, and True whenever all are delivered, spooled or counted as lost.
         """
         self._push, self._spool, self._on_result, self._notice = push, spool, on_result, notice
-        self.spool_sender = SpoolSender(push, spool, lambda error: notice(f"earlier profiles were rejected: {error}"))
+        self._on_safety = on_safety
+        self.spool_sender = SpoolSender(
+            push, spool, lambda error: notice(f"earlier profiles were rejected: {error}"), server_time_ns
+        )
         #: Without any server, no later uploader can be expected to deliver, and ``phlare run`` saves a file instead.
-        self._has_server = not spool.destination.is_discovered
+        self.has_server = not spool.destination.is_discovered
         self._requests: deque[_Request] = deque()
         self._changed = threading.Condition()
         self._attempt_start: float | None = None  #: monotonic time; None between attempts
@@ -68,14 +86,17 @@ class UploadQueue:
         with self._changed:
             is_lossless = True
             self._requests.append(_Request(body, time.time_ns()))
+            self._on_safety(False)
             self._pacer.add_request()
             while len(self._requests) > MAX_REQUESTS or sum(len(queued.body) for queued in self._requests) > MAX_BYTES:
                 self._spool_requests()
                 self.dropped += 1
-                if (spooled := self._requests.popleft().spooled) is None:
+                if (evicted := self._requests.popleft()).spooled is None:
                     is_lossless = False
+                    self._count_loss(evicted, NO_SPOOL)
                 else:
-                    spooled.release()
+                    evicted.spooled.release()
+                    self.spool_sender.expect_work()
             self._changed.notify_all()
             return is_lossless
 
@@ -115,7 +136,7 @@ class UploadQueue:
 
     def _spool_requests(self) -> None:
         """Copy the requests to disk that are not there yet. The caller holds the lock."""
-        if not self._has_server:
+        if not self.has_server:
             return
         unspooled = [request for request in self._requests if request.spooled is None]
         try:
@@ -126,8 +147,17 @@ class UploadQueue:
                 f"cannot keep undelivered profiles in {self._spool.folder}: {error.strerror}. They are lost if the "
                 "program exits first. Set XDG_STATE_HOME to a writable folder."
             )
-        if unspooled and self._spool.prune(time.time_ns()):
-            self._notice(f"the oldest undelivered profiles in {self._spool.folder} are dropped")
+        self._report_safety()
+
+    def _report_safety(self) -> None:
+        if all(request.spooled for request in self._requests):
+            self._on_safety(True)
+
+    def _count_loss(self, request: _Request, cause: str) -> None:
+        """The reporter has printed the cause, so only the server still needs the count."""
+        if self.has_server:
+            self._spool.ledger.add(losses_in(request.body, self._spool.key, cause), is_printed=True)
+            self.spool_sender.expect_work()
 
     def _run(self) -> None:
         while True:
@@ -136,23 +166,28 @@ class UploadQueue:
                 request = min(self._requests, key=lambda queued: max(queued.failures, _QUIET_ATTEMPTS - 1))
                 self._attempt_start = started = time.monotonic()
                 self._pacer.start_attempt()
-            error = attempt_push(self._push, request.body, request.queued_ns)
+            error = attempt_push(self._push, request.body, request.waited_ns)
             request.failures += isinstance(error, ServerBusyError)
             is_final = error is None or isinstance(error, PushRejectedError)
-            if not isinstance(error, ServerBusyError) or self._pacer.failures + 1 >= _QUIET_ATTEMPTS:
+            is_usual = isinstance(error, ServerBusyError) and not isinstance(error, ForeignResponseError)
+            if not is_usual or self._pacer.failures + 1 >= _QUIET_ATTEMPTS:
                 self._on_result(error)
             if error is None:
                 self.spool_sender.resume()
             with self._changed:
                 self._error, self._attempt_start = error, None
-                self._has_server |= not isinstance(error, NoOwnServerError)
+                self.has_server |= not isinstance(error, NoOwnServerError)
                 if not is_final:
                     self._spool_requests()
+                    self.spool_sender.expect_work()
                 elif request in self._requests:
                     self._requests.remove(request)
-                    self.dropped += error is not None
+                    if error is not None:
+                        self.dropped += 1
+                        self._count_loss(request, REJECTED)
                     if request.spooled is not None:
                         request.spooled.delete()
+                    self._report_safety()
                 self._changed.notify_all()
                 # An exiting program waits for a flush, which therefore is not paced.
                 response_seconds = 0.0 if self._flushes else time.monotonic() - started

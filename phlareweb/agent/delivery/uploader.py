@@ -148,6 +148,8 @@ class Uploader:
             ]
         process.set_rollup(descriptors.get(protocol.ROLLUP))
         self._outbox.add(process, list(map(_without_hooks, message.profiles)))
+        if message.is_abandoned:
+            self._outbox.custody.note_abandoned(process)
         if message.is_stopping and not process.is_stopping:
             self._outbox.add_stop(process)
         if message.request is Request.EXIT and not known:  # it was stopped or never sampled, so it has no gauges
@@ -248,6 +250,9 @@ class Uploader:
             self._handle(self._listener.drain_and_close())
             daemons = self._daemons()
         self._flush()
+        if not daemons:
+            self._outbox.release_processes()
+        self._outbox.custody.print_losses()
         queues = self._outbox.queues.values()
         self._reporter.finish(
             is_complete=all(queue.is_complete for queue in queues),
@@ -266,6 +271,8 @@ class Uploader:
             while isinstance(queue.flush(TIMEOUT_SECONDS), ServerStartingError) and time.monotonic() < deadline:
                 time.sleep(2 * _POLL_SECONDS)
             queue.spool_sender.wait(_SPOOL_SECONDS)
+            if self._outbox.custody.is_replacement:  # it may have had no upload of its own
+                queue.spool_sender.report_losses()
 
     def _release_waiters(self) -> None:
         while self._waiters:

@@ -64,6 +64,12 @@ STALL_TIME: Final = ProfileType("stalls", "stall", "nanoseconds", "", "")
 STALLS: Final = ProfileType("stalls", "stalls", "count", "", "")
 #: The CPU time of the profiler and of the program, see :mod:`phlareweb.common.text.profiler_cost`.
 PROFILER_COST: Final = ProfileType("profiler_cost", "used", "nanoseconds", "", "")
+#: What the profiler could not deliver, by cause, see :mod:`phlareweb.common.text.losses`.
+PROFILER_LOSSES: Final = (
+    ProfileType("profiler_losses", "losses", "count", "", ""),
+    ProfileType("profiler_losses", "lost_runs", "count", "", ""),
+    ProfileType("profiler_losses", "gap", "nanoseconds", "", ""),
+)
 #: What the wall samples of calls were waiting for, see :mod:`phlareweb.common.line_costs.wait_reasons`.
 THREAD_STATES: Final = ProfileType("thread_states", "state", "nanoseconds", "", "")
 #: The versions of Python and of the imported distributions, see :mod:`ingest.insights.releases.analysis.upgrades`.
@@ -93,6 +99,7 @@ MAIN_COUNTS: Final = (
     WORKER_BUSY,
     HEARTBEATS,
     PROFILER_COST,
+    PROFILER_LOSSES[0],
     THREAD_STATES,
     PACKAGES,
 )

@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from phlareweb.common.profiles.call_types import PROFILER_COST
+from phlareweb.common.profiles.call_types import PROFILER_COST, PROFILER_LOSSES
 from phlareweb.common.profiles.process_state import (
     EARLIER_SAMPLE,
     HEAP_PEAK,
@@ -52,6 +52,16 @@ def test_the_service_page_sums_the_cost_of_the_profiler(tmp_path: Path) -> None:
     with site_with(tmp_path, *senders) as site:
         cost = section(site.page("/service", service="shop"), "profiler-cost")
     assert "2.0 s of CPU time, which adds 2.0 % to the service's (threads 0.6 %, uploader 1.4 %). This leaves" in cost
+
+
+def test_the_service_page_says_what_the_profiler_has_lost(tmp_path: Path) -> None:
+    sender, killed = process(0).serve(-600, 0, steady(-600, 0)), "the uploader process was killed"
+    for at, cause, values in ((-500, killed, (1, 1, 22 * 10**9)), (-400, killed, (1,)), (-100, "it was full", (3, 2))):
+        for kind, value in zip(PROFILER_LOSSES, values, strict=False):
+            sender.send(kind, at, (added(cause),), value)
+    with site_with(tmp_path, sender) as site:
+        text = section(site.page("/service", service="shop"), "losses")
+    assert f"3 uploads with 2 runs, because it was full; 2 gaps of at least 22 s with 1 run, because {killed}" in text
 
 
 def test_every_view_says_that_a_stack_is_from_before_the_crash(tmp_path: Path) -> None:

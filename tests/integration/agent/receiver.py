@@ -106,6 +106,14 @@ class _PushHandler(BaseHTTPRequestHandler):
         self.send_header("Content-Length", "0")
         self.end_headers()
 
+    def do_GET(self) -> None:
+        """Respond with a health status, by which the profiler recognises a server."""
+        content = b'{"state": "ok", "pushes": "all", "queries": "all", "causes": []}'
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        self.wfile.write(content)
+
     def log_message(self, *_arguments: object) -> None:
         pass
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import os
+import re
 import subprocess
 import sys
 import time
@@ -57,7 +58,7 @@ print(agent.flush())
 
 @pytest.mark.quick
 def test_flush_returns_false_if_the_server_rejects_the_profile() -> None:
-    with serving(ScriptedResponse(401)) as server:
+    with serving(ScriptedResponse(401, headers=(("Phlare-Reason", "unauthenticated"),))) as server:
         done = run(python("agent.start(); work('one'); print(agent.flush())"), PHLARE_AGENT_URL=server.url)
 
     assert (done.stdout, done.stderr.count("HTTP 401")) == ("False\n", 1)
@@ -218,6 +219,35 @@ def test_without_a_configured_url_only_the_users_own_listener_gets_anything(rece
     assert run(program, PHLARE_AGENT_URL=receiver.url).stdout == "True\n"
     os.fchown(receiver.fileno(), 0, 0)
     assert run(program, **{LOCAL_URL_VARIABLE: receiver.url}).stdout == "True\n"
+
+
+KILL_UPLOADER = """
+import psutil
+def kill_uploader():
+    for process in psutil.process_iter(["cmdline", "environ"]):
+        is_own = (process.info["environ"] or {}).get("MARK") == os.environ["MARK"]
+        if is_own and process.pid != os.getpid() and "uploader_main.py" in str(process.info["cmdline"]):
+            process.kill()
+            while process.is_running() and process.status() != "zombie": pass
+"""
+
+
+@pytest.mark.parametrize("has_journal", [True, False])
+def test_the_run_of_a_killed_uploader_is_counted_as_lost(
+    receiver: ProfileReceiver, tmp_path: Path, has_journal: bool
+) -> None:
+    state = {} if has_journal else {"XDG_STATE_HOME": f"{os.devnull}/state"}
+    code = KILL_UPLOADER + "work('first'); assert agent.flush(); work('lost', 0.3); kill_uploader()"
+
+    done = run([*receiver.phlare_run("--service", "job"), *python(code)], MARK=str(tmp_path), **state)
+
+    [line] = notices(done.stderr)
+    assert re.fullmatch(
+        r"phlare: job has lost 1 gap( of at least .*)? with 1 run, because the uploader .* killed\.", line
+    )
+    wait_for(lambda: receiver.total("lost_runs") == 1, 30, "the server has the count")
+    assert (receiver.total("gap") >= 0.3e9, receiver.total("runs")) == (has_journal, 0)
+    assert notices(receiver.profile(python("work('next')"), **state).stderr) == []
 
 
 def test_a_profile_arrives_after_exit_once_the_server_has_started(tmp_path: Path) -> None:

@@ -50,7 +50,8 @@ def serving(*responses: ScriptedResponse) -> Iterator[Script]:
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", "0")))
             response = script.next((self.path, dict(self.headers), body))
-            content = json.dumps(response.document).encode()
+            is_empty = response.document is None and self.path.endswith("PusherService/Push")  # as a PushResponse is
+            content = b"" if is_empty else json.dumps(response.document).encode()
             self.send_response(response.status)
             for name, value in (*response.headers, ("Content-Length", str(len(content)))):
                 self.send_header(name, value)

@@ -7,18 +7,23 @@ import signal
 import socket
 import subprocess
 import sys
+from dataclasses import fields
 from pathlib import Path
 
 import pytest
 
+from ingest.operations.health_status import HealthStatus
 from phlareweb.cli.context import found_url
 from phlareweb.cli.server import ServerUnreachableError
 from phlareweb.host import local_servers
 from phlareweb.host.local_servers import AmbiguousServerError, LocalServer, meant, recorded, running
+from tests.support.clients.scripted_server import ScriptedResponse, serving
 
 MAIN = LocalServer("http://127.0.0.1:4040", "/checkout/data", "/checkout")
 ONE = LocalServer("http://127.0.0.1:4041", "/tmp/one", "/checkout")
 OTHER = LocalServer("http://[::1]:4042", "/tmp/other", "/other")
+
+HEALTH = {field.name: None for field in fields(HealthStatus)}
 
 
 @pytest.fixture(autouse=True)
@@ -81,15 +86,24 @@ def test_the_admin_token_is_that_of_the_server_at_the_address(tmp_path: Path) ->
         assert local_servers.admin_token("http://profiles.example:4041") == ""
 
 
-def test_a_server_is_the_users_own_if_the_user_listens_or_has_registered_it() -> None:
+def test_a_server_is_the_users_own_if_the_user_has_registered_it() -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         assert not local_servers.is_own(url)
         with recorded(LocalServer(url, "/data", "/checkout")):
             assert local_servers.is_own(url), "it is starting"
-        listener.listen()
-        assert local_servers.is_own(url)
+            listener.listen()
+            assert local_servers.is_own(url)
+
+
+@pytest.mark.parametrize("document", [None, "ok", {"state": "ok"}, HEALTH])
+def test_an_unregistered_listener_of_the_user_must_identify_itself(document: object) -> None:
+    with serving(ScriptedResponse(200, document)) as server:
+        assert local_servers.is_own(server.url) is (document is HEALTH)
+
+    [(_, headers, body)] = server.requests
+    assert ("Authorization" in headers, body) == (False, b"")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a socket to another user")

@@ -8,27 +8,47 @@ import socket
 import ssl
 import subprocess
 import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
+from http import HTTPStatus
 from pathlib import Path
 
 import pytest
 
+from phlareweb.agent.delivery.losses import LossLedger, records_folder
 from phlareweb.agent.delivery.protocol import Destination
-from phlareweb.agent.delivery.push_client import Push, PushClient, PushError, PushRejectedError, ServerBusyError
+from phlareweb.agent.delivery.push_client import (
+    Push,
+    PushClient,
+    PushError,
+    PushRejectedError,
+    ServerBusyError,
+    attempt_push,
+)
 from phlareweb.agent.delivery.spool import Spool
 from phlareweb.agent.delivery.upload_queue import MAX_BYTES, MAX_REQUESTS, UploadQueue
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import wait_for
 
+ACKNOWLEDGED = ScriptedResponse(200, headers=(("Phlare-Push-Id", "1"),))
+
+
+class UncountedLosses(LossLedger):
+    """Adds no report of losses to the requests that a test expects."""
+
+    def add(self, *_losses: object, **_options: object) -> None:
+        pass
+
 
 def client(url: str, token: str = "", tenant: str = "") -> PushClient:
-    return PushClient(Destination(url, token, tenant, 10))
+    return PushClient(Destination(url, token, tenant, 10), records_folder())
 
 
 def new_queue(push: Push, on_result: Callable[[PushError | None], None] = lambda _: None) -> UploadQueue:
     """Return a queue whose spool cannot be written."""
-    return UploadQueue(push, Spool(Path(os.devnull), Destination("", "", "", 10)), on_result, lambda _: None)
+    spool = Spool(Path(os.devnull), Destination("", "", "", 10), UncountedLosses(Path(os.devnull)), lambda _: None)
+    return UploadQueue(push, spool, on_result, lambda _: None)
 
 
 def test_token_tenant_and_base_path_are_sent() -> None:
@@ -42,7 +62,9 @@ def test_token_tenant_and_base_path_are_sent() -> None:
 
 def test_credentials_in_the_url_are_sent_and_hidden_if_the_server_repeats_them() -> None:
     with (
-        serving(ScriptedResponse(401, {"message": "p@ss word is wrong"})) as server,
+        serving(
+            ScriptedResponse(401, {"message": "p@ss word is wrong"}, (("Phlare-Reason", "unauthenticated"),))
+        ) as server,
         pytest.raises(PushRejectedError) as raised,
     ):
         client(server.url.replace("//", "//ann:p%40ss%20word@")).push(b"")
@@ -66,8 +88,27 @@ def test_a_redirect_is_named_and_not_followed() -> None:
 
 def test_a_login_page_is_no_success() -> None:
     page = ScriptedResponse(200, "sign in", (("Content-Type", "text/html; charset=utf-8"),))
-    with serving(page) as server, pytest.raises(PushRejectedError, match="web page"):
+    with serving(page) as server, pytest.raises(ServerBusyError, match="web page"):
         client(server.url).push(b"")
+
+
+def test_no_response_of_a_proxy_ends_a_request() -> None:
+    statuses = [status for status in HTTPStatus if status >= 200]
+    with serving(ACKNOWLEDGED, *map(ScriptedResponse, statuses)) as server:
+        client(server.url).push(b"")
+
+        errors = {status: attempt_push(client(server.url).push, b"", 0) for status in statuses}
+
+    assert [status for status, error in errors.items() if not isinstance(error, ServerBusyError)] == []
+
+
+@pytest.mark.parametrize("headers", [(), (("Content-Type", "application/proto"),)])
+def test_a_server_behind_a_proxy_that_removes_headers_still_acknowledges(headers: tuple) -> None:
+    with serving(ScriptedResponse(200, headers=headers)) as server:
+        pusher = client(server.url)
+        assert attempt_push(pusher.push, b"", 0) is None
+
+    assert pusher.server_time_ns() == pytest.approx(time.time_ns(), abs=60 * 10**9)
 
 
 def test_https_to_a_plain_server_is_a_tls_error() -> None:
@@ -116,7 +157,9 @@ def test_a_busy_server_gets_the_same_bytes_again_in_order_without_a_report() -> 
 
 def test_a_rejected_request_is_reported_and_not_retried() -> None:
     results: list[PushError | None] = []
-    with serving(ScriptedResponse(400, {"message": "Too old."}), ScriptedResponse(200)) as server:
+    with serving(
+        ScriptedResponse(400, {"message": "Too old."}, (("Phlare-Reason", "too_old"),)), ScriptedResponse(200)
+    ) as server:
         queue = new_queue(client(server.url).push, results.append)
         queue.put(b"first")
         queue.put(b"second")
