@@ -79,6 +79,8 @@ def grpc_name(target: object) -> str:
     if (match := re.fullmatch(_GRPC_TARGET, _text(target))) is None:
         return UNNAMED_HOST
     address = host_name(match["host"], int(match["port"] or 443))
+    if not _is_own_address(address):
+        return UNNAMED_HOST
     _hosts.add(_addresses[address])  # the pattern has seen the whole target, and accepts no credentials
     return address
 
@@ -100,11 +102,12 @@ def status_of_error(error: BaseException | None) -> str:
 
 def outcome_at(system: str, address: str, status: str) -> str:
     """Return the frame of an attempt in ``DESTINATION_OUTCOMES``."""
-    return _outcomes[f"{system} {_public_address(system, address, status)}: {status}"]
+    return _outcomes[f"{system} {_public_address(address, status)}: {status}"]
 
 
-def _public_address(system: str, address: str, status: str) -> str:
-    if system == "http" and not _is_own_address(address):
+def _public_address(address: str, status: str) -> str:
+    """The one rule for naming a host, whatever the protocol: it is the program's own, and is known to be a host."""
+    if not _is_own_address(address):
         return UNNAMED_HOST
     address = _addresses[address]
     return address if _hosts.verify(address, status) else UNNAMED_HOST
@@ -112,7 +115,8 @@ def _public_address(system: str, address: str, status: str) -> str:
 
 @lru_cache(maxsize=4096)
 def _is_own_address(address: str) -> bool:
-    return address in (UNNAMED_HOST, OTHER_DESTINATIONS) or is_own_host(re.sub(r":\d+\Z", "", address))
+    host = re.sub(r":\d+\Z| \(Sentinel \w+\)\Z", "", address)
+    return address in (UNNAMED_HOST, OTHER_DESTINATIONS, CLUSTER) or is_own_host(host)
 
 
 class Destinations:
@@ -139,13 +143,13 @@ class Destinations:
             status = 0
         ending = status_name(status) or status_of_error(error)
         timing.outcome = outcome_at("http", name, ending)
-        return self.call(_public_address("http", name, ending), error is not None or status >= 500, body, status >= 400)
+        return self.call(_public_address(name, ending), error is not None or status >= 500, body, status >= 400)
 
     def preparation(self, timing: Timing, _result: object, error: BaseException | None) -> Outcome:
         """Classify a step before :meth:`exchange`, whose detail is the name. If it fails, the call ends there."""
         if error is not None:
             return self.exchange(timing, timing.detail, None, error)
-        name = _public_address("http", timing.detail, CONNECTED)
+        name = _public_address(timing.detail, CONNECTED)
         return timing.duration_ns >= _MIN_READ_NS and (OUTGOING, self._names[name], 0, 0)
 
     def is_response(self, response: object) -> bool:
