@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import click
+
+from phlareweb.host.output_files import write_output
 
 #: Control and bidirectional characters that JSON leaves unescaped but terminals interpret.
 _ACTING = re.compile(r"[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
@@ -38,6 +41,19 @@ def _escaped(code: int) -> str:
     """Return the escape sequence of a code point. Surrogate escapes (invalid UTF-8) are shown as the original byte."""
     byte = code - 0xDC00 if 0xDC80 <= code <= 0xDCFF else code
     return f"\\x{byte:02x}" if byte < 0x100 else f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
+
+
+def save(path: Path, content: bytes, format_name: str) -> None:
+    """Write an output file. Raises ``click.ClickException``."""
+    try:
+        write_output(path, content, format_name)
+    except OSError as error:
+        raise unwritable(path, error) from error
+
+
+def unwritable(path: Path, error: OSError) -> click.ClickException:
+    """Return the error of a command that cannot write its output file."""
+    return click.ClickException(f"{printable(str(path))} cannot be written: {error.strerror}.")
 
 
 def print_json(document: Any, indent: int | None = 2) -> None:

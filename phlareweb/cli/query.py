@@ -12,7 +12,7 @@ from typing import Any
 import click
 
 from phlareweb.cli.context import Context, server_options
-from phlareweb.cli.output import print_json, printable, table
+from phlareweb.cli.output import print_json, printable, save, table
 from phlareweb.cli.per_call import top_per_call
 from phlareweb.cli.selection import CPU_TYPE, QueryOptions, range_options, selection_options
 from phlareweb.cli.server import Server
@@ -170,7 +170,7 @@ def export(context: Context, chosen: QueryOptions, format_name: str, output: Pat
         sys.stdout.buffer.write(response.body)
         return
     path = output or Path(_file_name(response.headers.get("content-disposition", ""), f"profile.{format_name}"))
-    path.write_bytes(response.body)
+    save(path, response.body, format_name)
     if context.as_json:
         print_json(
             {

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from phlareweb.cli.context import Context, server_options
-from phlareweb.cli.output import print_json, printable
+from phlareweb.cli.output import print_json, printable, save
 from phlareweb.common.text.units import quantity
 
 _HTML_ENDINGS = (".html", ".htm")
@@ -55,8 +55,5 @@ def report(context: Context, service: str, start: str, until: str, format_name: 
     if not is_file:
         click.echo(printable(body.decode("utf-8", "replace"), keep="\n\u202f\u2060"), nl=False)
         return
-    try:
-        output.write_bytes(body)
-    except OSError as error:
-        raise click.ClickException(f"{printable(str(output))} cannot be written: {error.strerror}.") from error
+    save(output, body, chosen)
     click.echo(f"{printable(str(output))}: {quantity(len(body), 'bytes')}")

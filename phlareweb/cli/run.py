@@ -1,7 +1,8 @@
 """``phlare run``: starts an uploader, then replaces its own process with the profiled program.
 
-The program therefore has the pid, the signals and the exit status that it would have without the profiler. This command
-uses the standard library only, so that it starts quickly and works in any environment.
+The program therefore has the pid, the signals and the exit status that it would have without the profiler. Only where
+something would otherwise be lost does this process stay as its parent: see ``init_process``. This command uses the
+standard library only, so that it starts quickly and works in any environment.
 """
 
 from __future__ import annotations
@@ -31,10 +32,11 @@ from phlareweb.agent.delivery.program_name import (
     unwrap,
 )
 from phlareweb.agent.delivery.validation import format_labels, is_server_url, parse_label, parse_labels
-from phlareweb.cli.init_process import fork_program
+from phlareweb.cli.init_process import fork_program, fork_unobtrusively, is_below_entry_script
 from phlareweb.cli.python_command import shebang_of, with_interpreter
 from phlareweb.cli.run_summary import run_history
 from phlareweb.common.text.token_text import clean_token, header_problem
+from phlareweb.host.output_files import SAVED_RUN, check_replaceable
 
 SUMMARY = "Run a Python program and profile it, including its child processes: phlare run -- python app.py"
 _DETAILS = (
@@ -59,7 +61,9 @@ def run(arguments: Sequence[str]) -> NoReturn:
     try:
         url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL")
         settings = _settings(options, service, url)
-        files = {name: _writable_path(path) for name in ("output", "html", "save") if (path := getattr(options, name))}
+        files = {
+            name: _writable_path(path, name) for name in ("output", "html", "save") if (path := getattr(options, name))
+        }
         history_key = run_history.history_key(os.path.abspath(os.curdir), command)
         against = _baseline_path(options.against, history_key) if options.against else ""
     except ValueError as error:
@@ -67,7 +71,12 @@ def run(arguments: Sequence[str]) -> NoReturn:
     if (executable := _find_executable(command[0])) is None:
         sys.exit(f"Error: {command[0]}: No such file or directory")
     ends_container = os.getpid() == 1
-    init = fork_program() if options.init or ends_container else None
+    init, awaits_files = None, False
+    if options.init or ends_container:
+        init = fork_program()
+    elif (is_in_container := is_below_entry_script()) or files:
+        awaits_files = not is_in_container
+        init = fork_unobtrusively(is_in_container)
     if flag := isolating_flag(command, shebang_of(executable)):
         _warn(f"not profiled: python {flag} does not load the profiler. Remove {flag}, or use phlare attach.")
     else:
@@ -87,7 +96,9 @@ def run(arguments: Sequence[str]) -> NoReturn:
             "command_package": command_package(command, _launcher_text(command)),
         }
         tenant = settings.get("PHLARE_AGENT_TENANT", "")
-        address = _start_profiling(settings, run_options | {"ends_container": ends_container, "tenant": tenant})
+        address = _start_profiling(
+            settings, run_options | {"ends_container": ends_container, "awaits_files": awaits_files, "tenant": tenant}
+        )
         if init is not None and address:
             with suppress(OSError):
                 init.connect(f"\0{address}")
@@ -202,14 +213,18 @@ def _local_url() -> str:
         raise ValueError(str(error)) from error
 
 
-def _writable_path(output: str) -> str:
-    """Return the absolute output path.
+def _writable_path(output: str, option: str) -> str:
+    """Return the absolute path of the file that an option names.
 
     Raises ValueError if the path is not writable, so that the problem is found before a long run and not after it.
     """
     path = os.path.abspath(output)
     if os.path.isdir(path) or not os.access(path if os.path.exists(path) else os.path.dirname(path), os.W_OK):
         raise ValueError(f"cannot write to {output}")
+    try:
+        check_replaceable(Path(path), {"output": "pprof", "html": "html", "save": SAVED_RUN}[option])
+    except OSError as error:
+        raise ValueError(f"cannot write to {output}: {error.strerror}") from error
     return path
 
 

@@ -21,6 +21,7 @@ from phlareweb.cli.run_summary.page import run_page
 from phlareweb.cli.run_summary.regrouping import with_own_code
 from phlareweb.cli.run_summary.run_history import LAST
 from phlareweb.cli.run_summary.saved_run import SavedRun, SavedRunError, read_run
+from phlareweb.host.output_files import write_output
 
 SUMMARY = "Print a run that phlare run has saved, or compare two: phlare show last"
 
@@ -77,7 +78,7 @@ def _output(options: argparse.Namespace) -> list[str] | Document:
         comparison = compare_runs(run, _read(Path(path)))
     if options.html:
         try:
-            Path(options.html).write_text(run_page(run, comparison), encoding="utf-8")
+            write_output(Path(options.html), run_page(run, comparison).encode(), "html")
         except OSError as error:
             raise SavedRunError(f"cannot write to {options.html}: {error.strerror}") from error
     if comparison is not None:

@@ -15,8 +15,9 @@ from typing import Any
 
 import click
 
-from phlareweb.cli.output import json_text, printable, table
+from phlareweb.cli.output import json_text, printable, table, unwritable
 from phlareweb.common.text.units import no_time, parse_time_ns
+from phlareweb.host.output_files import check_replaceable
 
 _FORMATS = ("table", "csv", "json", "parquet")
 _ROWS_AT_ONCE = 1000
@@ -89,7 +90,11 @@ def _usual_address(variables: Mapping[str, str]) -> str:
 
 def _run_query(archive: Any, query: str, format_name: str, output: Path | None) -> None:
     if output is not None:
-        archive.sql(query).write_parquet(str(output))
+        try:
+            check_replaceable(output, "parquet")
+        except OSError as error:
+            raise unwritable(output, error) from error
+        archive.sql(query).write_parquet(str(output))  # DuckDB renames a complete draft over an existing file
         return
     from phlareweb.archive.errors import utf8
 

@@ -19,8 +19,13 @@ def secure_folder(folder: Path) -> None:
     # Root owns the volumes of containers, and /tmp.
     if existing.stat().st_uid not in (os.geteuid(), *([] if existing == folder else [0])):
         raise PermissionError(errno.EACCES, f"{existing} belongs to another user")
+    restrict_folder(folder)
+
+
+def restrict_folder(folder: Path) -> None:
+    """Like :func:`secure_folder`, but accepts another user's folder as it is, such as that of a CI job's cache."""
     create_private_folder(folder)
-    if stat.S_IMODE(folder.stat().st_mode) != 0o700:
+    if (status := folder.stat()).st_uid == os.geteuid() and stat.S_IMODE(status.st_mode) != 0o700:
         folder.chmod(0o700)
 
 

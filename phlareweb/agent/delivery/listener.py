@@ -84,6 +84,15 @@ class MessageListener:
         readable = {key.fileobj for key, _ in self._selector.select(0)}
         return {peer_pid(connection) for connection in self._buffers if connection in readable}
 
+    def close_connections_of(self, pid: int) -> None:
+        """Close the connections without a complete message that a process has opened, also if another holds them."""
+        for connection in [connection for connection in self._buffers if peer_pid(connection) == pid]:
+            self._selector.unregister(connection)
+            _, descriptors = self._buffers.pop(connection)
+            connection.close()
+            for descriptor in descriptors:
+                os.close(descriptor)
+
     def drain_and_close(self) -> Iterator[Envelope]:
         """Reject new connections, yield the messages that have arrived, and free the address for another uploader."""
         if self._listener.fileno() < 0:

@@ -37,6 +37,7 @@ class RunOptions:
     output: str  #: the absolute path given with ``-o``, or empty
     is_wrapper: bool  #: the command, such as ``uv run``, runs one program and exits with it
     ends_container: bool = False  #: the command is process 1, or the child of a process 1 that exits with it
+    awaits_files: bool = False  #: the command's parent exits once the report and the files are written
     tenant: str = ""
     html: str = ""  #: the absolute path given with ``--html``, or empty
     has_url: bool = False  #: a server is configured, as opposed to looked for on this machine

@@ -19,6 +19,7 @@ from phlareweb.agent.delivery.profiles import (
     without_span,
 )
 from phlareweb.agent.delivery.resident_memory import RESIDENT
+from phlareweb.host.output_files import write_output
 from phlareweb.host.user_folders import user_cache_folder
 
 #: Distinct samples per saved profile, which bounds the uploader's memory and the file, however long the program runs.
@@ -62,7 +63,9 @@ class RunProfile:
             suffix = _SUFFIX if path.name.endswith(_SUFFIX) else path.suffix
             files[path.with_name(f"{path.name.removesuffix(suffix)}.memory{suffix}")] = memory
         for target, profile in files.items():
-            target.write_bytes(encode_pprof(profile.shifted(unix_offset_ns()) if profile.end_ns else profile))
+            write_output(
+                target, encode_pprof(profile.shifted(unix_offset_ns()) if profile.end_ns else profile), "pprof"
+            )
         return list(files)
 
     def _has(self, name: str) -> bool:

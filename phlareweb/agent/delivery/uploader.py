@@ -262,6 +262,8 @@ class Uploader:
             self._slots.release_all()
         os.dup2(1, 2)  # /dev/null: a caller may be reading the program's stderr until its end
         self._release_waiters()
+        if self._run is not None and self._run.awaits_files:
+            self._listener.close_connections_of(self._run.pid)
         return daemons
 
     def _wait_for_server(self) -> None:

@@ -24,7 +24,8 @@ from phlareweb.cli.run_summary.page import run_page
 from phlareweb.cli.run_summary.report import RunReport
 from phlareweb.cli.run_summary.saved_run import SavedRun, SavedRunError, encode_run, read_run
 from phlareweb.common.time_units import NS_PER_MS
-from phlareweb.host.user_folders import create_private_folder
+from phlareweb.host.output_files import SAVED_RUN, write_output
+from phlareweb.host.private_folders import restrict_folder
 
 _NOT_LOADED = (
     "not profiled: no Python process loaded the profiler. The program must use Python 3.11 or later, must "
@@ -149,7 +150,7 @@ class RunReporter(Reporter):
         try:
             if self.options.output:
                 return self._profile.save(self._path)
-            create_private_folder(self._path.parent)
+            restrict_folder(self._path.parent)
             paths = self._profile.save(self._path)
             prune_cache(self._path.parent)
         except OSError as error:
@@ -172,12 +173,12 @@ class RunReporter(Reporter):
         with suppress(OSError):  # a container may have no writable home, and `last` then says that it has no run
             if run.summary.tables:
                 run_history.store(run.history_key, run.start_ns, content)
-        files = [("Saved", self.options.save, content)] if self.options.save else []
+        files = [("Saved", self.options.save, content, SAVED_RUN)] if self.options.save else []
         if self.options.html:
-            files.append(("Tables and flame graph", self.options.html, run_page(run, comparison).encode()))
-        for label, path, data in files:
+            files.append(("Tables and flame graph", self.options.html, run_page(run, comparison).encode(), "html"))
+        for label, path, data, format_name in files:
             try:
-                Path(path).write_bytes(data)
+                write_output(Path(path), data, format_name)
                 lines.append(f"{label}: {path}")
             except OSError as error:
                 if is_final:

@@ -12,7 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from phlareweb.host.user_folders import create_private_folder, user_cache_folder
+from phlareweb.host.file_replacement import replace_file
+from phlareweb.host.private_folders import restrict_folder
+from phlareweb.host.user_folders import user_cache_folder
 
 LAST: Final = "last"
 #: Of all folders and commands together.
@@ -49,13 +51,8 @@ def contains(path: Path) -> bool:
 def store(key: str, start_ns: int, content: bytes) -> None:
     """Write a run, and delete the oldest ones. A concurrent reader gets no partial file. Raises OSError."""
     path = _path(key, start_ns)
-    create_private_folder(path.parent)
-    partial = path.with_suffix(".partial")
-    try:
-        partial.write_bytes(content)
-        partial.replace(path)
-    finally:
-        partial.unlink(missing_ok=True)
+    restrict_folder(path.parent)
+    replace_file(path, content, is_private=True)
     for old in sorted(_runs(""), key=_start)[:-MAX_RUNS]:
         with suppress(FileNotFoundError):  # another run is pruning
             old.unlink()

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from phlareweb.cli.query import FORMATS
 from phlareweb.common.proto import profile_pb2
 from tests.support.clients.command_line import Run
 
@@ -112,6 +113,22 @@ def test_pprof_can_read_an_export(phlare: Run, tmp_path: Path) -> None:
     profile = profile_pb2.Profile.FromString(gzip.decompress(path.read_bytes()))
     assert profile.sample
     assert response["bytes"] == path.stat().st_size
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        *(("export", CHECKOUT, f"--format={name}") for name in FORMATS),
+        ("report", "--format=html"),
+        ("report", "--format=markdown"),
+    ],
+)
+def test_an_output_file_replaces_its_own_kind_but_no_script(phlare: Run, tmp_path: Path, arguments: tuple) -> None:
+    (script := tmp_path / "job").write_text("print(1)\n")
+
+    statuses = [phlare(*arguments, "-o", str(path)).returncode for path in (tmp_path / "out", tmp_path / "out", script)]
+
+    assert (statuses, script.read_text()) == ([0, 0, 1], "print(1)\n")
 
 
 def test_an_export_can_be_piped(phlare: Run) -> None:
