@@ -59,10 +59,10 @@ def _continue_sequences(read_rows: RowReader, tables: list[Any]) -> None:
     """Advance each sequence past the ids of deleted rows."""
     last_ids = {row["name"]: row["seq"] for row in read_rows(SEQUENCES_TABLE)}
     with connection.cursor() as cursor:
-        for model in tables:
+        for model in [model for model in tables if model._meta.auto_field]:
             table, column = model._meta.db_table, model._meta.pk.column
             cursor.execute(f"SELECT max({connection.ops.quote_name(column)}) FROM {connection.ops.quote_name(table)}")
-            if not model._meta.auto_field or last_ids.get(table, 0) <= (cursor.fetchone()[0] or 0):
+            if last_ids.get(table, 0) <= (cursor.fetchone()[0] or 0):
                 continue
             if connection.vendor == "postgresql":
                 cursor.execute("SELECT setval(pg_get_serial_sequence(%s, %s), %s)", [table, column, last_ids[table]])
