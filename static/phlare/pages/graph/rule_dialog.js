@@ -9,7 +9,10 @@ const EXISTS = 412;
 /** `replaced` is the ETag of the existing groups, if the user has agreed to replace them. */
 async function save(replaced = '') {
   const namespace = $('rule-namespace').value.trim();
-  const headers = { 'Content-Type': 'application/yaml', ...(replaced ? { 'If-Match': replaced } : { 'If-None-Match': '*' }) };
+  const headers = {
+    'Content-Type': 'application/yaml',
+    ...(replaced ? { 'If-Match': replaced } : { 'If-None-Match': '*' }),
+  };
   showNotices([], $('rule-notices'));
   try {
     await sendJson('POST', `/prometheus/config/v1/rules/${encodeURIComponent(namespace)}`, {
