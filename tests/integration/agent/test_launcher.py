@@ -137,7 +137,9 @@ def test_a_script_or_module_needs_no_interpreter(receiver: ProfileReceiver, tmp_
 
 
 def test_a_rejected_token_gives_one_line_without_link_or_secret() -> None:
-    with serving(ScriptedResponse(401, {"message": "The token is \x1b[2Jrevoked."})) as server:
+    with serving(
+        ScriptedResponse(401, {"message": "The token is \x1b[2Jrevoked."}, (("Phlare-Reason", "unauthenticated"),))
+    ) as server:
         url = server.url.replace("//", "//ann:hunter2@")
         done = run([*phlare_run(url, "--token", "hunter3"), *python("job(0.1); time.sleep(1.5); job(0.1)")])
 
@@ -264,7 +266,7 @@ def test_a_rejected_profile_is_saved_and_old_ones_are_deleted(cache: Path) -> No
         (old := cache / f"old-{number}.pb.gz").touch()
         os.utime(old, (number, number))
 
-    with serving(ScriptedResponse(401, {"message": "No token."})) as server:
+    with serving(ScriptedResponse(401, {"message": "No token."}, (("Phlare-Reason", "unauthenticated"),))) as server:
         done = run([*phlare_run(server.url, "--service", "my shop"), *python("fork_job(0.3)")])
 
     [line] = done.stderr.splitlines()
