@@ -1,7 +1,8 @@
-/* Moves the date by WRONG_CLOCK_SECONDS for a program that is started with this library. Pauses and timeouts go by the
-   monotonic clock, which no wrong setting of the date disturbs. */
+/* Moves the date by WRONG_CLOCK_SECONDS for a program that is started with this library. Pauses and timeouts last as
+   long as without it. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <semaphore.h>
 #include <stdlib.h>
 #include <sys/time.h>
 #include <time.h>
@@ -36,4 +37,10 @@ time_t time(time_t *kept) {
     clock_gettime(CLOCK_REALTIME, &now);
     if (kept) *kept = now.tv_sec;
     return now.tv_sec;
+}
+
+/* The deadline is a date, which the kernel compares with the right one. Some builds of Python wait for locks so. */
+int sem_timedwait(sem_t *restrict semaphore, const struct timespec *restrict deadline) {
+    struct timespec right_deadline = {deadline->tv_sec - ahead, deadline->tv_nsec};
+    return sem_clockwait(semaphore, CLOCK_REALTIME, &right_deadline);
 }
