@@ -161,7 +161,7 @@ def test_the_first_remote_write_can_be_charted_and_its_query_saved_as_a_rule(
     text = page.get_by_role("textbox", name="Prometheus rule group")
     text.fill(text.input_value().replace(str(600 * MIB), "1e9"))
     other = open_page(port=server.port, expected=("412",))
-    other.goto(page.url)
+    sign_in(other, "ada", page.url)
     other.get_by_role("button", name="Edit").click()
     expect(other.get_by_role("button", name="Save group")).to_be_visible()
     page.get_by_role("button", name="Save group").click()
