@@ -222,13 +222,15 @@ def test_without_a_configured_url_only_the_users_own_listener_gets_anything(rece
 
 
 KILL_UPLOADER = """
-import psutil
+import psutil, select
+from phlareweb.agent.delivery.exit_watch import open_pidfd
 def kill_uploader():
     for process in psutil.process_iter(["cmdline", "environ"]):
         is_own = (process.info["environ"] or {}).get("MARK") == os.environ["MARK"]
         if is_own and process.pid != os.getpid() and "uploader_main.py" in str(process.info["cmdline"]):
+            exited = open_pidfd(process.pid)
             process.kill()
-            while process.is_running() and process.status() != "zombie": pass
+            select.select([exited], [], [])  # all its threads, and so its socket
 """
 
 
