@@ -18,6 +18,6 @@ def test_the_migration_advances_a_sequence_that_was_reset_and_lowers_none(distan
     last_id = [User.objects.create(username=name).pk for name in ("ada", "bob")][-1]
     ApiToken.objects.filter(pk=make_token("left behind").pk).update(owner_id=last_id + distance)
 
-    import_module("ingest.migrations.0048_user_sequence").skip_ids_of_deleted_owners(apps, connection.schema_editor())
+    import_module("ingest.migrations.0049_user_sequence").skip_ids_of_deleted_owners(apps, connection.schema_editor())
 
     assert User.objects.create(username="new").pk == last_id + max(distance, 0) + 1

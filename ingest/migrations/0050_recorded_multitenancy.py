@@ -3,7 +3,7 @@ from django.db import migrations, models
 
 class Migration(migrations.Migration):
     dependencies = [
-        ("ingest", "0048_user_sequence"),
+        ("ingest", "0049_user_sequence"),
     ]
 
     operations = [

@@ -3,7 +3,7 @@ from django.db import migrations, models
 
 class Migration(migrations.Migration):
     dependencies = [
-        ("ingest", "0049_recorded_multitenancy"),
+        ("ingest", "0050_recorded_multitenancy"),
     ]
 
     operations = [

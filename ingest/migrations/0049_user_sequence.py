@@ -19,7 +19,7 @@ def skip_ids_of_deleted_owners(apps: Apps, schema_editor: BaseDatabaseSchemaEdit
 class Migration(migrations.Migration):
     dependencies = [
         ("auth", "0012_alter_user_first_name_max_length"),
-        ("ingest", "0047_without_forms_of_0_15"),
+        ("ingest", "0048_receiver_added_time"),
     ]
 
     operations = [
