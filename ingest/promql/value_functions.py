@@ -75,7 +75,9 @@ def _in(unit: str, since: str) -> Callable[[F64], F64]:
 
 def _days_in_month(values: F64) -> F64:
     month = values.astype("datetime64[s]").astype("datetime64[M]")
-    days: F64 = ((month + 1).astype("datetime64[D]") - month.astype("datetime64[D]")).astype(np.float64)
+    days: F64 = ((month + np.timedelta64(1, "M")).astype("datetime64[D]") - month.astype("datetime64[D]")).astype(
+        np.float64
+    )
     return days
 
 

@@ -87,6 +87,8 @@ def attention_records():
 
 def store_and_migrate(now_ms: int = STORED["now_ms"]) -> None:
     """Store the findings and incidents as 0.11.0 did, beside damaged ones of another tenant, and convert them."""
+    with connection.cursor() as cursor:  # the tests' tables are created from today's models
+        cursor.execute("ALTER TABLE ingest_attentionrecord ADD COLUMN state BLOB DEFAULT X''")
     tenants = attention_records()
     tenants.update_or_create(tenant=TENANT, defaults={"state": STORED["state"]})
     tenants.create(tenant="damaged", state=b"?")
