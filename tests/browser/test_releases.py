@@ -23,7 +23,6 @@ FOUND = {
     ],
     "smallest_change_points": 0.0,
 }
-RELEASES |= {"left_query": '{version="1.4.0"}', "right_query": '{version="1.5.0"}'}
 
 
 @pytest.mark.parametrize("size", [(1440, 900), PHONE], ids=["wide", "phone"])
