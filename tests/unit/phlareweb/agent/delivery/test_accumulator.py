@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from collections import Counter
 
-from ingest.profiles.limits import Limits
 from phlareweb.agent import schemas
 from phlareweb.agent.delivery.accumulator import ProfileAccumulator, aligned, split_by_labels
 from phlareweb.agent.delivery.profiles import MAX_LABEL_SETS_PER_PROFILE, ProcessProfile, ProfileSchema, Samples
@@ -69,8 +68,8 @@ def test_truncation_preserves_the_total_with_any_number_of_functions() -> None:
     assert self_times(samples).total() == expected.total()
 
 
-def test_no_profile_has_more_label_sets_than_the_server_accepts() -> None:
-    limit = Limits().max_label_groups_per_profile
+def test_no_profile_has_more_label_sets_than_the_limit() -> None:
+    limit = MAX_LABEL_SETS_PER_PROFILE
     samples = {((), (("route", str(n // 2)), ("span_id", str(n)))): [n] for n in range(2 * limit + 2)}
 
     parts = split_by_labels(ProcessProfile(schemas.EXCEPTIONS, 0, 1, samples), MAX_LABEL_SETS_PER_PROFILE)

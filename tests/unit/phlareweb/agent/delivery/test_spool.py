@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
 import stat
 import time
 from collections import Counter
@@ -11,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from ingest.profiles.backlog import MAX_BACKLOG_AGE_NS
-from phlareweb.agent.delivery.losses import EXPIRED, REJECTED, SPOOL_FULL, LossLedger, records_folder
+from phlareweb.agent.delivery.losses import EXPIRED, REJECTED, SPOOL_FULL, LossLedger, losses_in, records_folder
 from phlareweb.agent.delivery.pprof import encode_push_request
 from phlareweb.agent.delivery.protocol import Destination
 from phlareweb.agent.delivery.push_client import NoOwnServerError, PushError, PushRejectedError, ServerBusyError
 from phlareweb.agent.delivery.spool import MAX_AGE_NS, MAX_BYTES, Spool
 from phlareweb.agent.delivery.spool_sender import SpoolSender
 from phlareweb.agent.delivery.upload_queue import MAX_REQUESTS, UploadQueue
+from tests.support.cluster.cluster import ROOT
 
 SHOP = Destination("http://ann:hunter2@profiles:4040", "phl_secret", "shop", 10)
 
@@ -61,8 +62,17 @@ def new_queue(server: Server, spool: Spool, notices: list[str] | None = None) ->
     return UploadQueue(server.push, spool, lambda _: None, ([] if notices is None else notices).append)
 
 
-def test_the_server_accepts_all_that_the_spool_keeps() -> None:
-    assert MAX_AGE_NS <= MAX_BACKLOG_AGE_NS
+def test_the_spool_of_the_first_format_is_sent(tmp_path: Path) -> None:
+    """0.16.0 has written these files for one run of the service ``job``."""
+    folder = shutil.copytree(ROOT / "tests" / "recordings" / "spool" / "1", tmp_path / "spool")
+    spool = new_spool(folder, Destination("http://127.0.0.1:4040", "phl_example", "", 10))
+
+    runs: Counter[str] = Counter()
+    for request in map(spool.claim, spool.waiting()):
+        runs.update({loss.service: loss.runs for loss in losses_in(request.file.read(), spool.key, REJECTED)})
+        request.delete()
+
+    assert (runs, os.listdir(folder)) == ({"job": 1}, [])
 
 
 def test_files_are_private_and_have_no_credentials(tmp_path: Path) -> None:
