@@ -32,7 +32,7 @@ static char *find_package(char *path) {
         char *found = strstr(path, folders[index]);
         if (found) return found + strlen(folders[index]) - 1;
     }
-    return NULL;
+    return nullptr;
 }
 
 bool is_application_file(const char *characters, size_t size, int character_size) {

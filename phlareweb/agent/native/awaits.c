@@ -26,7 +26,7 @@ PyObject *borrowed(PyObject *value) {
         Py_DECREF(value);
     else
         PyErr_Clear();
-    return value == Py_None ? NULL : value;
+    return value == Py_None ? nullptr : value;
 }
 
 PyObject *attribute(PyObject *object, PyObject *name) {
@@ -37,14 +37,14 @@ PyObject *stored_attribute(PyObject *object, PyObject *name) {
     PyObject *of_class = python.look_up_in_type(Py_TYPE(object), name);
     bool is_computed =
         of_class && Py_TYPE(of_class) != &PyMemberDescr_Type && PyType_GetSlot(Py_TYPE(of_class), Py_tp_descr_get);
-    return is_computed ? NULL : attribute(object, name);
+    return is_computed ? nullptr : attribute(object, name);
 }
 
 /* Returns the attribute with the object that a generator or coroutine waits for; NULL for other types. */
 static PyObject *awaited_attribute(PyObject *object) {
     if (Py_TYPE(object) == python.coroutine_type) return names.cr_await;
     if (Py_TYPE(object) == python.async_generator_type) return names.ag_await;
-    return Py_TYPE(object) == python.generator_type ? names.gi_yieldfrom : NULL;
+    return Py_TYPE(object) == python.generator_type ? names.gi_yieldfrom : nullptr;
 }
 
 /* Stores `object` if it has a frame, or else the generator or coroutine for which CPython has created it. */
@@ -58,25 +58,25 @@ static int find_generator(PyObject *object, void *found) {
     if (awaited_attribute(object)) *(PyObject **)found = object;
     for (size_t index = 0; !*(PyObject **)found && index < sizeof wrappers / sizeof *wrappers; index++)
         if (has_type_name(object, wrappers[index])) visit_referents(object, find_generator, found);
-    return *(PyObject **)found != NULL;
+    return *(PyObject **)found != nullptr;
 }
 
 /* Stores an attribute of an object if it is a generator that awaits something. */
 static int find_awaiting_generator(PyObject *value, void *found) {
-    PyObject *generator = NULL;
+    PyObject *generator = nullptr;
     if (find_generator(value, &generator) && attribute(generator, awaited_attribute(generator)))
         *(PyObject **)found = generator;
-    return *(PyObject **)found != NULL;
+    return *(PyObject **)found != nullptr;
 }
 
 static int search_attribute(PyObject *value, void *found) {
     if (!PyDict_CheckExact(value)) return find_awaiting_generator(value, found);
     visit_referents(value, find_awaiting_generator, found); /* the object's `__dict__` */
-    return *(PyObject **)found != NULL;
+    return *(PyObject **)found != nullptr;
 }
 
 PyObject *generator_in(PyObject *awaitable) {
-    PyObject *generator = NULL;
+    PyObject *generator = nullptr;
     if (!find_generator(awaitable, &generator)) visit_referents(awaitable, search_attribute, &generator);
     return generator;
 }
@@ -94,7 +94,7 @@ int find_awaiting_frames(PyObject *generator, const char **frames, int max_frame
         PyObject *awaited = attribute(generator, awaited_attribute(generator));
         if (!awaited) break;
         frames[depth++] = (const char *)generator + layout.generator_frame;
-        generator = NULL;
+        generator = nullptr;
         find_generator(awaited, &generator);
     }
     return depth;

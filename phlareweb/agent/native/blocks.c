@@ -7,7 +7,7 @@
 #include "log.h"
 
 /* Set in the address of a block that is being resized. No allocator returns such an address. */
-#define HIDDEN ((uintptr_t)1 << 63)
+constexpr uintptr_t HIDDEN = (uintptr_t)1 << 63;
 
 struct block_table *block_table;
 

@@ -2,9 +2,9 @@
 
 #include "system.h"
 
-#define BUCKET_BITS 16
-#define FILTER_BITS 5 /* select one of the 32 bits of a bucket's filter */
-#define MAX_BLOCKS (1 << 20)
+constexpr int BUCKET_BITS = 16;
+constexpr int FILTER_BITS = 5; /* select one of the 32 bits of a bucket's filter */
+constexpr int MAX_BLOCKS = 1 << 20;
 
 /* Only the thread that frees or resizes a block changes `size` and `has_samples`. */
 struct block {

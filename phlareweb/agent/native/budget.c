@@ -7,12 +7,12 @@
 #include "budget.h"
 
 /* A process with more running calls is sampled at the full rate, because searching them would cost more. */
-#define MAX_SEARCHED_CALLS 2048
-#define PHASE_BITS 9
+constexpr int MAX_SEARCHED_CALLS = 2048;
+constexpr int PHASE_BITS = 9;
 
 atomic_bool is_budgeted, may_have_spans, has_spans;
 
-static const struct thinning no_thinning = {0, NULL};
+static const struct thinning no_thinning = {0, nullptr};
 /* By handler, so that each gets close to its expected number of samples. A collision only adds variance. */
 static double phases[1 << PHASE_BITS][SAMPLERS];
 
@@ -58,7 +58,7 @@ struct thinning cpu_thinning(uint64_t call, double *thread_phase) {
  * be seen without sampling it. */
 int64_t wall_weight_of_calls(enum sampler sampler, int64_t elapsed_ns) {
     if (!log_header || log_header->call_slots > MAX_SEARCHED_CALLS) return elapsed_ns;
-    struct thinning shortest = {INT64_MAX, NULL};
+    struct thinning shortest = {INT64_MAX, nullptr};
     int64_t now = read_clock(CLOCK_MONOTONIC);
     for (const struct call_slot *slot = log_header->calls; slot < log_header->calls + log_header->call_slots; slot++) {
         if (!slot->id) continue;

@@ -33,10 +33,10 @@ static uint32_t free_slots[MAX_RUNNING_CALLS], free_count, used_slots;
 
 /* Returns a reference that is borrowed from the context, or NULL. */
 static struct call *current_call(void) {
-    PyObject *value = NULL;
-    python.get_variable(call_variable.key, NULL, &value);
+    PyObject *value = nullptr;
+    python.get_variable(call_variable.key, nullptr, &value);
     Py_XDECREF(value);
-    return value && Py_TYPE(value) == call_type ? (struct call *)value : NULL;
+    return value && Py_TYPE(value) == call_type ? (struct call *)value : nullptr;
 }
 
 static uint64_t id_of(const struct call *call) {
@@ -61,7 +61,7 @@ static void publish(const struct call *call) {
 static void free_slot(struct call *call) {
     if (!call->slot) return;
     if (log_header) atomic_store_explicit(&log_header->calls[call->slot - 1].id, 0, memory_order_release);
-    slot_owners[call->slot - 1] = NULL;
+    slot_owners[call->slot - 1] = nullptr;
     free_slots[free_count++] = call->slot;
     call->slot = 0;
     calls_ended++;
@@ -112,7 +112,7 @@ static void switch_to(struct call *call) {
 
 static bool nest_in(struct call *parent, struct call *call) {
     call->parent = (struct call *)Py_NewRef((PyObject *)parent);
-    PyObject *merged = PyObject_CallFunctionObjArgs(merge_labels, parent->pairs, parent->outer_pairs, NULL);
+    PyObject *merged = PyObject_CallFunctionObjArgs(merge_labels, parent->pairs, parent->outer_pairs, nullptr);
     if (!merged) return ignore_error();
     Py_DECREF(call->outer_pairs);
     call->outer_pairs = merged;
@@ -121,17 +121,17 @@ static bool nest_in(struct call *parent, struct call *call) {
 
 PyObject *begin_call(PyObject *pairs) {
     struct call *call = (struct call *)PyType_GenericAlloc(call_type, 0), *parent = current_call();
-    if (!call) return NULL;
+    if (!call) return nullptr;
     call->pairs = Py_NewRef(pairs);
     call->outer_pairs = PyTuple_New(0);
     call->state = Py_NewRef(Py_None);
     call->process_id = process_id;
     call->head.identity.id = ++last_id;
-    python.get_variable(labels_variable.key, NULL, &call->head.block);
+    python.get_variable(labels_variable.key, nullptr, &call->head.block);
     Py_XDECREF(call->head.block);
     if ((id_of(parent) && !nest_in(parent, call)) || !look_up_id(label_ids, pairs, &call->head.identity.labels)) {
         Py_DECREF(call);
-        return NULL;
+        return nullptr;
     }
     call->start_ns = read_clock(CLOCK_MONOTONIC);
     take_slot(call);
@@ -148,7 +148,7 @@ static void replace(PyObject **field, PyObject *value) {
 static PyObject *call_rename(struct call *call, PyObject *pairs) {
     uint32_t labels;
     if (call->has_ended) return Py_NewRef(Py_None);
-    if (!look_up_id(label_ids, pairs, &labels)) return NULL;
+    if (!look_up_id(label_ids, pairs, &labels)) return nullptr;
     log_lock();
     call->head.identity.labels = labels;
     publish(call);
@@ -159,27 +159,27 @@ static PyObject *call_rename(struct call *call, PyObject *pairs) {
 
 static PyObject *call_fail(struct call *call, PyObject *cause) {
     if (call->has_exception || call->has_ended) return Py_NewRef(Py_None);
-    PyObject *failure = PyObject_CallFunctionObjArgs(encode_failure, cause, NULL);
-    if (!failure) return ignore_error() ? Py_NewRef(Py_None) : NULL;
+    PyObject *failure = PyObject_CallFunctionObjArgs(encode_failure, cause, nullptr);
+    if (!failure) return ignore_error() ? Py_NewRef(Py_None) : nullptr;
     replace(&call->failure, failure);
     call->has_exception = !PyUnicode_Check(cause);
     return Py_NewRef(Py_None);
 }
 
-static PyObject *call_suspend(struct call *call, PyObject *Py_UNUSED(arguments)) {
+static PyObject *call_suspend(struct call *call, [[maybe_unused]] PyObject *arguments) {
     if (current_call() == call) switch_to(call->parent);
     return Py_NewRef(Py_None);
 }
 
-static PyObject *call_resume(struct call *call, PyObject *Py_UNUSED(arguments)) {
+static PyObject *call_resume(struct call *call, [[maybe_unused]] PyObject *arguments) {
     if (!call->has_ended) switch_to(call);
     return Py_NewRef(Py_None);
 }
 
 static PyObject *call_run(struct call *call, PyObject *arguments, PyObject *keywords) {
     PyObject *function = PyTuple_GetItem(arguments, 0), *type, *error, *traceback;
-    PyObject *rest = function ? PyTuple_GetSlice(arguments, 1, PY_SSIZE_T_MAX) : NULL;
-    if (!rest) return NULL;
+    PyObject *rest = function ? PyTuple_GetSlice(arguments, 1, PY_SSIZE_T_MAX) : nullptr;
+    if (!rest) return nullptr;
     struct call *previous = (struct call *)Py_XNewRef((PyObject *)current_call());
     struct thread *thread = this_thread();
     uint64_t previous_meter = thread && thread->meter.is_running ? thread->meter.call : 0;
@@ -205,7 +205,7 @@ static PyObject *call_run(struct call *call, PyObject *arguments, PyObject *keyw
 static void log_call(struct call *call, struct thread *thread, int64_t duration_ns, int64_t cpu_ns) {
     struct call_identity identity = log_call_labels(call->head.identity);
     PyObject *failure = call->failure;
-    struct event *event = log_bytes(EVENT_CALL, thread ? thread->tid : 0, failure ? PyBytes_AsString(failure) : NULL,
+    struct event *event = log_bytes(EVENT_CALL, thread ? thread->tid : 0, failure ? PyBytes_AsString(failure) : nullptr,
                                     failure ? (size_t)PyBytes_Size(failure) : 0);
     if (!event) return;
     event->call = identity;
@@ -216,7 +216,7 @@ static void log_call(struct call *call, struct thread *thread, int64_t duration_
     event->detail = call->process_id != process_id;
 }
 
-static PyObject *call_end(struct call *call, PyObject *Py_UNUSED(arguments)) {
+static PyObject *call_end(struct call *call, [[maybe_unused]] PyObject *arguments) {
     bool is_current = current_call() == call;
     if (!call->has_ended) {
         call->has_ended = true;
@@ -272,7 +272,7 @@ static void call_dealloc(struct call *call) {
     Py_DECREF(type);
 }
 
-#define METHOD(name, flags) {#name, (PyCFunction)(void (*)(void))call_##name, flags, NULL}
+#define METHOD(name, flags) {#name, (PyCFunction)(void (*)(void))call_##name, flags, nullptr}
 static PyMethodDef methods[] = {
     METHOD(rename, METH_O),
     METHOD(fail, METH_O),
@@ -283,7 +283,7 @@ static PyMethodDef methods[] = {
     {0},
 };
 
-#define MEMBER(name, type, flags) {#name, type, offsetof(struct call, name), flags, NULL}
+#define MEMBER(name, type, flags) {#name, type, offsetof(struct call, name), flags, nullptr}
 static PyMemberDef members[] = {
     MEMBER(pairs, T_OBJECT, READONLY),
     MEMBER(outer_pairs, T_OBJECT, READONLY),

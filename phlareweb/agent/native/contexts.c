@@ -32,7 +32,7 @@ void share_variables(PyObject *context) {
     PyObject *running = (PyObject *)word_at(PyThreadState_Get(), layout.thread_context), *own = *variables_of(context);
     if (!running || context == running || own != *variables_of(running)) return; /* it is no new copy */
     /* During a collection, the previous context may be garbage whose trie is about to be cleared. */
-    PyObject *shared = previous && !collecting_state ? *variables_of(previous) : NULL;
+    PyObject *shared = previous && !collecting_state ? *variables_of(previous) : nullptr;
     previous = context;
     if (!shared || shared == own) return;
     if (!is_same_node((char *)word_at(own, HAMT_ROOT), (char *)word_at(shared, HAMT_ROOT))) return;
@@ -41,5 +41,5 @@ void share_variables(PyObject *context) {
 }
 
 void stop_sharing(PyObject *context) {
-    if (context == previous) previous = NULL;
+    if (context == previous) previous = nullptr;
 }

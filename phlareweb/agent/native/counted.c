@@ -5,9 +5,9 @@
 #include "stacks.h"
 
 /* Longer events are always recorded. */
-#define LONG_NS (10 * MILLISECOND)
+constexpr int64_t LONG_NS = 10 * MILLISECOND;
 /* In a budgeted process, frequent events get about `free` samples in this many intervals. */
-#define DECAY_INTERVALS 20.0
+constexpr double DECAY_INTERVALS = 20.0;
 
 static atomic_uint interval;
 
@@ -27,7 +27,7 @@ double sample_weight(struct budget *budget, int64_t duration_ns) {
 
 struct event *log_weighted(enum event_kind kind, int64_t duration_ns, double weight) {
     struct event *event = log_stack(kind, current_tid(), PyThreadState_Get(), READ_DIRECTLY);
-    if (!event) return NULL;
+    if (!event) return nullptr;
     event->value = (int64_t)((double)duration_ns * weight);
     event->count = round_randomly(weight);
     return event;

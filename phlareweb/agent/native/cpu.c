@@ -15,13 +15,13 @@
 #include "stacks.h"
 
 /* A young thread is sampled at every tick, because it may end before the next sample. */
-#define YOUNG_SAMPLES 8
-#define MAX_CALLERS 6
+constexpr int YOUNG_SAMPLES = 8;
+constexpr int MAX_CALLERS = 6;
 /* The configured rate applies from this utilization. Below it, the rate per CPU second rises up to tenfold. */
-#define BUSY_UTILIZATION 0.3
-#define MIN_STRIDE_SHARE 0.1
+constexpr double BUSY_UTILIZATION = 0.3;
+constexpr double MIN_STRIDE_SHARE = 0.1;
 /* Two ticks within this time are work. A single one may have hit the housekeeping of an idle process. */
-#define MAX_TICK_GAP_NS (50 * MILLISECOND)
+constexpr int64_t MAX_TICK_GAP_NS = 50 * MILLISECOND;
 
 /* What a Python thread does while a library's thread works. `attribution.CallerState` has the same values. */
 enum caller_state { CALLER_RUNS, CALLER_WAITS, CALLER_SLEEPS, CALLER_UNRELATED };
@@ -127,8 +127,7 @@ static void end_doze_for_work(int64_t now) {
     if (now - atomic_exchange(&ticked_at, now) < MAX_TICK_GAP_NS) end_doze(&sampling_thread);
 }
 
-static void on_timer(int number, siginfo_t *info, void *context) {
-    (void)number;
+static void on_timer([[maybe_unused]] int number, siginfo_t *info, void *context) {
     unsigned slot = (unsigned)info->si_value.sival_int;
     if (info->si_code != SI_TIMER || slot >= MAX_THREADS || !is_recording) return;
     struct thread *thread = &threads[slot];

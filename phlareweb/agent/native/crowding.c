@@ -8,11 +8,11 @@
 
 #include <sys/resource.h>
 
-#define MAX_BURST_TICKS 2
+constexpr int MAX_BURST_TICKS = 2;
 /* The mean per turn on a core. A wake-up on an idle core takes a few microseconds. */
-#define MIN_WAIT_NS (100 * MICROSECOND)
+constexpr int64_t MIN_WAIT_NS = 100 * MICROSECOND;
 /* Per check, for the running and for the ended threads each. */
-#define MAX_THREADS_READ 8
+constexpr int MAX_THREADS_READ = 8;
 
 /* Since the last check. */
 static struct core_waits total;
@@ -29,7 +29,7 @@ static void add_core_waits(struct thread *thread) {
     if (!read_thread_file(thread->tid, "/schedstat", text, sizeof text - 1) || !(end = strchr(text, ' '))) return;
     struct core_waits waits;
     waits.waited_ns = strtoll(end, &end, 10);
-    waits.turns = strtoll(end, NULL, 10);
+    waits.turns = strtoll(end, nullptr, 10);
     total.waited_ns += waits.waited_ns - thread->core_waits.waited_ns;
     total.turns += waits.turns - thread->core_waits.turns;
     thread->core_waits = waits;

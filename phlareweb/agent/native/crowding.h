@@ -3,7 +3,7 @@
 #include "threads.h"
 
 /* A process that gets this share of a core is not being crowded out: its threads only wait for each other. */
-#define MAX_CROWDED_UTILIZATION 0.7
+constexpr double MAX_CROWDED_UTILIZATION = 0.7;
 
 int64_t count_sleeps(void); /* how often the other threads of the process have blocked */
 /* The following need the lock. */

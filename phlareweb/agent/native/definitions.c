@@ -9,7 +9,7 @@
 
 enum { ID_BITS = 18, MAX_PROBES = 32 };
 
-#define ID_MASK (((uint64_t)1 << ID_BITS) - 1)
+constexpr uint64_t ID_MASK = ((uint64_t)1 << ID_BITS) - 1;
 
 static struct definition {
     const char *data;
@@ -24,8 +24,8 @@ static struct descriptions {
     int bits;
     _Atomic uint64_t *entries;
 } tables[OBJECT_KINDS] = {
-    [OBJECT_LABELS] = {13, NULL},
-    [OBJECT_TEMPLATE] = {17, NULL},
+    [OBJECT_LABELS] = {13, nullptr},
+    [OBJECT_TEMPLATE] = {17, nullptr},
 };
 
 bool definitions_open(void) {

@@ -11,7 +11,7 @@
 enum { MAX_EXACT_PER_SECOND = 10000, STRIDE = 61 };
 
 /* A fetch that takes less CPU time has mostly converted rows, which is no time in the database for any driver. */
-#define MIN_FETCH_CPU_NS MILLISECOND
+constexpr int64_t MIN_FETCH_CPU_NS = MILLISECOND;
 
 /* Fits every calling convention: unused arguments are passed on untouched. */
 typedef PyObject *(*method)(PyObject *, void *, void *, void *);
@@ -42,9 +42,9 @@ static PyObject *first_argument(int flags, void *a, void *b) {
 }
 
 static bool is_counted_by_orm(void) {
-    PyObject *timing = NULL;
-    python.get_variable(timing_variable, NULL, &timing);
-    PyObject *subject = timing && timing != Py_None ? PyObject_GetAttr(timing, subject_name) : NULL; /* always set */
+    PyObject *timing = nullptr;
+    python.get_variable(timing_variable, nullptr, &timing);
+    PyObject *subject = timing && timing != Py_None ? PyObject_GetAttr(timing, subject_name) : nullptr; /* always set */
     bool is_query = subject && PyUnicode_CheckExact(subject) && PyUnicode_CompareWithASCIIString(subject, "query") == 0;
     Py_XDECREF(subject);
     Py_XDECREF(timing);
@@ -78,7 +78,7 @@ static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, voi
     Py_XDECREF(type);
     Py_XDECREF(error);
     Py_XDECREF(traceback);
-    return NULL;
+    return nullptr;
 }
 
 #define HOOK(index)                                                                                                    \
@@ -109,6 +109,6 @@ bool observe_queries(PyObject *type, const char *name, PyObject *observer, PyObj
         if ((void (*)(void))entry->ml_meth == (void (*)(void))replacements[index]) return true;
     if (hook_count == sizeof hooks / sizeof *hooks) return false;
     struct hook *hook = &hooks[hook_count];
-    *hook = (struct hook){NULL, entry->ml_flags, strncmp(name, "fetch", strlen("fetch")) == 0, Py_NewRef(observer)};
+    *hook = (struct hook){nullptr, entry->ml_flags, strncmp(name, "fetch", strlen("fetch")) == 0, Py_NewRef(observer)};
     return replace_method(type, name, replacements[hook_count++], &hook->original);
 }

@@ -30,8 +30,8 @@ void record_exception(PyObject *exception) {
     double weight = sample_weight(budget_of(exception), 0);
     if (!weight) return;
     PyObject *module = PyObject_GetAttrString((PyObject *)Py_TYPE(exception), "__module__");
-    PyObject *name = module ? PyType_GetName(Py_TYPE(exception)) : NULL;
-    PyObject *text = name ? PyUnicode_FromFormat("%S.%S", module, name) : NULL;
+    PyObject *name = module ? PyType_GetName(Py_TYPE(exception)) : nullptr;
+    PyObject *text = name ? PyUnicode_FromFormat("%S.%S", module, name) : nullptr;
     if (text) {
         log_lock();
         begin_peeking(READ_DIRECTLY);

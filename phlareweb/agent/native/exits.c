@@ -12,12 +12,12 @@
 #include <sys/socket.h>
 
 /* The crashed thread itself may hold the lock. */
-#define MAX_LOCK_WAIT_NS (200 * MILLISECOND)
+constexpr int64_t MAX_LOCK_WAIT_NS = 200 * MILLISECOND;
 /* The uploader reads the log once per second, and then waits up to two seconds for the server. */
-#define MAX_DELIVERY_WAIT_NS (4 * SECOND)
+constexpr int64_t MAX_DELIVERY_WAIT_NS = 4 * SECOND;
 /* Other libraries' handlers run on this stack too, if they set SA_ONSTACK. Only the pages that are used take memory. */
-#define SIGNAL_STACK_BYTES (256 * 1024)
-#define GUARD_BYTES (64 * 1024)
+constexpr size_t SIGNAL_STACK_BYTES = 256 * 1024;
+constexpr size_t GUARD_BYTES = 64 * 1024;
 
 static struct {
     pid_t process_id;
@@ -31,7 +31,7 @@ static volatile sig_atomic_t has_crashed;
 static int exit_status = -1; /* until `exit` is called */
 
 static bool pause_until(int64_t deadline) {
-    nanosleep(&(struct timespec){0, MILLISECOND}, NULL);
+    nanosleep(&(struct timespec){0, MILLISECOND}, nullptr);
     return read_clock(CLOCK_MONOTONIC) < deadline;
 }
 
@@ -57,15 +57,14 @@ static void install_handler(int number) {
     struct sigaction action = {.sa_sigaction = on_fatal_signal, .sa_flags = SA_SIGINFO | SA_RESTART | SA_ONSTACK};
     if (previous_actions[number].sa_handler == SIG_DFL) action.sa_flags |= SA_RESETHAND;
     sigfillset(&action.sa_mask);
-    sigaction(number, &action, NULL);
+    sigaction(number, &action, nullptr);
 }
 
 /* Ends the process as it would have ended without this handler. A fault recurs when the handler returns, so a core dump
  * has the original address and registers. */
-static void on_fatal_signal(int number, siginfo_t *info, void *context) {
-    (void)context;
+static void on_fatal_signal(int number, siginfo_t *info, [[maybe_unused]] void *context) {
     struct sigaction current;
-    sigaction(number, NULL, &current);
+    sigaction(number, nullptr, &current);
     bool is_chained = current.sa_handler != SIG_DFL && current.sa_sigaction != on_fatal_signal;
     bool is_default = previous_actions[number].sa_handler == SIG_DFL;
     bool was_sent = !info || info->si_code <= 0;
@@ -75,7 +74,7 @@ static void on_fatal_signal(int number, siginfo_t *info, void *context) {
         return;
     }
     /* A later handler gets the signal once more. If it passes it on again, it has no use for it. */
-    if (!is_chained || !is_default || has_crashed) sigaction(number, &previous_actions[number], NULL);
+    if (!is_chained || !is_default || has_crashed) sigaction(number, &previous_actions[number], nullptr);
     if (!has_crashed && (is_default || !is_from_outside)) {
         has_crashed = true;
         if (is_recording) log_crash(number);
@@ -97,9 +96,9 @@ static bool is_fatal_handler(int number, const struct sigaction *action) {
 
 static void free_signal_stack(void *memory) {
     stack_t current;
-    if (memory == MAP_FAILED || sigaltstack(NULL, &current) != 0) return;
+    if (memory == MAP_FAILED || sigaltstack(nullptr, &current) != 0) return;
     bool is_installed = current.ss_sp == (char *)memory + GUARD_BYTES;
-    if (!is_installed || sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL) == 0)
+    if (!is_installed || sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, nullptr) == 0)
         munmap(memory, GUARD_BYTES + SIGNAL_STACK_BYTES);
 }
 
@@ -108,18 +107,18 @@ void ensure_signal_stack(void) {
     if (!has_stack_key || pthread_getspecific(stack_key)) return;
     stack_t current;
     char *memory = MAP_FAILED;
-    if (sigaltstack(NULL, &current) == 0 && current.ss_flags & SS_DISABLE)
-        memory = mmap(NULL, GUARD_BYTES + SIGNAL_STACK_BYTES, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (sigaltstack(nullptr, &current) == 0 && current.ss_flags & SS_DISABLE)
+        memory = mmap(nullptr, GUARD_BYTES + SIGNAL_STACK_BYTES, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     pthread_setspecific(stack_key, memory);
     if (memory != MAP_FAILED && mprotect(memory + GUARD_BYTES, SIGNAL_STACK_BYTES, PROT_READ | PROT_WRITE) == 0)
-        sigaltstack(&(stack_t){.ss_sp = memory + GUARD_BYTES, .ss_size = SIGNAL_STACK_BYTES}, NULL);
+        sigaltstack(&(stack_t){.ss_sp = memory + GUARD_BYTES, .ss_size = SIGNAL_STACK_BYTES}, nullptr);
 }
 
 void hook_fatal_signals(void) {
     const int numbers[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT};
     for (size_t index = 0; index < sizeof numbers / sizeof *numbers; index++) {
         struct sigaction action;
-        if (sigaction(numbers[index], NULL, &action) != 0) continue;
+        if (sigaction(numbers[index], nullptr, &action) != 0) continue;
         if (action.sa_handler != SIG_DFL && !is_fatal_handler(numbers[index], &action)) continue;
         previous_actions[numbers[index]] = action;
         install_handler(numbers[index]);
@@ -129,13 +128,11 @@ void hook_fatal_signals(void) {
     ensure_signal_stack();
 }
 
-static void interrupt_wait(int number) {
-    (void)number;
+static void interrupt_wait([[maybe_unused]] int number) {
 }
 
 /* Runs after the interpreter's finalization. Python's own exit handlers cannot know the status. */
-static void send_exit_status(int status, void *unused) {
-    (void)unused;
+static void send_exit_status(int status, void *) {
     exit_status = status & 0xFF;
     if (status_receiver.process_id != getpid()) return;
     struct sigaction previous;
@@ -145,12 +142,12 @@ static void send_exit_status(int status, void *unused) {
     int64_t trailer[] = {exit_status, now, now - status_receiver.since, cpu_ns - status_receiver.cpu_ns};
     if (send(status_receiver.connection, trailer, sizeof trailer, MSG_NOSIGNAL) == sizeof trailer)
         poll(&(struct pollfd){.fd = status_receiver.connection, .events = POLLIN}, 1, status_receiver.timeout_ms);
-    sigaction(SIGINT, &previous, NULL);
+    sigaction(SIGINT, &previous, nullptr);
 }
 
 bool hook_exit(void) {
     int (*register_handler)(void (*)(int, void *), void *) = dlsym(RTLD_DEFAULT, "on_exit"); /* musl has none */
-    return register_handler && register_handler(send_exit_status, NULL) == 0;
+    return register_handler && register_handler(send_exit_status, nullptr) == 0;
 }
 
 void send_exit_status_to(int connection, int timeout_ms) {
@@ -159,7 +156,7 @@ void send_exit_status_to(int connection, int timeout_ms) {
     status_receiver.timeout_ms = timeout_ms;
     status_receiver.since = read_clock(CLOCK_MONOTONIC);
     status_receiver.cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
-    if (exit_status >= 0) send_exit_status(exit_status, NULL); /* uWSGI finalizes Python in a later exit handler */
+    if (exit_status >= 0) send_exit_status(exit_status, nullptr); /* uWSGI finalizes Python in a later exit handler */
 }
 
 enum { BUILTIN_DEFINITION = 16 }; /* the offset of PyCFunctionObject.m_ml */
@@ -181,17 +178,17 @@ static bool announce_kill(PyObject *const *arguments, Py_ssize_t count, int sign
 }
 
 static PyObject *observe_kill(PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
-    return announce_kill(arguments, count, 1) ? original_kill(module, arguments, count) : NULL;
+    return announce_kill(arguments, count, 1) ? original_kill(module, arguments, count) : nullptr;
 }
 
 static PyObject *observe_killpg(PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
-    return announce_kill(arguments, count, -1) ? original_killpg(module, arguments, count) : NULL;
+    return announce_kill(arguments, count, -1) ? original_killpg(module, arguments, count) : nullptr;
 }
 
 static PyObject *observe_sys_exit(PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
     if (is_recording && count == 1 && is_in_profiled_interpreter()) {
-        Py_XDECREF(PyObject_CallFunctionObjArgs(on_sys_exit, arguments[0], NULL));
-        if (!ignore_error()) return NULL;
+        Py_XDECREF(PyObject_CallFunctionObjArgs(on_sys_exit, arguments[0], nullptr));
+        if (!ignore_error()) return nullptr;
     }
     return original_sys_exit(module, arguments, count);
 }

@@ -101,12 +101,12 @@ static int32_t *find_length_in(int32_t *start, enum kind kind) {
         memcpy(seen[3], start, WINDOW_SIZE);
     }
     release_probes(probe_count);
-    int32_t *found = NULL;
+    int32_t *found = nullptr;
     for (int index = 0; is_read && index < WINDOW_LENGTH; index++) {
         bool follows = seen[0][index] <= MAX_LENGTH && seen[1][index] == seen[0][index] + FIRST_RELEASED &&
                        seen[2][index] == seen[1][index] + THEN_RELEASED && seen[3][index] == seen[2][index] - RECREATED;
         if (!follows || start + index == lengths[KIND_DICT]) continue; /* a probe for keys is also a dict */
-        if (found) return NULL;
+        if (found) return nullptr;
         found = start + index;
     }
     return found;

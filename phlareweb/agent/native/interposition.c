@@ -31,14 +31,14 @@ static const Elf64_Phdr *segment_at(const elf_object *object, uintptr_t address)
     for (const Elf64_Phdr *segment = object->dlpi_phdr; segment < object->dlpi_phdr + object->dlpi_phnum; segment++)
         if (segment->p_type == PT_LOAD && address - object->dlpi_addr - segment->p_vaddr < segment->p_memsz)
             return segment;
-    return NULL;
+    return nullptr;
 }
 
 /* Returns NULL if there is no such table. glibc adds the load address to the entries that it can write; musl never. */
 static void *dynamic_table(const elf_object *object, Elf64_Sxword tag) {
     uintptr_t value = dynamic_value(object, tag);
     if (!value || segment_at(object, value)) return (void *)value;
-    return segment_at(object, object->dlpi_addr + value) ? (void *)(object->dlpi_addr + value) : NULL;
+    return segment_at(object, object->dlpi_addr + value) ? (void *)(object->dlpi_addr + value) : nullptr;
 }
 
 /* ELF records the size of the symbol table only in its hash tables. */
@@ -92,7 +92,7 @@ static bool replace_word(const elf_object *object, uintptr_t address, uintptr_t 
 static const struct interposer *find_interposer(const struct interposer *interposers, const char *name) {
     for (const struct interposer *interposer = interposers; interposer->name; interposer++)
         if (strcmp(interposer->name, name) == 0) return interposer;
-    return NULL;
+    return nullptr;
 }
 
 static bool has_all_originals(const struct interposer *interposers) {
@@ -105,7 +105,7 @@ static bool has_all_originals(const struct interposer *interposers) {
  *
  * Objects are visited in the linker's search order, so the first definition is the one in use, such as a preloaded
  * jemalloc's. `dlsym` would not do: for Debian's Python it returns a stub in the executable, which calls the hook. */
-static int redirect_definitions(elf_object *object, size_t Py_UNUSED(size), void *interposers) {
+static int redirect_definitions(elf_object *object, [[maybe_unused]] size_t size, void *interposers) {
     if (has_all_originals(interposers)) return 0;
     const Elf64_Sym *symbols = dynamic_table(object, DT_SYMTAB);
     const char *names = dynamic_table(object, DT_STRTAB);
@@ -142,7 +142,7 @@ static bool redirect_relocations(const elf_object *object, const struct interpos
 }
 
 /* Step 2, for one object. Returns an error number, or 0. */
-static int redirect_references(elf_object *object, size_t Py_UNUSED(size), void *interposers) {
+static int redirect_references(elf_object *object, [[maybe_unused]] size_t size, void *interposers) {
     /* The format without addends is not used on the supported architectures. */
     if (dynamic_value(object, DT_PLTREL) == DT_REL) return ENOTSUP;
     if (!redirect_relocations(object, interposers, DT_RELA, DT_RELASZ)) return errno;

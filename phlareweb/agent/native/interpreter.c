@@ -145,7 +145,8 @@ enum thread_activity activity_of(pid_t tid) {
     if (text[0] == 'r' || text[0] == '-') return ACTIVITY_RUNNABLE;
     long number = strtol(text, &end, 10);
     if (number != SYS_futex) return number == SYS_clock_nanosleep ? ACTIVITY_WAITS_FOR_TIMER : ACTIVITY_SLEEPS;
-    return strtoul(end, NULL, 16) - runtime_address < runtime_size ? ACTIVITY_WAITS_FOR_GIL : ACTIVITY_WAITS_ON_FUTEX;
+    return strtoul(end, nullptr, 16) - runtime_address < runtime_size ? ACTIVITY_WAITS_FOR_GIL
+                                                                      : ACTIVITY_WAITS_ON_FUTEX;
 }
 
 /* A process that has dropped its privileges may read only the thread's state, not its system call. */
@@ -166,13 +167,13 @@ bool ignore_error(void) {
     PyErr_Fetch(&type, &error, &traceback);
     PyErr_NormalizeException(&type, &error, &traceback);
     if (traceback) PyException_SetTraceback(error, traceback);
-    PyObject *is_own = PyObject_CallFunctionObjArgs(is_own_error, error, NULL);
+    PyObject *is_own = PyObject_CallFunctionObjArgs(is_own_error, error, nullptr);
     Py_XDECREF(is_own);
     if (is_own == Py_False) return PyErr_Restore(type, error, traceback), false;
     Py_DECREF(type);
     Py_DECREF(error);
     Py_XDECREF(traceback);
-    return is_own != NULL;
+    return is_own != nullptr;
 }
 
 bool replace_method(PyObject *type, const char *name, void *hook, void *original) {
@@ -201,7 +202,7 @@ static void locate_runtime(void) {
     runtime_size = 128 << 10; /* includes the GIL in all versions that have it there */
 #ifdef __GLIBC__
     Dl_info info;
-    const ElfW(Sym) *symbol = NULL;
+    const ElfW(Sym) *symbol = nullptr;
     if (dladdr1((void *)runtime_address, &info, (void **)&symbol, RTLD_DL_SYMENT) && symbol)
         runtime_size = symbol->st_size;
 #endif

@@ -10,9 +10,9 @@
 #include "paths.h"
 
 /* An acquisition that takes less time did not wait. */
-#define MIN_WAIT_NS (10 * MICROSECOND)
-#define HOLD_SLOTS 1024
-#define IGNORED_MODULES 2
+constexpr int64_t MIN_WAIT_NS = 10 * MICROSECOND;
+constexpr int HOLD_SLOTS = 1024;
+constexpr int IGNORED_MODULES = 2;
 
 /* Methods have different calling conventions, but all take at most four word-sized arguments in registers. */
 typedef PyObject *(*method)(PyObject *self, void *, void *, void *);
@@ -53,7 +53,7 @@ static PyObject *release(enum operation operation, method original, PyObject *lo
     if (hold->lock != lock) return original(lock, a, b, c);
     if (operation == RELEASE && --hold->depth != 0) return original(lock, a, b, c);
     int64_t held_ns = read_clock(CLOCK_MONOTONIC) - hold->since;
-    hold->lock = NULL;
+    hold->lock = nullptr;
     PyObject *result = original(lock, a, b, c);
     if (result) record_duration(EVENT_LOCK_HOLD, &hold_budget, held_ns);
     return result;

@@ -8,18 +8,18 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
-#define MAX_PAGE_SIZE ((size_t)64 << 10)
-#define HEADER_SIZE ((size_t)1 << 20) /* only the pages that are written use memory */
-#define RING_SIZE ((size_t)16 << 20)
+constexpr size_t MAX_PAGE_SIZE = 64 << 10;
+constexpr size_t HEADER_SIZE = 1 << 20; /* only the pages that are written use memory */
+constexpr size_t RING_SIZE = 16 << 20;
 /* The start of the ring is mapped again after its end, so that an event can cross that. */
-#define OVERLAP_SIZE ((size_t)2 << 20)
-#define MAPPING_SIZE (HEADER_SIZE + RING_SIZE + OVERLAP_SIZE)
+constexpr size_t OVERLAP_SIZE = 2 << 20;
+constexpr size_t MAPPING_SIZE = HEADER_SIZE + RING_SIZE + OVERLAP_SIZE;
 /* A lost sample only makes a profile less precise. Any other loss would make it wrong, so samples leave this free. */
-#define RESERVE (RING_SIZE / 4)
-#define MAX_SPIN_NS (50 * MICROSECOND)
-#define MEMFD_CLOSE_ON_EXEC 1
+constexpr size_t RESERVE = RING_SIZE / 4;
+constexpr int64_t MAX_SPIN_NS = 50 * MICROSECOND;
+constexpr int MEMFD_CLOSE_ON_EXEC = 1;
 
-_Static_assert(sizeof(struct log_header) <= HEADER_SIZE, "the header overlaps the ring");
+static_assert(sizeof(struct log_header) <= HEADER_SIZE, "the header overlaps the ring");
 
 struct log_header *log_header;
 atomic_bool is_recording;
@@ -38,8 +38,8 @@ int log_open(void) {
     log_close();
     int file = (int)syscall(SYS_memfd_create, "phlare-events", MEMFD_CLOSE_ON_EXEC);
     if (file < 0) return -1;
-    char *start = mmap(NULL, MAPPING_SIZE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    log_header = start == MAP_FAILED ? NULL : (struct log_header *)start;
+    char *start = mmap(nullptr, MAPPING_SIZE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    log_header = start == MAP_FAILED ? nullptr : (struct log_header *)start;
     appended = 0;
     log_generation++;
     if (log_header && ftruncate(file, HEADER_SIZE + RING_SIZE) == 0 &&
@@ -55,7 +55,7 @@ int log_open(void) {
 
 void log_close(void) {
     if (log_header) munmap(log_header, MAPPING_SIZE);
-    log_header = NULL;
+    log_header = nullptr;
 }
 
 /* Spins briefly, because all cores get their timer tick at the same time. */
@@ -73,7 +73,7 @@ void log_lock(void) {
     while (!log_try_lock()) {
         int saved_errno = errno;
         /* Not `nanosleep`: the holder may be sampling this thread, and would report that the program sleeps. */
-        syscall(SYS_ppoll, NULL, 0L, &(struct timespec){0, MAX_SPIN_NS}, NULL, 0L);
+        syscall(SYS_ppoll, nullptr, 0L, &(struct timespec){0, MAX_SPIN_NS}, nullptr, 0L);
         errno = saved_errno;
     }
 }
@@ -92,13 +92,13 @@ void log_unlock(void) {
 }
 
 struct event *log_append(enum event_kind kind, pid_t thread, size_t payload_size) {
-    if (!log_header) return NULL;
+    if (!log_header) return nullptr;
     size_t size = sizeof(struct event) + (payload_size + 7) / 8 * 8;
     /* The page in which the reader has stopped is yet to be freed, so it must not be written again. */
     if (appended + size - log_header->read > RING_SIZE - (kind < EVENT_CPU ? MAX_PAGE_SIZE : RESERVE) ||
         appended % RING_SIZE + size > RING_SIZE + OVERLAP_SIZE) {
         log_header->lost_events++;
-        return NULL;
+        return nullptr;
     }
     struct event *event = (struct event *)((char *)log_header + HEADER_SIZE + appended % RING_SIZE);
     *event = (struct event){.kind = kind, .payload_size = (uint32_t)payload_size, .thread = (uint32_t)thread};

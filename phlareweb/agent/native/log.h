@@ -2,11 +2,11 @@
 
 #include "system.h"
 
-#define SPAN_SIZE 24
-#define MAX_RUNNING_CALLS 25000
-#define MAX_PLANNED_HANDLERS 256
+constexpr size_t SPAN_SIZE = 24;
+constexpr int MAX_RUNNING_CALLS = 25000;
+constexpr int MAX_PLANNED_HANDLERS = 256;
 /* Set in `event.labels` if the call began inside that block, so that the labels of the call take precedence. */
-#define ENCLOSES_CALL ((uint32_t)1 << 31)
+constexpr uint32_t ENCLOSES_CALL = (uint32_t)1 << 31;
 
 /* `decoding/events.py` documents the fields of each kind. The kinds from EVENT_CPU on are samples. */
 enum event_kind {

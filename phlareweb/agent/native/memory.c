@@ -14,27 +14,27 @@
 #include <dlfcn.h>
 
 /* The mean distance between two samples, in bytes. Larger blocks are all recorded, with their exact size. */
-#define MIN_DISTANCE ((int64_t)256 << 10)
+constexpr int64_t MIN_DISTANCE = 256 << 10;
 /* The C allocator about doubles the bytes that a web application allocates, and the samples are most of the cost. */
-#define MIN_DISTANCE_WITH_C (2 * MIN_DISTANCE)
-#define MAX_DISTANCE ((int64_t)1 << 40)
+constexpr int64_t MIN_DISTANCE_WITH_C = 2 * MIN_DISTANCE;
+constexpr int64_t MAX_DISTANCE = (int64_t)1 << 40;
 /* Within an interval, the distance doubles after this many samples. That bounds the cost at any allocation rate. */
-#define SAMPLES_PER_DOUBLING 256
+constexpr int SAMPLES_PER_DOUBLING = 256;
 /* Blocks of this size are tracked even without a sample, so that their size is always known. */
-#define MIN_TRACKED_SIZE ((size_t)MIN_DISTANCE)
+constexpr size_t MIN_TRACKED_SIZE = MIN_DISTANCE;
 /* Python's own allocator serves blocks up to this size from its pools, without calling another allocator. */
-#define MAX_POOLED_SIZE 512
-#define SIZE_CLASS_BYTES 8
+constexpr size_t MAX_POOLED_SIZE = 512;
+constexpr size_t SIZE_CLASS_BYTES = 8;
 /* The sizes of recent blocks of at least MIN_CACHED_SIZE bytes are cached, for when they are reallocated. */
-#define SIZE_CACHE_BITS 12
-#define MIN_CACHED_SIZE (MAX_POOLED_SIZE + 1)
-#define SIZE_BITS 32
+constexpr int SIZE_CACHE_BITS = 12;
+constexpr size_t MIN_CACHED_SIZE = MAX_POOLED_SIZE + 1;
+constexpr int SIZE_BITS = 32;
 /* A block that shrinks by less than this fraction retains its size. */
-#define SHRINK_DIVISOR 64
-#define HANDOVER_BYTES (32 * 1024) /* more than a thread state */
-#define MAX_HANDOVER_NS (500 * MILLISECOND)
-#define PYTHON_DOMAINS 3
-#define NUMPY_DEFAULT_HANDLER 306 /* the index of PyDataMem_DefaultHandler in NumPy's C API */
+constexpr int SHRINK_DIVISOR = 64;
+constexpr size_t HANDOVER_BYTES = 32 * 1024; /* more than a thread state */
+constexpr int64_t MAX_HANDOVER_NS = 500 * MILLISECOND;
+constexpr int PYTHON_DOMAINS = 3;
+constexpr int NUMPY_DEFAULT_HANDLER = 306; /* the index of PyDataMem_DefaultHandler in NumPy's C API */
 
 /* PyMemAllocatorEx, which is public but not in the stable ABI. */
 struct allocator {
@@ -154,7 +154,7 @@ static void count_sample(struct budget *budget) {
 }
 
 static void log_shrink(uint32_t index, size_t old_size, size_t size) {
-    struct event *event = block_table->blocks[index].has_samples ? log_append(EVENT_SHRINK, 0, 0) : NULL;
+    struct event *event = block_table->blocks[index].has_samples ? log_append(EVENT_SHRINK, 0, 0) : nullptr;
     if (!event) return;
     event->reference = index;
     event->value = (int64_t)size;
@@ -172,8 +172,8 @@ static void log_allocation(PyThreadState *state, uint32_t index, void *address, 
 }
 
 /* Logs a sample of `bytes`, if any, and tracks the block if it is sampled or large. */
-static __attribute__((noinline)) void record_allocation(struct budget *budget, uint32_t index, void *address,
-                                                        size_t size, int64_t bytes) {
+[[gnu::noinline]] static void record_allocation(struct budget *budget, uint32_t index, void *address, size_t size,
+                                                int64_t bytes) {
     int saved_errno = errno;
     PyThreadState *state = PyGILState_GetThisThreadState(); /* NULL in a library's own thread */
     if (log_lock_if_safe()) {
@@ -188,7 +188,7 @@ static __attribute__((noinline)) void record_allocation(struct budget *budget, u
     errno = saved_errno;
 }
 
-static __attribute__((noinline)) void record_shrink(uint32_t index, void *address, size_t old_size, size_t size) {
+[[gnu::noinline]] static void record_shrink(uint32_t index, void *address, size_t old_size, size_t size) {
     if (!log_lock_if_safe()) return;
     if (is_block_at(index, address)) {
         log_shrink(index, old_size, size);
@@ -198,7 +198,7 @@ static __attribute__((noinline)) void record_shrink(uint32_t index, void *addres
 }
 
 /* Call this before the block is freed: another thread may then get its address. */
-static __attribute__((noinline)) void record_free(void *address) {
+[[gnu::noinline]] static void record_free(void *address) {
     uint32_t index = find_block(address);
     if (index) record_shrink(index, address, block_table->blocks[index].size, 0);
 }
@@ -262,7 +262,7 @@ static void *reallocate(const struct allocator *allocator, void *context, void *
     }
 #define PYTHON_HOOKS(n)                                                                                                \
     HOOKS(n)                                                                                                           \
-    static __attribute__((noinline)) void free_tracked_##n(void *context, void *block) {                               \
+    [[gnu::noinline]] static void free_tracked_##n(void *context, void *block) {                                       \
         record_free(block);                                                                                            \
         originals[n].free(context, block);                                                                             \
     }                                                                                                                  \
@@ -285,7 +285,7 @@ static void *malloc_3(void *context, size_t size) {
     ALLOCATE(originals[3].malloc(context, size), size);
 }
 
-static __attribute__((noinline)) void *malloc_with_gil(void *context, size_t size, const struct allocator *allocator) {
+[[gnu::noinline]] static void *malloc_with_gil(void *context, size_t size, const struct allocator *allocator) {
     if (*free_dict_key_count && allocator == &originals[2]) drain_dict_keys();
     OUTERMOST(allocator->malloc(context, size),
               allocated_with(object_countdown(size), allocator->malloc(context, size), size));
@@ -333,8 +333,8 @@ bool hook_python_allocators(void) {
 /* PyDataMem_SetHandler would affect only the current context, so the default handler itself is changed. */
 bool hook_numpy_allocator(PyObject *api_capsule) {
     if (originals[3].malloc) return true;
-    PyObject ***api = block_table ? PyCapsule_GetPointer(api_capsule, NULL) : NULL;
-    struct numpy_handler *handler = api ? PyCapsule_GetPointer(*api[NUMPY_DEFAULT_HANDLER], "mem_handler") : NULL;
+    PyObject ***api = block_table ? PyCapsule_GetPointer(api_capsule, nullptr) : nullptr;
+    struct numpy_handler *handler = api ? PyCapsule_GetPointer(*api[NUMPY_DEFAULT_HANDLER], "mem_handler") : nullptr;
     if (!handler || handler->version != 1) return false;
     originals[3] = handler->allocator;
     handler->allocator = HOOKED(3);
@@ -395,7 +395,7 @@ static int c_posix_memalign(void **block, size_t alignment, size_t size) {
     return error;
 }
 
-static void *call_c_realloc(void *Py_UNUSED(context), void *block, size_t size) {
+static void *call_c_realloc([[maybe_unused]] void *context, void *block, size_t size) {
     void *result = c_allocator.realloc(block, size);
     return reused(result); /* `reallocate` has hidden or removed `block`, and has read its size */
 }
@@ -403,7 +403,7 @@ static void *call_c_realloc(void *Py_UNUSED(context), void *block, size_t size) 
 static void *c_realloc(void *block, size_t size) {
     static const struct allocator allocator = {.realloc = call_c_realloc};
     if (!samples_c_allocator) return c_allocator.realloc(block, size);
-    OUTERMOST(c_allocator.realloc(block, size), reallocate(&allocator, NULL, block, size));
+    OUTERMOST(c_allocator.realloc(block, size), reallocate(&allocator, nullptr, block, size));
 }
 
 static void c_free(void *block) {
@@ -417,7 +417,7 @@ bool hook_c_allocator(void) {
     static const struct interposer interposers[] = {
         INTERPOSER(malloc),   INTERPOSER(calloc),         INTERPOSER(realloc),
         INTERPOSER(free),     INTERPOSER(posix_memalign), INTERPOSER(aligned_alloc),
-        INTERPOSER(memalign), INTERPOSER(valloc),         {NULL, NULL, NULL},
+        INTERPOSER(memalign), INTERPOSER(valloc),         {nullptr, nullptr, nullptr},
     };
     static bool has_tried;
     static int error = EINVAL;
@@ -452,7 +452,7 @@ static struct {
 
 static void *calloc_or_hand_over(void *context, size_t count, size_t size) {
     bool is_wanted = handover.receiver == current_tid() && count * size <= HANDOVER_BYTES;
-    void *block = is_wanted ? atomic_exchange(&handover.block, NULL) : NULL;
+    void *block = is_wanted ? atomic_exchange(&handover.block, nullptr) : nullptr;
     return block ? block : handover.original.calloc(context, count, size);
 }
 
@@ -475,9 +475,9 @@ bool start_with_handover(struct hidden_thread *thread, void *(*function)(void *)
     int error = errno;
     int64_t deadline = read_clock(CLOCK_MONOTONIC) + MAX_HANDOVER_NS;
     while (has_started && handover.block && !*is_ready && read_clock(CLOCK_MONOTONIC) < deadline)
-        nanosleep(&(struct timespec){0, 50 * MICROSECOND}, NULL);
+        nanosleep(&(struct timespec){0, 50 * MICROSECOND}, nullptr);
     set(0, &handover.original);
-    raw.free(raw.context, atomic_exchange(&handover.block, NULL));
+    raw.free(raw.context, atomic_exchange(&handover.block, nullptr));
     errno = error;
     return has_started;
 }

@@ -14,18 +14,18 @@
 #include "budget.h"
 #include "interpreter.h"
 
-#define POLL_NS MILLISECOND
-#define THREADS_PER_POLL 8 /* more active threads stretch the interval, which bounds the cost */
-#define POLLS_PER_SAMPLE 3 /* of the full set: a sample costs twice as much as a poll */
-#define POLLING_NS (250 * MILLISECOND)
+constexpr int64_t POLL_NS = MILLISECOND;
+constexpr int THREADS_PER_POLL = 8; /* more active threads stretch the interval, which bounds the cost */
+constexpr int POLLS_PER_SAMPLE = 3; /* of the full set: a sample costs twice as much as a poll */
+constexpr int64_t POLLING_NS = 250 * MILLISECOND;
 /* The clocks also differ by chance, because ticks are only samples. Polling starts when the ticks have missed this
  * share of a thread's CPU time and this many ticks more (a CUSUM test). */
-#define TOLERATED_SHARE 0.2
-#define TOLERATED_TICKS 4
+constexpr double TOLERATED_SHARE = 0.2;
+constexpr int TOLERATED_TICKS = 4;
 /* The tick clock of a thread that gets every tick lags by up to one tick. */
-#define TICKS_PER_SAMPLE 1.5
+constexpr double TICKS_PER_SAMPLE = 1.5;
 /* A poll does not sample a thread that has used less CPU time since the last poll: it has only just woken up. */
-#define MIN_WORK_NS (150 * MICROSECOND)
+constexpr int64_t MIN_WORK_NS = 150 * MICROSECOND;
 
 static int64_t polling_until, twice_until;
 static int64_t interval_ns = POLL_NS; /* the mean time between two polls */

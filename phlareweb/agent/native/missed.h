@@ -2,7 +2,7 @@
 
 #include "cpu.h"
 
-#define BUDGETED_POLL_NS (20 * MILLISECOND) /* the mean time between two polls, under a budget */
+constexpr int64_t BUDGETED_POLL_NS = 20 * MILLISECOND; /* the mean time between two polls, under a budget */
 
 /* Only the sampling thread calls these. */
 void start_polling(int64_t now);

@@ -21,8 +21,7 @@
 #include "wakeups.h"
 
 #define FUNCTION(name)                                                                                                 \
-    static PyObject *py_##name(PyObject *module Py_GCC_ATTRIBUTE((unused)),                                            \
-                               PyObject *arguments Py_GCC_ATTRIBUTE((unused)))
+    static PyObject *py_##name([[maybe_unused]] PyObject *module, [[maybe_unused]] PyObject *arguments)
 
 static PyObject *ensure_started, *reattach;
 static atomic_bool is_abandoned;
@@ -42,7 +41,7 @@ static bool call_back(PyObject *function) {
     return ignore_error();
 }
 
-static int reattach_if_abandoned(void *Py_UNUSED(argument)) {
+static int reattach_if_abandoned([[maybe_unused]] void *argument) {
     if (!is_abandoned || !is_in_profiled_interpreter()) return 0;
     is_abandoned = false;
     return !is_recording || call_back(reattach) ? 0 : -1;
@@ -50,7 +49,7 @@ static int reattach_if_abandoned(void *Py_UNUSED(argument)) {
 
 /* Starting another uploader takes Python code, so it is left to the main thread or the next call. */
 static void on_abandoned(void) {
-    if (!atomic_exchange(&is_abandoned, true) && Py_IsInitialized()) Py_AddPendingCall(reattach_if_abandoned, NULL);
+    if (!atomic_exchange(&is_abandoned, true) && Py_IsInitialized()) Py_AddPendingCall(reattach_if_abandoned, nullptr);
 }
 
 static PyObject *none_or_os_error(bool succeeded) {
@@ -65,11 +64,11 @@ FUNCTION(open) {
                           &l.thread_context, &l.thread_native_id, &l.frame_code, &l.frame_previous,
                           &l.frame_instruction, &l.frame_owner, &l.code_first_line, &l.code_first_traceable,
                           &l.code_instructions, &l.ascii_data, &l.unicode_data, &labels, &span, &call, &link))
-        return NULL;
+        return nullptr;
     if (is_recording || (profiled_interpreter && !is_in_profiled_interpreter()))
         return PyErr_Format(PyExc_OSError, "another interpreter of this process uses it");
     system_reset();
-    if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(NULL, NULL, reset_after_fork)) == 0;
+    if (!has_fork_handler) has_fork_handler = (errno = pthread_atfork(nullptr, nullptr, reset_after_fork)) == 0;
     return none_or_os_error(has_fork_handler && definitions_open() && stacks_open() &&
                             threads_open(record_final_core_waits) && interpreter_open(&l, labels, span, call, link) &&
                             paths_open());
@@ -77,7 +76,7 @@ FUNCTION(open) {
 
 FUNCTION(measure_layout) {
     PyObject *generator, *first_argument, *frame;
-    if (!PyArg_ParseTuple(arguments, "OOO", &generator, &first_argument, &frame)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "OOO", &generator, &first_argument, &frame)) return nullptr;
     return PyBool_FromLong(measure_layout(generator, first_argument, frame));
 }
 
@@ -92,20 +91,20 @@ FUNCTION(probe) {
 
 FUNCTION(define) {
     PyObject *bytes;
-    return PyArg_ParseTuple(arguments, "S", &bytes) ? PyLong_FromUnsignedLong(define(bytes)) : NULL;
+    return PyArg_ParseTuple(arguments, "S", &bytes) ? PyLong_FromUnsignedLong(define(bytes)) : nullptr;
 }
 
 FUNCTION(describe) {
     unsigned kind, id;
     PyObject *object;
-    if (!PyArg_ParseTuple(arguments, "IOI", &kind, &object, &id)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "IOI", &kind, &object, &id)) return nullptr;
     if (kind < OBJECT_KINDS) describe(kind, object, id);
     return Py_NewRef(Py_None);
 }
 
 FUNCTION(describe_application) {
     const char *standard_library, *packages;
-    if (!PyArg_ParseTuple(arguments, "yy", &standard_library, &packages)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "yy", &standard_library, &packages)) return nullptr;
     describe_application(standard_library, packages);
     return Py_NewRef(Py_None);
 }
@@ -119,11 +118,11 @@ FUNCTION(hook_calls) {
     PyObject *labels, *statements, *merge, *encode, *awaiting, *start, *attach, *is_own;
     if (!PyArg_ParseTuple(arguments, "O!O!OOOOOO", &PyDict_Type, &labels, &PyDict_Type, &statements, &merge, &encode,
                           &awaiting, &start, &attach, &is_own))
-        return NULL;
+        return nullptr;
     ensure_started = Py_NewRef(start);
     reattach = Py_NewRef(attach);
     is_own_error = Py_NewRef(is_own);
-    return calls_open(labels, merge, encode) && queries_open(statements, awaiting) ? Py_NewRef(Py_None) : NULL;
+    return calls_open(labels, merge, encode) && queries_open(statements, awaiting) ? Py_NewRef(Py_None) : nullptr;
 }
 
 FUNCTION(open_log) {
@@ -162,7 +161,7 @@ static void stop_recording(void) {
 
 FUNCTION(start) {
     long long cpu_period_ns, wall_period_ns;
-    if (!PyArg_ParseTuple(arguments, "LL", &cpu_period_ns, &wall_period_ns)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "LL", &cpu_period_ns, &wall_period_ns)) return nullptr;
     log_lock();
     threads_start();
     is_recording = cpu_start(cpu_period_ns);
@@ -171,7 +170,7 @@ FUNCTION(start) {
     if (!thread || !thread->timer.exists || !scheduler_start(wall_period_ns, on_abandoned)) {
         none_or_os_error(false);
         stop_recording();
-        return NULL;
+        return nullptr;
     }
     log_lock();
     register_python_threads();
@@ -213,7 +212,7 @@ FUNCTION(register_thread) {
 FUNCTION(name_thread) {
     int tid;
     PyObject *name;
-    if (!PyArg_ParseTuple(arguments, "iU", &tid, &name)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "iU", &tid, &name)) return nullptr;
     log_lock();
     begin_peeking(READ_DIRECTLY);
     if (log_string(EVENT_NAME, (uintptr_t)name)) log_append(EVENT_THREAD_NAME, tid, 0);
@@ -224,7 +223,7 @@ FUNCTION(name_thread) {
 FUNCTION(log_imports) {
     char *sample;
     Py_ssize_t size;
-    if (PyBytes_AsStringAndSize(arguments, &sample, &size) < 0) return NULL;
+    if (PyBytes_AsStringAndSize(arguments, &sample, &size) < 0) return nullptr;
     log_lock();
     log_bytes(EVENT_IMPORTS, 0, sample, (size_t)size);
     log_unlock();
@@ -232,16 +231,16 @@ FUNCTION(log_imports) {
 }
 
 FUNCTION(begin_call) {
-    if (reattach_if_abandoned(NULL) < 0 || (!is_recording && !call_back(ensure_started))) return NULL;
+    if (reattach_if_abandoned(nullptr) < 0 || (!is_recording && !call_back(ensure_started))) return nullptr;
     return begin_call(arguments);
 }
 
-static PyObject *py_count_query(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t count) {
+static PyObject *py_count_query([[maybe_unused]] PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
     if (count < 1 || count > 4) return PyErr_Format(PyExc_TypeError, "count_query takes 1 to 4 arguments");
     int64_t start_ns = PyLong_AsLongLong(arguments[0]);
     PyObject *statement = count > 1 ? arguments[1] : Py_None, *suspended = count > 2 ? arguments[2] : Py_None;
     PyObject *outcome = count > 3 ? arguments[3] : Py_None;
-    return !PyErr_Occurred() && count_query(start_ns, statement, suspended, outcome) ? Py_NewRef(Py_None) : NULL;
+    return !PyErr_Occurred() && count_query(start_ns, statement, suspended, outcome) ? Py_NewRef(Py_None) : nullptr;
 }
 
 FUNCTION(call_site) {
@@ -266,7 +265,7 @@ FUNCTION(join_context) {
     return Py_NewRef(Py_None);
 }
 
-static PyObject *py_run_linked(PyObject *Py_UNUSED(module), PyObject *arguments, PyObject *keywords) {
+static PyObject *py_run_linked([[maybe_unused]] PyObject *module, PyObject *arguments, PyObject *keywords) {
     return run_linked(arguments, keywords);
 }
 
@@ -287,7 +286,7 @@ FUNCTION(is_in_run) {
 FUNCTION(observe_wakeups) {
     PyObject *method;
     const char *name;
-    return PyArg_ParseTuple(arguments, "Os", &method, &name) ? observe_wakeups(method, name) : NULL;
+    return PyArg_ParseTuple(arguments, "Os", &method, &name) ? observe_wakeups(method, name) : nullptr;
 }
 
 FUNCTION(wake_loop_thread) {
@@ -303,7 +302,7 @@ FUNCTION(end_loop) {
 FUNCTION(join_worker) {
     int tid;
     long long since;
-    if (!PyArg_ParseTuple(arguments, "iL", &tid, &since)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "iL", &tid, &since)) return nullptr;
     return PyLong_FromLongLong(is_recording ? join_worker(tid, since) : since);
 }
 
@@ -323,7 +322,7 @@ FUNCTION(begin_task_wait) {
 
 FUNCTION(end_task_wait) {
     struct task_wait outer;
-    if (!PyArg_ParseTuple(arguments, "(kkI)", &outer.call, &outer.context, &outer.site)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "(kkI)", &outer.call, &outer.context, &outer.site)) return nullptr;
     swap_task_wait(outer);
     return Py_NewRef(Py_None);
 }
@@ -332,9 +331,9 @@ FUNCTION(watch_loop) {
     PyObject *loop, *is_running, *tasks;
     long long period_ns;
     int is_in_callback;
-    if (!PyArg_ParseTuple(arguments, "OOOLp", &loop, &is_running, &tasks, &period_ns, &is_in_callback)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "OOOLp", &loop, &is_running, &tasks, &period_ns, &is_in_callback)) return nullptr;
     if (!is_recording) return Py_NewRef(Py_None);
-    watch_loop(loop, is_running == Py_None ? NULL : is_running, PySet_CheckExact(tasks) ? tasks : NULL, period_ns,
+    watch_loop(loop, is_running == Py_None ? nullptr : is_running, PySet_CheckExact(tasks) ? tasks : nullptr, period_ns,
                is_in_callback);
     if (!atomic_exchange(&is_polling_loops, true)) wake_hidden_thread(&sampling_thread);
     return Py_NewRef(Py_None);
@@ -342,7 +341,7 @@ FUNCTION(watch_loop) {
 
 FUNCTION(unwatch_loop) {
     long tid = PyLong_AsLong(arguments);
-    if (PyErr_Occurred()) return NULL;
+    if (PyErr_Occurred()) return nullptr;
     unwatch_loop((pid_t)tid);
     return Py_NewRef(Py_None);
 }
@@ -351,13 +350,13 @@ FUNCTION(watch_tasks) {
     long long period_ns;
     PyObject *compiled_type, *python_type, *tasks, *greenlets;
     if (!PyArg_ParseTuple(arguments, "LOOOO", &period_ns, &compiled_type, &python_type, &tasks, &greenlets))
-        return NULL;
-    return watch_tasks(period_ns, compiled_type, python_type, tasks, greenlets) ? Py_NewRef(Py_None) : NULL;
+        return nullptr;
+    return watch_tasks(period_ns, compiled_type, python_type, tasks, greenlets) ? Py_NewRef(Py_None) : nullptr;
 }
 
 FUNCTION(hook_task_names) {
     PyObject *type, *on_rename;
-    if (!PyArg_ParseTuple(arguments, "O!O", &PyType_Type, &type, &on_rename)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "O!O", &PyType_Type, &type, &on_rename)) return nullptr;
     return PyBool_FromLong(hook_task_names(type, on_rename));
 }
 
@@ -377,28 +376,28 @@ FUNCTION(hook_exit) {
 
 FUNCTION(hook_kills) {
     PyObject *kill, *killpg, *on_kill;
-    if (!PyArg_ParseTuple(arguments, "OOO", &kill, &killpg, &on_kill)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "OOO", &kill, &killpg, &on_kill)) return nullptr;
     hook_kills(kill, killpg, on_kill);
     return Py_NewRef(Py_None);
 }
 
 FUNCTION(hook_sys_exit) {
     PyObject *sys_exit, *callback;
-    if (!PyArg_ParseTuple(arguments, "OO", &sys_exit, &callback)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "OO", &sys_exit, &callback)) return nullptr;
     hook_sys_exit(sys_exit, callback);
     return Py_NewRef(Py_None);
 }
 
 FUNCTION(send_exit_status) {
     int connection, timeout_ms;
-    if (!PyArg_ParseTuple(arguments, "ii", &connection, &timeout_ms)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "ii", &connection, &timeout_ms)) return nullptr;
     send_exit_status_to(connection, timeout_ms);
     return Py_NewRef(Py_None);
 }
 
 FUNCTION(yield_signal) {
     long number = PyLong_AsLong(arguments);
-    if (PyErr_Occurred()) return NULL;
+    if (PyErr_Occurred()) return nullptr;
     log_lock();
     if (is_recording) keep_timer_signal((int)number);
     log_unlock();
@@ -408,14 +407,14 @@ FUNCTION(yield_signal) {
 FUNCTION(hook_locks) {
     PyObject *lock, *rlock, *ignored;
     if (!PyArg_ParseTuple(arguments, "O!O!O!", &PyType_Type, &lock, &PyType_Type, &rlock, &PyTuple_Type, &ignored))
-        return NULL;
+        return nullptr;
     return PyBool_FromLong(hook_locks(lock, rlock, ignored));
 }
 
 FUNCTION(observe_queries) {
     PyObject *type, *observer, *variable;
     const char *name;
-    if (!PyArg_ParseTuple(arguments, "O!sOO", &PyType_Type, &type, &name, &observer, &variable)) return NULL;
+    if (!PyArg_ParseTuple(arguments, "O!sOO", &PyType_Type, &type, &name, &observer, &variable)) return nullptr;
     return PyBool_FromLong(observe_queries(type, name, observer, variable));
 }
 
@@ -439,19 +438,19 @@ FUNCTION(hook_numpy) {
 
 FUNCTION(on_collection) {
     PyObject *phase, *details;
-    if (!PyArg_ParseTuple(arguments, "UO", &phase, &details)) return NULL;
-    collecting_state = PyUnicode_CompareWithASCIIString(phase, "start") == 0 ? PyThreadState_Get() : NULL;
+    if (!PyArg_ParseTuple(arguments, "UO", &phase, &details)) return nullptr;
+    collecting_state = PyUnicode_CompareWithASCIIString(phase, "start") == 0 ? PyThreadState_Get() : nullptr;
     keep_free_lists_disabled();
     return Py_NewRef(Py_None);
 }
 
-static PyObject *py_on_raise(PyObject *Py_UNUSED(module), PyObject *const *arguments, Py_ssize_t count) {
+static PyObject *py_on_raise([[maybe_unused]] PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
     if (count == 3 && PyExceptionInstance_Check(arguments[2])) record_exception(arguments[2]);
     PyErr_Clear(); /* an error here would replace the program's exception */
     return Py_NewRef(Py_None);
 }
 
-#define METHOD(name, flags) {#name, (PyCFunction)(void (*)(void))py_##name, flags, NULL}
+#define METHOD(name, flags) {#name, (PyCFunction)(void (*)(void))py_##name, flags, nullptr}
 static PyMethodDef methods[] = {
     METHOD(open, METH_VARARGS),
     METHOD(measure_layout, METH_VARARGS),
@@ -507,7 +506,7 @@ static PyMethodDef methods[] = {
     METHOD(hook_numpy, METH_O),
     METHOD(on_collection, METH_VARARGS),
     METHOD(on_raise, METH_FASTCALL),
-    {NULL, NULL, 0, NULL},
+    {nullptr, nullptr, 0, nullptr},
 };
 
 static struct PyModuleDef definition = {
@@ -516,6 +515,6 @@ static struct PyModuleDef definition = {
     .m_methods = methods,
 };
 
-__attribute__((visibility("default"))) PyObject *PyInit__native(void) {
+[[gnu::visibility("default")]] PyObject *PyInit__native(void) {
     return PyModuleDef_Init(&definition);
 }

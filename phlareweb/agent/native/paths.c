@@ -26,7 +26,7 @@
 #include "stalls.h"
 
 /* A shorter wait is contention for a mutex, such as that of a logger. It does not make the holder's work critical. */
-#define MIN_LOCK_WAIT_NS MILLISECOND
+constexpr int64_t MIN_LOCK_WAIT_NS = MILLISECOND;
 
 enum { BUCKET_BITS = 11, WAYS = 8, MAX_TRAILS_PER_STRAND = 4, LOCK_BITS = 10, SAMPLED_BITS = 12 };
 
@@ -82,13 +82,13 @@ static bool is_followed(uint64_t call) {
 /* Returns a strand's trail in a call, or NULL. If `call` is 0, returns the trail that was written last. */
 static struct trail *find_trail(uintptr_t strand, uint64_t call) {
     struct bucket *bucket = bucket_of(strand);
-    struct trail *found = NULL;
+    struct trail *found = nullptr;
     for (int way = 0; strand && way < WAYS; way++) {
         struct trail *trail = &bucket->trails[way];
         if (strand_at(bucket, way) != strand || (call && trail->call != call)) continue;
         if (!found || trail->written > found->written) found = trail;
     }
-    return found && is_followed(found->call) ? found : NULL;
+    return found && is_followed(found->call) ? found : nullptr;
 }
 
 static void note_wake_up(struct trail *trail) {
@@ -172,13 +172,13 @@ static struct position own_position(void) {
 /* Returns the trail that the running code hands over, or NULL. A pool's thread reports its result after it has left
  * the call. What a loop runs between its callbacks, such as a signal handler, is not caused by the call. */
 static struct trail *waking_trail(struct position position) {
-    return position.phase == BETWEEN_CALLBACKS ? NULL : find_trail(position.strand, position.call);
+    return position.phase == BETWEEN_CALLBACKS ? nullptr : find_trail(position.strand, position.call);
 }
 
 /* Returns the trail that a strand's samples extend, or NULL. */
 static struct trail *open_trail(struct position position) {
     struct trail *trail = find_trail(position.strand, position.call ? position.call : RUN_ID);
-    return trail && !trail->finished_at ? trail : NULL;
+    return trail && !trail->finished_at ? trail : nullptr;
 }
 
 void begin_run(void) {
@@ -282,7 +282,7 @@ void wake_loop_thread(void) {
     if (thread) thread->has_stopped_loop = true;
     log_lock();
     struct position position = own_position();
-    const struct trail *trail = position.phase == IN_CALLBACK ? waking_trail(position) : NULL;
+    const struct trail *trail = position.phase == IN_CALLBACK ? waking_trail(position) : nullptr;
     uintptr_t runner = trail ? running_strand(thread, position.strand) : 0;
     if (trail && find_trail(runner, trail->call)) hand_over(*trail, runner);
     log_unlock();
@@ -291,7 +291,7 @@ void wake_loop_thread(void) {
 /* Returns the trail of a task in the call or run of the running code, or NULL. */
 static const struct trail *trail_of_sibling(struct position position, PyObject *context) {
     const struct trail *own = open_trail(position);
-    return own ? find_trail((uintptr_t)context, own->call) : NULL;
+    return own ? find_trail((uintptr_t)context, own->call) : nullptr;
 }
 
 uint64_t activity_rank(PyObject *context) {
@@ -356,7 +356,7 @@ void wake_lock_waiters(PyObject *lock) {
 int64_t join_worker(pid_t tid, int64_t since) {
     log_lock();
     struct position position = own_position();
-    const struct trail *own = open_trail(position), *worker = own ? find_trail((uintptr_t)tid, own->call) : NULL;
+    const struct trail *own = open_trail(position), *worker = own ? find_trail((uintptr_t)tid, own->call) : nullptr;
     if (worker && worker->finished_at > since) {
         since = worker->finished_at;
         hand_over(*worker, position.strand);
@@ -404,7 +404,7 @@ void end_job_path(const struct stack_link *link) {
 /* Returns NULL if the log is full. */
 static struct event *extend(struct trail *trail, pid_t tid, uint16_t detail) {
     struct event *event = log_append(EVENT_PATH_STEP, tid, 0);
-    if (!event) return NULL;
+    if (!event) return nullptr;
     event->call.id = trail->call;
     event->reference = trail->sample;
     event->value = (int64_t)(trail->sample = ++last_sample);

@@ -11,15 +11,15 @@
 
 #include <sched.h>
 
-#define POLL_NS (10 * MILLISECOND)
-#define THREADS_PER_POLL 8 /* more locked threads stretch the interval, which bounds the cost */
+constexpr int64_t POLL_NS = 10 * MILLISECOND;
+constexpr int THREADS_PER_POLL = 8; /* more locked threads stretch the interval, which bounds the cost */
 /* In CPU time. Without a phase lock, the chance that no tick hits so much work is e^-16. */
-#define TICKS_PER_CHECK 16
+constexpr int TICKS_PER_CHECK = 16;
 /* Polling takes about 0.5 % of a core, which is too much for a thread that only does housekeeping. */
-#define MIN_UTILIZATION 0.002
+constexpr double MIN_UTILIZATION = 0.002;
 /* Long, so that a loop whose phase drifts is not sampled by polls at some phases and by ticks at others. */
-#define HOLD_NS (60 * SECOND)
-#define NOT_DUE INT64_MAX
+constexpr int64_t HOLD_NS = 60 * SECOND;
+constexpr int64_t NOT_DUE = INT64_MAX;
 
 static int64_t poll_due = NOT_DUE, interval_ns; /* the next poll, and the mean time between two */
 

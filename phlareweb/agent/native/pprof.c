@@ -91,7 +91,7 @@ static uint64_t integer_of(struct encoder *encoder, PyObject *number) {
 
 /* Looks up the index of a key, in the order of first use. Returns whether the key was added. */
 static bool intern_key(struct encoder *encoder, PyObject *indexes, PyObject *key, uint64_t *index) {
-    PyObject *known = check(encoder, key) ? PyDict_GetItemWithError(indexes, key) : NULL;
+    PyObject *known = check(encoder, key) ? PyDict_GetItemWithError(indexes, key) : nullptr;
     *index = (uint64_t)(known ? PyLong_AsSsize_t(known) : PyDict_Size(indexes));
     if (known || !check(encoder, !PyErr_Occurred())) return false;
     PyObject *number = PyLong_FromUnsignedLongLong(*index);
@@ -103,14 +103,14 @@ static bool intern_key(struct encoder *encoder, PyObject *indexes, PyObject *key
 static uint64_t string_index(struct encoder *encoder, PyObject *text) {
     uint64_t index;
     if (!intern_key(encoder, encoder->string_indexes, text, &index)) return index;
-    PyObject *bytes = PyUnicode_AsEncodedString(text, NULL, "backslashreplace"); /* UTF-8 */
+    PyObject *bytes = PyUnicode_AsEncodedString(text, nullptr, "backslashreplace"); /* UTF-8 */
     if (check(encoder, bytes)) put_bytes(encoder, STRINGS, STRING, PyBytes_AsString(bytes), (size_t)Py_SIZE(bytes));
     Py_XDECREF(bytes);
     return index;
 }
 
 static uint64_t function_id(struct encoder *encoder, PyObject *frame) {
-    PyObject *system_name = PyDict_Size(encoder->system_names) ? PyDict_GetItem(encoder->system_names, frame) : NULL;
+    PyObject *system_name = PyDict_Size(encoder->system_names) ? PyDict_GetItem(encoder->system_names, frame) : nullptr;
     if (!system_name) system_name = encoder->empty_string;
     PyObject *names = PyTuple_Pack(3, PyTuple_GetItem(frame, 0), system_name, PyTuple_GetItem(frame, 1));
     uint64_t index;
@@ -126,7 +126,7 @@ static uint64_t function_id(struct encoder *encoder, PyObject *frame) {
 
 static bool is_own_frame(struct encoder *encoder, PyObject *frame) {
     if (encoder->has_failed || encoder->is_own_file == Py_None) return false;
-    PyObject *result = PyObject_CallFunctionObjArgs(encoder->is_own_file, PyTuple_GetItem(frame, 1), NULL);
+    PyObject *result = PyObject_CallFunctionObjArgs(encoder->is_own_file, PyTuple_GetItem(frame, 1), nullptr);
     bool is_own = check(encoder, result) && result == Py_True;
     Py_XDECREF(result);
     encoder->has_own_files |= is_own;
@@ -210,10 +210,10 @@ static void put_tables(struct encoder *encoder, PyObject *samples, PyObject *sam
 
 PyObject *encode_tables(PyObject *arguments) {
     struct encoder encoder = {0};
-    PyObject *shared_samples, *sample_types, *period_type, *mapping, *result = NULL;
+    PyObject *shared_samples, *sample_types, *period_type, *mapping, *result = nullptr;
     if (!PyArg_ParseTuple(arguments, "O!OOO!OU", &PyDict_Type, &shared_samples, &sample_types, &period_type,
                           &PyDict_Type, &encoder.system_names, &encoder.is_own_file, &mapping))
-        return NULL;
+        return nullptr;
     PyObject *samples = PyDict_Copy(shared_samples); /* other threads may run during `is_own_file` */
     if (samples && (encoder.empty_string = PyUnicode_FromString("")) && (encoder.location_indexes = PyDict_New()) &&
         (encoder.function_indexes = PyDict_New()) && (encoder.string_indexes = PyDict_New())) {

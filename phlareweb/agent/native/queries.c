@@ -85,7 +85,7 @@ static uint32_t site_of(const char *frame, struct stack_link link) {
     log_lock();
     begin_stack(READ_DIRECTLY);
     add_link(link);
-    struct event *event = add_frames_from((uintptr_t)frame) ? end_stack(EVENT_SITE, 0, 0) : NULL;
+    struct event *event = add_frames_from((uintptr_t)frame) ? end_stack(EVENT_SITE, 0, 0) : nullptr;
     if (event) {
         event->reference = ++last_id;
         sites[slot] = (struct site){fingerprint, last_id};
@@ -109,8 +109,8 @@ uint32_t calling_site(void) {
 static uint32_t awaiting_site(PyObject *suspended) {
     if (Py_TYPE(suspended) == python.frame_type)
         return site_of((const char *)word_at(suspended, FRAME_OBJECT_FRAME), own_link());
-    PyObject *value = NULL;
-    python.get_variable(awaiting_variable, NULL, &value);
+    PyObject *value = nullptr;
+    python.get_variable(awaiting_variable, nullptr, &value);
     uint32_t site = value && PyLong_CheckExact(value) ? (uint32_t)PyLong_AsUnsignedLongMask(value) : 0;
     Py_XDECREF(value);
     return site;

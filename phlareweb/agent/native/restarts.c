@@ -48,7 +48,7 @@ static bool has_interrupting_signal(const sigset_t *blocked) {
     for (int number = 1; number < NSIG; number++) {
         struct sigaction action;
         if (sigismember(&pending, number) != 1 || sigismember(blocked, number) == 1) continue;
-        if (sigaction(number, NULL, &action) != 0 || action.sa_flags & SA_RESTART) continue;
+        if (sigaction(number, nullptr, &action) != 0 || action.sa_flags & SA_RESTART) continue;
         if (action.sa_handler != SIG_DFL && action.sa_handler != SIG_IGN) return true;
     }
     return false;

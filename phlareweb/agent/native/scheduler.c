@@ -21,25 +21,25 @@
 #include "wall.h"
 
 /* Wall time is sampled less often where it would use more than this share of a core, in a busy or an idle process. */
-#define BUSY_CPU_SHARE 0.0015
-#define IDLE_CPU_SHARE 0.006
-#define MAX_PAUSE_NS (250 * MILLISECOND)
-#define UNEXPLAINED_BEFORE_SCAN_NS (2 * MILLISECOND)
-#define WINDOW_NS (500 * MILLISECOND)
-#define INTERVAL_NS SECOND
+constexpr double BUSY_CPU_SHARE = 0.0015;
+constexpr double IDLE_CPU_SHARE = 0.006;
+constexpr int64_t MAX_PAUSE_NS = 250 * MILLISECOND;
+constexpr int64_t UNEXPLAINED_BEFORE_SCAN_NS = 2 * MILLISECOND;
+constexpr int64_t WINDOW_NS = 500 * MILLISECOND;
+constexpr int64_t INTERVAL_NS = SECOND;
 /* A new log does not know the heap, so an uploader that still exists gets more time. */
-#define MIN_UNREAD_INTERVALS 3
-#define MAX_UNREAD_INTERVALS 30
+constexpr int MIN_UNREAD_INTERVALS = 3;
+constexpr int MAX_UNREAD_INTERVALS = 30;
 /* Polling takes about 3 % of a core, so on a crowded core it lasts at most this multiple of the program's CPU time. */
-#define POLLING_PER_CPU_TIME 5
-#define MAX_IDLE_UTILIZATION 0.01
-#define LONG_IDLE_NS (10 * SECOND)
+constexpr int POLLING_PER_CPU_TIME = 5;
+constexpr double MAX_IDLE_UTILIZATION = 0.01;
+constexpr int64_t LONG_IDLE_NS = 10 * SECOND;
 /* Even a skipped cycle costs a wake-up. */
-#define MIN_BUDGETED_PAUSE_NS (100 * MILLISECOND)
-#define BUDGETED_DOZE_NS (30 * SECOND)
-#define BACKGROUND_PAUSE_NS INTERVAL_NS
-#define IDLE_BACKGROUND_PAUSE_NS (3 * INTERVAL_NS)
-#define MAX_BUDGETED_IDLE_UTILIZATION 0.05
+constexpr int64_t MIN_BUDGETED_PAUSE_NS = 100 * MILLISECOND;
+constexpr int64_t BUDGETED_DOZE_NS = 30 * SECOND;
+constexpr int64_t BACKGROUND_PAUSE_NS = INTERVAL_NS;
+constexpr int64_t IDLE_BACKGROUND_PAUSE_NS = 3 * INTERVAL_NS;
+constexpr double MAX_BUDGETED_IDLE_UTILIZATION = 0.05;
 
 /* The period over which the load is measured. */
 struct window {
@@ -212,8 +212,7 @@ static int64_t poll_threads(int64_t now) {
     return jittered(pause_ns);
 }
 
-static void *sample_until_stopped(void *unused) {
-    (void)unused;
+static void *sample_until_stopped(void *) {
     pthread_setname_np(pthread_self(), "phlare-sampler");
     register_this_thread(true);
     int64_t now = read_clock(CLOCK_MONOTONIC), pause_ns = state.pause_ns;
@@ -246,7 +245,7 @@ static void *sample_until_stopped(void *unused) {
         if (is_budgeted) due = Py_MIN(due, state.background_due);
         if (!is_budgeted || !state.has_dozed) due = Py_MIN(due, threads_due);
     }
-    return NULL;
+    return nullptr;
 }
 
 bool scheduler_start(int64_t wall_period_ns, void (*on_abandoned)(void)) {

@@ -34,7 +34,7 @@ enum { LONG_LIVED_INTERVALS = 2 };
 enum { BUDGETED_INTERVALS = 10 };
 
 /* As in `decoding/symbols.py`. A link's marker is this minus its kind. */
-#define SITE_MARKER UINT32_MAX
+constexpr uint32_t SITE_MARKER = UINT32_MAX;
 
 enum { LINK_BITS = 8, THREAD_LINK_BITS = 12 };
 
@@ -178,7 +178,7 @@ static bool update_function(uintptr_t address, const char *code) {
     if (!log_string(EVENT_TEXT, name) || !log_string(EVENT_TEXT, file)) return false;
     function->is_application =
         is_application_file(latest_text->payload, latest_text->payload_size, (int)latest_text->value);
-    struct event *event = log_line_table(lines) ? log_append(EVENT_FUNCTION, 0, 0) : NULL;
+    struct event *event = log_line_table(lines) ? log_append(EVENT_FUNCTION, 0, 0) : nullptr;
     if (!event) return false;
     function->code = address;
     function->fingerprint = fingerprint;
@@ -277,8 +277,8 @@ struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context) {
     if (labels && block == (uintptr_t)head.block) labels |= ENCLOSES_CALL;
     int count = resolve_frames();
     size_t span_size = has_span ? SPAN_SIZE : 0;
-    struct event *event = count < 0 ? NULL : log_append(kind, thread, span_size + count * sizeof *locations);
-    if (!event) return NULL;
+    struct event *event = count < 0 ? nullptr : log_append(kind, thread, span_size + count * sizeof *locations);
+    if (!event) return nullptr;
     memcpy(event->payload, span + BYTES_DATA, span_size);
     memcpy(event->payload + span_size, locations, count * sizeof *locations);
     event->has_span = has_span;
@@ -344,7 +344,7 @@ struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state
             callers = (struct stack_link){.site = link->site};
         else
             callers = peek_link(state, context);
-        if (!add_frames_from(frame)) return NULL;
+        if (!add_frames_from(frame)) return nullptr;
         if (reads == MAX_READS || !may_be_torn(thread)) return end_stack(kind, thread, context);
     }
 }

@@ -4,13 +4,13 @@
 #include "log.h"
 
 /* `schemas.py` has the same values. */
-#define MAX_FRAMES 256
-#define ROOT_FRAMES 64
+constexpr int MAX_FRAMES = 256;
+constexpr int ROOT_FRAMES = 64;
 /* A deeper stack loses its root too. This also ends the walk of a damaged stack. */
-#define MAX_DEPTH 4096
+constexpr int MAX_DEPTH = 4096;
 
 /* In place of a call's id, for the links and paths of a program that may be a run. As in `decoding/events.py`. */
-#define RUN_ID UINT64_MAX
+constexpr uint64_t RUN_ID = UINT64_MAX;
 
 /* The beginning of a `Call` object. Its identity changes only under the lock. */
 struct call_head {

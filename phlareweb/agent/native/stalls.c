@@ -11,8 +11,8 @@
 
 #include "stacks.h"
 
-#define MAX_LOOPS 256
-#define PERIODS_PER_IDLE_POLL 4 /* `schemas.POLLS_PER_THRESHOLD`, so that a stall is still seen */
+constexpr int MAX_LOOPS = 256;
+constexpr int PERIODS_PER_IDLE_POLL = 4; /* `schemas.POLLS_PER_THRESHOLD`, so that a stall is still seen */
 
 /* `stalls.StallCause` has the same values. */
 enum stall_cause { CAUSE_CODE, CAUSE_GARBAGE_COLLECTION, CAUSE_GIL };
@@ -142,7 +142,7 @@ int64_t poll_loops(int64_t now, bool is_long_idle) {
 static struct loop *find_loop(pid_t tid) {
     for (struct loop *loop = loops; loop < loops + loop_slots; loop++)
         if (loop->tid == tid) return loop;
-    return NULL;
+    return nullptr;
 }
 
 void watch_loop(PyObject *object, PyObject *is_running, PyObject *tasks, int64_t poll_period_ns,
@@ -182,7 +182,7 @@ void check_loops(void) {
 
 void for_each_task_of_loops(task_visitor function) {
     for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
-        PyObject *tasks = loop->tid ? loop->tasks : NULL, *task;
+        PyObject *tasks = loop->tid ? loop->tasks : nullptr, *task;
         Py_hash_t hash;
         for (Py_ssize_t position = 0; tasks && python.next_in_set(tasks, &position, &task, &hash) > 0;)
             function(task, 1);

@@ -11,7 +11,7 @@
 enum { FUTEX_WAIT_PRIVATE = 128, FUTEX_WAKE_PRIVATE = 129 };
 
 /* The default is usually 8 MiB, which counts towards the program's limit on its address space. */
-#define HIDDEN_STACK_BYTES (1 << 20)
+constexpr size_t HIDDEN_STACK_BYTES = 1 << 20;
 
 pid_t process_id;
 
@@ -45,8 +45,8 @@ int64_t jittered(int64_t mean) {
 }
 
 void *map_zeroed(size_t size) {
-    void *mapping = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (mapping == MAP_FAILED) return NULL;
+    void *mapping = mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (mapping == MAP_FAILED) return nullptr;
     madvise(mapping, size, MADV_NOHUGEPAGE); /* few pages are touched, and every fork touches them again */
     return mapping;
 }
@@ -93,24 +93,24 @@ bool start_hidden_thread(struct hidden_thread *thread, void *(*function)(void *)
     pthread_attr_t attributes;
     pthread_attr_init(&attributes);
     pthread_attr_setstacksize(&attributes, HIDDEN_STACK_BYTES);
-    int error = pthread_create(&thread->handle, &attributes, function, NULL);
+    int error = pthread_create(&thread->handle, &attributes, function, nullptr);
     /* The program's thread-local variables are part of each stack, and may not fit. */
-    if (error == EINVAL) error = pthread_create(&thread->handle, NULL, function, NULL);
+    if (error == EINVAL) error = pthread_create(&thread->handle, nullptr, function, nullptr);
     pthread_attr_destroy(&attributes);
-    pthread_sigmask(SIG_SETMASK, &previous, NULL);
+    pthread_sigmask(SIG_SETMASK, &previous, nullptr);
     return thread->exists = (errno = error) == 0;
 }
 
 bool sleep_unless_stopped(struct hidden_thread *thread, int64_t duration_ns) {
     struct timespec timeout = {duration_ns / SECOND, duration_ns % SECOND};
-    if (duration_ns > 0) syscall(SYS_futex, &thread->is_woken, FUTEX_WAIT_PRIVATE, 0, &timeout, NULL, 0);
+    if (duration_ns > 0) syscall(SYS_futex, &thread->is_woken, FUTEX_WAIT_PRIVATE, 0, &timeout, nullptr, 0);
     thread->is_woken = false;
     return !thread->is_stopping;
 }
 
 void wake_hidden_thread(struct hidden_thread *thread) {
     thread->is_woken = true;
-    syscall(SYS_futex, &thread->is_woken, FUTEX_WAKE_PRIVATE, 1, NULL, NULL, 0);
+    syscall(SYS_futex, &thread->is_woken, FUTEX_WAKE_PRIVATE, 1, nullptr, nullptr, 0);
 }
 
 void end_doze(struct hidden_thread *thread) {
@@ -120,6 +120,6 @@ void end_doze(struct hidden_thread *thread) {
 void join_hidden_thread(struct hidden_thread *thread) {
     if (!thread->exists || atomic_exchange(&thread->is_stopping, true)) return;
     wake_hidden_thread(thread);
-    pthread_join(thread->handle, NULL);
+    pthread_join(thread->handle, nullptr);
     thread->exists = false;
 }

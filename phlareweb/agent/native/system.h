@@ -7,22 +7,21 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
-#define MICROSECOND ((int64_t)1000)
-#define MILLISECOND (1000 * MICROSECOND)
-#define SECOND (1000 * MILLISECOND)
-#define NEVER (3600 * SECOND)
+constexpr int64_t MICROSECOND = 1000;
+constexpr int64_t MILLISECOND = 1000 * MICROSECOND;
+constexpr int64_t SECOND = 1000 * MILLISECOND;
+constexpr int64_t NEVER = 3600 * SECOND;
 
 #ifdef __GLIBC__ /* which otherwise calls malloc at a thread's first access */
-#define THREAD_LOCAL __thread __attribute__((tls_model("initial-exec")))
+#define THREAD_LOCAL thread_local __attribute__((tls_model("initial-exec")))
 #else
-#define THREAD_LOCAL __thread
+#define THREAD_LOCAL thread_local
 #endif
 
 static inline uint64_t hash_bits(uint64_t value, int bits) {

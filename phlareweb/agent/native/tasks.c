@@ -15,18 +15,18 @@
 #include <dlfcn.h>
 
 /* One cycle samples about this many tasks at most, and these represent the others. */
-#define MAX_TASKS 50
+constexpr int MAX_TASKS = 50;
 /* A run has only one path, so rare cycles that cover all its tasks err less than frequent ones that cover a few. */
-#define MAX_SCRIPT_TASKS 1024
-#define SCRIPT_PAUSE_PER_TASK_NS (500 * MICROSECOND) /* bounds the uploader's work */
-#define COUNTED_PER_SAMPLED 4                        /* the number of tasks is estimated from a larger sample */
-#define MAX_CPU_SHARE 0.002
-#define MAX_PAUSE_NS (500 * MILLISECOND)
-#define BACKGROUND_PAUSE_NS SECOND        /* under a budget, between two samples of the tasks outside calls */
-#define DECLARED_STACK_BYTES (512 * 1024) /* of the thread's stack, for Python's check of recursion */
-#define SCRIPT_RATE_FACTOR 3
-#define MAX_BUSY_CALLS 512
-#define MAX_LINK_DEPTH 8 /* as in `stack_links.py` */
+constexpr int MAX_SCRIPT_TASKS = 1024;
+constexpr int64_t SCRIPT_PAUSE_PER_TASK_NS = 500 * MICROSECOND; /* bounds the uploader's work */
+constexpr int COUNTED_PER_SAMPLED = 4; /* the number of tasks is estimated from a larger sample */
+constexpr double MAX_CPU_SHARE = 0.002;
+constexpr int64_t MAX_PAUSE_NS = 500 * MILLISECOND;
+constexpr int64_t BACKGROUND_PAUSE_NS = SECOND;     /* under a budget, between two samples of the tasks outside calls */
+constexpr size_t DECLARED_STACK_BYTES = 512 * 1024; /* of the thread's stack, for Python's check of recursion */
+constexpr int SCRIPT_RATE_FACTOR = 3;
+constexpr int MAX_BUSY_CALLS = 512;
+constexpr int MAX_LINK_DEPTH = 8; /* as in `stack_links.py` */
 
 enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_BASIC_SIZE = 32 };
 
@@ -93,10 +93,10 @@ static int find_task_field(PyObject *value, void *argument) {
 
 /* Returns an attribute of one of asyncio's tasks, or NULL. `descriptor` is that of the compiled class. */
 static PyObject *task_attribute(PyObject *task, PyObject *descriptor, PyObject *name) {
-    if (!is_asyncio_task(task)) return NULL;
+    if (!is_asyncio_task(task)) return nullptr;
     if (!python.task_type || !PyObject_TypeCheck(task, python.task_type)) return stored_attribute(task, name);
     descrgetfunc get = (descrgetfunc)PyType_GetSlot(Py_TYPE(descriptor), Py_tp_descr_get);
-    return borrowed(get(descriptor, task, NULL));
+    return borrowed(get(descriptor, task, nullptr));
 }
 
 static struct task_fields fields_of(PyObject *task) {
@@ -160,9 +160,9 @@ static struct running_callback find_running_callback(PyObject *context) {
 
 /* Returns NULL if the log is full. */
 static struct event *log_task(PyObject *context, PyObject *name, bool waits_for_tasks, uint64_t stride) {
-    if (!log_string(EVENT_NAME, (uintptr_t)name)) return NULL;
+    if (!log_string(EVENT_NAME, (uintptr_t)name)) return nullptr;
     struct event *event = end_stack(EVENT_TASK, 0, (uintptr_t)context);
-    if (!event) return NULL;
+    if (!event) return nullptr;
     if (!event->call.id) cycle.stacks_hash += hash_of_sample(event);
     event->value = (event->call.id ? cycle.call_weight_ns : cycle.other_weight_ns) * (int64_t)stride;
     event->count = (int64_t)stride;
@@ -185,8 +185,8 @@ static uint32_t waiting_site(PyObject *context) {
 /* A program may retain thousands of finished tasks, which must not thin the samples of the others. */
 static bool is_done(PyObject *task) {
     if (python.task_type && PyObject_TypeCheck(task, python.task_type))
-        return borrowed(PyObject_CallFunctionObjArgs(done_method, task, NULL)) == Py_True;
-    PyObject *state = is_asyncio_task(task) ? stored_attribute(task, names._state) : NULL;
+        return borrowed(PyObject_CallFunctionObjArgs(done_method, task, nullptr)) == Py_True;
+    PyObject *state = is_asyncio_task(task) ? stored_attribute(task, names._state) : nullptr;
     return state && PyUnicode_CheckExact(state) && PyUnicode_CompareWithASCIIString(state, "PENDING") != 0;
 }
 
@@ -200,7 +200,7 @@ static uint64_t stride_of(PyObject *task, PyObject *context) {
     if (cycle.stride == 1 || !cycle.is_of_script || cycle.main_tasks.count == MAX_TASKS) return cycle.stride;
     log_lock();
     begin_peeking(READ_DIRECTLY);
-    bool is_main = !peek_link(NULL, (uintptr_t)context).site;
+    bool is_main = !peek_link(nullptr, (uintptr_t)context).site;
     log_unlock();
     if (is_main) cycle.main_tasks.keys[cycle.main_tasks.count++] = key_of(task);
     return is_main ? 1 : cycle.stride;
@@ -225,10 +225,10 @@ static void sample_task(PyObject *task, uint64_t drawn) {
     begin_stack(READ_DIRECTLY);
     while (depth--)
         add_frame(chain[depth]);
-    struct stack_link link = peek_link(NULL, (uintptr_t)fields.context);
+    struct stack_link link = peek_link(nullptr, (uintptr_t)fields.context);
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
     struct event *event =
-        log_task(fields.context, Py_TYPE(task) == python.task_type ? fields.name : NULL, waits_for_tasks, stride);
+        log_task(fields.context, Py_TYPE(task) == python.task_type ? fields.name : nullptr, waits_for_tasks, stride);
     if (event && !is_suspended) event->detail |= HAS_BUSY_THREAD;
     if (event) trace_task_sample((uintptr_t)fields.context, event, link, running);
     log_unlock();
@@ -252,13 +252,13 @@ static uintptr_t main_greenlet_strand(uintptr_t context) {
     return 0;
 }
 
-static void sample_greenlet(PyObject *greenlet, uint64_t Py_UNUSED(drawn)) {
+static void sample_greenlet(PyObject *greenlet, [[maybe_unused]] uint64_t drawn) {
     PyObject *frame = attribute(greenlet, names.gr_frame); /* None unless it is suspended */
     if (!frame || Py_TYPE(frame) != python.frame_type) return;
     /* A script's whole path is in its main greenlet, so that is sampled in every cycle. */
     bool is_main = !attribute(greenlet, names.parent);
     uint64_t stride = is_main ? 1 : cycle.stride;
-    PyObject *context = attribute(greenlet, names.gr_context), *name = is_main ? names.main_greenlet : NULL;
+    PyObject *context = attribute(greenlet, names.gr_context), *name = is_main ? names.main_greenlet : nullptr;
     if (!is_chosen(greenlet, context, stride)) return;
     if (!name) visit_referents(greenlet, find_greenlet_name, &name);
     log_lock();
@@ -266,8 +266,8 @@ static void sample_greenlet(PyObject *greenlet, uint64_t Py_UNUSED(drawn)) {
     uintptr_t main_strand = is_main ? main_greenlet_strand((uintptr_t)context) : 0;
     begin_stack(READ_DIRECTLY);
     if ((main_strand || !is_main) && add_frames_from(word_at(frame, FRAME_OBJECT_FRAME))) {
-        add_link(peek_link(NULL, (uintptr_t)context));
-        struct event *event = log_task(context, name && PyUnicode_CheckExact(name) ? name : NULL, false, stride);
+        add_link(peek_link(nullptr, (uintptr_t)context));
+        struct event *event = log_task(context, name && PyUnicode_CheckExact(name) ? name : nullptr, false, stride);
         if (event) trace_greenlet_sample(is_main ? main_strand : peek_root_context((uintptr_t)context), event);
     }
     log_unlock();
@@ -427,14 +427,13 @@ static int64_t shortest_pause(void) {
     return Py_MAX(period_ns / SCRIPT_RATE_FACTOR, (int64_t)cycle.tasks * SCRIPT_PAUSE_PER_TASK_NS);
 }
 
-static void *sample_until_stopped(void *unused) {
-    (void)unused;
+static void *sample_until_stopped(void *) {
     pthread_setname_np(pthread_self(), "phlare-tasks");
     register_this_thread(true);
     accept_handover();
     PyThreadState *state = PyThreadState_New(profiled_interpreter);
     has_state = true;
-    if (!state) return NULL;
+    if (!state) return nullptr;
     /* Otherwise Python would call pthread_getattr_np, which allocates. */
     uintptr_t stack_start = (uintptr_t)__builtin_frame_address(0) - DECLARED_STACK_BYTES;
     if (declare_stack) declare_stack(state, (void *)stack_start, DECLARED_STACK_BYTES);
@@ -455,7 +454,7 @@ static void *sample_until_stopped(void *unused) {
     PyEval_RestoreThread(state);
     PyThreadState_Clear(state);
     python.delete_current_thread();
-    return NULL;
+    return nullptr;
 }
 
 static struct {
@@ -463,8 +462,8 @@ static struct {
     uint64_t rank;
 } last_finished;
 
-static void note_finished_task(PyObject *task, uint64_t Py_UNUSED(drawn)) {
-    PyObject *context = is_done(task) ? fields_of(task).context : NULL;
+static void note_finished_task(PyObject *task, [[maybe_unused]] uint64_t drawn) {
+    PyObject *context = is_done(task) ? fields_of(task).context : nullptr;
     uint64_t rank = context ? activity_rank(context) : 0;
     if (rank > last_finished.rank) last_finished.context = context, last_finished.rank = rank;
 }
@@ -524,7 +523,7 @@ bool watch_tasks(int64_t period, PyObject *compiled_type, PyObject *python_type,
      * meanwhile. */
     Py_BEGIN_ALLOW_THREADS
     while (!has_state)
-        nanosleep(&(struct timespec){0, 50 * MICROSECOND}, NULL);
+        nanosleep(&(struct timespec){0, 50 * MICROSECOND}, nullptr);
     Py_END_ALLOW_THREADS
     return true;
 }
@@ -559,9 +558,9 @@ PyObject *capture_link(enum link_kind kind) {
 }
 
 PyObject *run_linked(PyObject *arguments, PyObject *keywords) {
-    PyObject *bytes = PyTuple_GetItem(arguments, 0), *function = bytes ? PyTuple_GetItem(arguments, 1) : NULL;
-    PyObject *rest = function ? PyTuple_GetSlice(arguments, 2, PY_SSIZE_T_MAX) : NULL;
-    if (!rest) return NULL;
+    PyObject *bytes = PyTuple_GetItem(arguments, 0), *function = bytes ? PyTuple_GetItem(arguments, 1) : nullptr;
+    PyObject *rest = function ? PyTuple_GetSlice(arguments, 2, PY_SSIZE_T_MAX) : nullptr;
+    if (!rest) return nullptr;
     PyThreadState *state = PyThreadState_Get();
     struct stack_link link = {0};
     if (PyBytes_CheckExact(bytes) && PyBytes_Size(bytes) == sizeof link)
@@ -610,7 +609,7 @@ static PyObject *on_rename;
 static PyObject *set_name(PyObject *task, PyObject *name) {
     PyObject *result = original_set_name(task, name);
     if (!result || !is_recording || !is_in_profiled_interpreter()) return result;
-    Py_XDECREF(PyObject_CallFunctionObjArgs(on_rename, task, NULL));
+    Py_XDECREF(PyObject_CallFunctionObjArgs(on_rename, task, nullptr));
     if (!ignore_error()) Py_CLEAR(result);
     return result;
 }

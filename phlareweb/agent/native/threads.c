@@ -9,10 +9,10 @@
 #include <sys/syscall.h>
 
 /* A doze is this fraction of the idle time so far, which bounds the error if a thread or task changes its wait. */
-#define DOZE_DIVISOR 10
-#define MAX_DOZE_NS (2 * SECOND)
+constexpr int DOZE_DIVISOR = 10;
+constexpr int64_t MAX_DOZE_NS = 2 * SECOND;
 /* Nothing ends a doze when one wait follows another, and a script's table shows each of them. */
-#define MAX_SCRIPT_DOZE_NS (100 * MILLISECOND)
+constexpr int64_t MAX_SCRIPT_DOZE_NS = 100 * MILLISECOND;
 
 struct hidden_thread sampling_thread, task_thread;
 _Atomic uint64_t calls_begun, calls_ended;
@@ -33,7 +33,7 @@ static int64_t explained_ns; /* the process's CPU time before the start, plus th
 static int64_t reported_unexplained_ns;
 
 struct thread *this_thread(void) {
-    return registration.table == table ? registration.thread : NULL;
+    return registration.table == table ? registration.thread : nullptr;
 }
 
 bool is_script(void) {
@@ -62,7 +62,7 @@ static void start_cpu_timer(struct thread *thread) {
 static struct thread *find_thread(pid_t tid) {
     for (int slot = 0; slot < thread_slots; slot++)
         if (threads[slot].tid == tid) return &threads[slot];
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the entry of a thread, which is added if necessary; NULL if the thread has ended or the table is full. */
@@ -70,9 +70,9 @@ static struct thread *add_thread(pid_t tid) {
     struct thread *thread = find_thread(tid);
     if (thread) return thread;
     int64_t cpu_ns = read_clock(cpu_clock_of(tid)), now = read_clock(CLOCK_MONOTONIC);
-    if (cpu_ns < 0) return NULL;
+    if (cpu_ns < 0) return nullptr;
     if (!(thread = find_thread(0))) {
-        if (thread_slots == MAX_THREADS) return NULL;
+        if (thread_slots == MAX_THREADS) return nullptr;
         thread = &threads[thread_slots++];
     }
     *thread = (struct thread){.tid = tid, .cpu_ns = cpu_ns, .active_at = now, .stride = 1};
@@ -131,7 +131,7 @@ bool is_waiting_for_tasks(const struct thread *thread, uint64_t call) {
 }
 
 void log_repeated_wall_time(struct thread *thread, int64_t cycle) {
-    struct event *event = thread->wall.repeats ? log_append(EVENT_WALL_AGAIN, thread->tid, 0) : NULL;
+    struct event *event = thread->wall.repeats ? log_append(EVENT_WALL_AGAIN, thread->tid, 0) : nullptr;
     if (!event) return;
     event->value = thread->wall.repeated_ns;
     event->count = thread->wall.repeats;
@@ -157,8 +157,7 @@ static void remove_thread(struct thread *thread) {
     thread->tid = 0;
 }
 
-static void on_thread_exit(void *unused) {
-    (void)unused;
+static void on_thread_exit(void *) {
     log_lock();
     struct thread *thread = find_thread(current_tid());
     if (thread) {
@@ -166,7 +165,7 @@ static void on_thread_exit(void *unused) {
         before_exit(thread);
         remove_thread(thread);
     }
-    registration.thread = NULL;
+    registration.thread = nullptr;
     log_unlock();
 }
 
@@ -199,7 +198,7 @@ struct thread *register_this_thread(bool is_profiler) {
 
 /* Finds the threads that ran Python code before the start, and those that `threading` did not start. */
 void register_python_threads(void) {
-    PyThreadState *state = Py_IsInitialized() ? python.first_thread(profiled_interpreter) : NULL;
+    PyThreadState *state = Py_IsInitialized() ? python.first_thread(profiled_interpreter) : nullptr;
     for (int steps = 0; state && steps < MAX_THREADS; steps++) {
         pid_t tid = (pid_t)native_id_of(state);
         struct thread *thread = find_thread(tid);
@@ -214,7 +213,7 @@ void register_python_threads(void) {
 void register_unknown_threads(void) {
     int tasks = open("/proc/self/task", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (tasks < 0) return;
-    _Alignas(struct dirent) char entries[4096 + sizeof(struct dirent)];
+    alignas(struct dirent) char entries[4096 + sizeof(struct dirent)];
     for (long size; (size = syscall(SYS_getdents64, tasks, entries, sizeof entries - sizeof(struct dirent))) > 0;) {
         for (long at = 0; at < size; at += ((struct dirent *)(entries + at))->d_reclen) {
             pid_t tid = atoi(((struct dirent *)(entries + at))->d_name);

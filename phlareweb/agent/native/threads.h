@@ -2,7 +2,7 @@
 
 #include "tick_pattern.h"
 
-#define MAX_THREADS 8192
+constexpr int MAX_THREADS = 8192;
 
 struct thread {
     pid_t tid; /* 0: the slot is free */

@@ -6,12 +6,12 @@
 #include "tick_pattern.h"
 
 /* Ticks misplace at most one tick's time per function and burst, which matters little in longer bursts. */
-#define MAX_BURST_TICKS 10
+constexpr int MAX_BURST_TICKS = 10;
 /* With a shorter period, there are so few residues that random bursts would often agree. */
-#define MIN_PERIOD_TICKS 4
+constexpr int MIN_PERIOD_TICKS = 4;
 /* Of all pairs of bursts. Two residues give 48 %, and so does one residue with seven stray bursts. */
-#define MIN_CONGRUENT_SHARE 0.45
-#define PAIRS (BURSTS_PER_TEST * (BURSTS_PER_TEST - 1) / 2)
+constexpr double MIN_CONGRUENT_SHARE = 0.45;
+constexpr int PAIRS = BURSTS_PER_TEST * (BURSTS_PER_TEST - 1) / 2;
 
 static bool has_period(const uint32_t *starts, uint32_t period) {
     if (period < MIN_PERIOD_TICKS) return false;

@@ -2,7 +2,7 @@
 
 #include "timers.h"
 
-#define BURSTS_PER_TEST 24
+constexpr int BURSTS_PER_TEST = 24;
 
 /* The ticks that have hit a thread's latest bursts of work. Only its signal handler accesses them. */
 struct tick_pattern {

@@ -5,7 +5,7 @@
 #define sigev_notify_thread_id _sigev_un._tid
 #endif
 
-#define EVERY_TICK_NS (50 * MICROSECOND)
+constexpr int64_t EVERY_TICK_NS = 50 * MICROSECOND;
 
 int64_t tick_ns;
 
@@ -15,12 +15,12 @@ static void (*on_timer)(int, siginfo_t *, void *);
 /* Installs the handler unless the program uses the signal. Returns whether it is installed. */
 static bool claim_signal(int number) {
     struct sigaction action;
-    if (sigaction(number, NULL, &action) != 0) return false;
+    if (sigaction(number, nullptr, &action) != 0) return false;
     if (action.sa_sigaction == on_timer) return true;
     if (action.sa_handler != SIG_DFL) return false;
     action = (struct sigaction){.sa_sigaction = on_timer, .sa_flags = SA_SIGINFO | SA_RESTART | SA_ONSTACK};
     sigfillset(&action.sa_mask);
-    return sigaction(number, &action, NULL) == 0;
+    return sigaction(number, &action, nullptr) == 0;
 }
 
 /* Moves the timers to another signal if the program has taken theirs, or is about to take `wanted_by_program`.
@@ -40,7 +40,7 @@ bool move_timer_signal(int wanted_by_program) {
 void unblock_timer_signal(void) {
     sigset_t signals;
     sigemptyset(&signals);
-    if (sigaddset(&signals, timer_signal) == 0) pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
+    if (sigaddset(&signals, timer_signal) == 0) pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);
 }
 
 void start_timer(struct cpu_timer *timer, pid_t tid, int value) {
@@ -48,7 +48,8 @@ void start_timer(struct cpu_timer *timer, pid_t tid, int value) {
     event.sigev_value.sival_int = value;
     event.sigev_notify_thread_id = tid;
     timer->exists = timer_signal && timer_create(cpu_clock_of(tid), &event, &timer->id) == 0;
-    if (timer->exists) timer_settime(timer->id, 0, &(struct itimerspec){{0, EVERY_TICK_NS}, {0, EVERY_TICK_NS}}, NULL);
+    if (timer->exists)
+        timer_settime(timer->id, 0, &(struct itimerspec){{0, EVERY_TICK_NS}, {0, EVERY_TICK_NS}}, nullptr);
 }
 
 void stop_timer(struct cpu_timer *timer) {

@@ -13,8 +13,8 @@
 #include <structmember.h>
 
 /* The stable ABI has these since Python 3.12. They are the same in Python 3.11. */
-#define HAVE_VECTORCALL (1UL << 11)
-#define ARGUMENTS_OFFSET ((size_t)1 << (8 * sizeof(size_t) - 1))
+constexpr unsigned long HAVE_VECTORCALL = 1UL << 11;
+constexpr size_t ARGUMENTS_OFFSET = (size_t)1 << (8 * sizeof(size_t) - 1);
 typedef PyObject *(*vector_call)(PyObject *callable, PyObject *const *arguments, size_t flags, PyObject *names);
 
 enum { MAX_ARGUMENTS = 16 };
@@ -38,7 +38,7 @@ static THREAD_LOCAL PyObject *exiting_context; /* of the Trio task whose end is 
 /* The loop would copy the current context itself. Its address must be known before another thread can run it. */
 static PyObject *call_in_new_context(PyObject *original, PyObject *const *arguments, size_t count) {
     PyObject *all[MAX_ARGUMENTS + 1], *context = cpython.copy_context();
-    if (!context) return NULL;
+    if (!context) return nullptr;
     memcpy(all, arguments, count * sizeof *all);
     all[count] = context;
     wake_new_context(context);
@@ -71,9 +71,9 @@ static PyObject *call_soon(PyObject *self, PyObject *const *arguments, size_t fl
 
 /* Returns the context of the task that a method of Trio's runner receives, or NULL. */
 static PyObject *context_of_trio_task(PyObject *const *arguments, size_t flags) {
-    if (!is_recording || (flags & ~ARGUMENTS_OFFSET) < 2 || !is_in_profiled_interpreter()) return NULL;
+    if (!is_recording || (flags & ~ARGUMENTS_OFFSET) < 2 || !is_in_profiled_interpreter()) return nullptr;
     PyObject *context = stored_attribute(arguments[1], PyTuple_GetItem(context_names, 0));
-    return context && Py_TYPE(context) == python.context_type ? context : NULL;
+    return context && Py_TYPE(context) == python.context_type ? context : nullptr;
 }
 
 static PyObject *reschedule(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
@@ -89,17 +89,17 @@ static PyObject *task_exited(PyObject *self, PyObject *const *arguments, size_t 
     PyObject *context = Py_XNewRef(context_of_trio_task(arguments, flags));
     exiting_context = context;
     PyObject *result = cpython.call(((struct observer *)self)->original, arguments, flags, names);
-    exiting_context = NULL;
+    exiting_context = nullptr;
     Py_XDECREF(context);
     return result;
 }
 
-static PyObject *bind(PyObject *self, PyObject *instance, PyObject *Py_UNUSED(type)) {
+static PyObject *bind(PyObject *self, PyObject *instance, [[maybe_unused]] PyObject *type) {
     return instance && instance != Py_None ? cpython.new_method(self, instance) : Py_NewRef(self);
 }
 
 /* Like a function, it is copied as itself and pickled by its name. */
-static PyObject *reduce(PyObject *self, PyObject *Py_UNUSED(protocol)) {
+static PyObject *reduce(PyObject *self, [[maybe_unused]] PyObject *protocol) {
     return PyObject_GetAttrString(self, "__qualname__");
 }
 
@@ -127,11 +127,11 @@ static void dealloc(PyObject *self) {
 
 static bool create_type(void) {
     static PyMemberDef members[] = {
-        {"__vectorcalloffset__", T_PYSSIZET, offsetof(struct observer, call), READONLY, NULL},
-        {"__weaklistoffset__", T_PYSSIZET, offsetof(struct observer, weak_references), READONLY, NULL},
+        {"__vectorcalloffset__", T_PYSSIZET, offsetof(struct observer, call), READONLY, nullptr},
+        {"__weaklistoffset__", T_PYSSIZET, offsetof(struct observer, weak_references), READONLY, nullptr},
         {0},
     };
-    static PyMethodDef methods[] = {{"__reduce_ex__", reduce, METH_O, NULL}, {0}};
+    static PyMethodDef methods[] = {{"__reduce_ex__", reduce, METH_O, nullptr}, {0}};
     void *call_with_tuple = dlsym(RTLD_DEFAULT, "PyVectorcall_Call");
     bool is_found = call_with_tuple && (cpython.call = dlsym(RTLD_DEFAULT, "PyObject_Vectorcall")) &&
                     (cpython.new_method = dlsym(RTLD_DEFAULT, "PyMethod_New")) &&
@@ -155,9 +155,9 @@ static vector_call observer_named(const char *name) {
 }
 
 PyObject *observe_wakeups(PyObject *method, const char *name) {
-    if (!observer_type && !create_type()) return NULL;
+    if (!observer_type && !create_type()) return nullptr;
     struct observer *observer = (struct observer *)PyType_GenericAlloc(observer_type, 0);
-    if (!observer) return NULL;
+    if (!observer) return nullptr;
     observer->call = observer_named(name);
     observer->original = Py_NewRef(method);
     return (PyObject *)observer;

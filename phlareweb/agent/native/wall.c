@@ -3,7 +3,7 @@
 
 #include "paths.h"
 
-#define ATTEMPTS 3
+constexpr int ATTEMPTS = 3;
 
 static bool is_in_scope(struct wall_cycle cycle, bool has_call) {
     return cycle.scope == ALL_THREADS || has_call == (cycle.scope == THREADS_IN_CALLS);
@@ -54,7 +54,7 @@ static bool sample_thread(struct thread *thread, struct wall_cycle cycle) {
         *last = (struct wall_sample){.at = last->at};
         return false;
     }
-    struct event *event = NULL;
+    struct event *event = nullptr;
     /* A running thread may change its stack while it is read. */
     for (int attempt = 0; !event && attempt < ATTEMPTS; attempt++)
         event = log_stack(EVENT_WALL, thread->tid, thread->state, READ_SAFELY);

@@ -30,7 +30,7 @@ def sanitized(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     flags = (
         "-shared -fPIC -fvisibility=hidden -g -Wall -Wextra -Werror -fsanitize=address,undefined -fno-sanitize-recover"
     )
-    sources = [f"-I{sysconfig.get_path('include')}", *agent.glob("native/*.c")]
+    sources = ["-std=gnu23", f"-I{sysconfig.get_path('include')}", *agent.glob("native/*.c")]
     subprocess.run(["gcc", *flags.split(), *sources, "-o", agent / "_native.abi3.so"], check=True)
     runtime = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
     variables = [f"LD_PRELOAD={runtime}", "ASAN_OPTIONS=detect_leaks=0", "PYTHONMALLOC=malloc"]
