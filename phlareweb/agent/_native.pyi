@@ -51,7 +51,7 @@ def hook_calls(
 def open_log() -> int:
     """Begin a new log and return its descriptor, which the caller closes. Raises OSError."""
 
-def start(cpu_period_ns: int, wall_period_ns: int, /) -> None:
+def start(cpu_period_ns: int, wall_period_ns: int, may_signal_threads: bool, /) -> None:
     """Start recording in this process. Raises OSError. A fork does not record until it calls this itself."""
 
 def flush() -> None:
@@ -193,6 +193,12 @@ def send_exit_status(connection: int, timeout_ms: int, /) -> None:
 
 def yield_signal(number: int, /) -> None:
     """Move the timers to another signal if they use this one."""
+
+def note_python_handler(number: int, /) -> None:
+    """Let the signal interrupt a sample from now on, if its handler in C is the interpreter's."""
+
+def follow_signal_mask() -> None:
+    """Relay the calling thread's timer if the thread blocks its signal, and otherwise stop relaying it."""
 
 def hook_locks(lock: type, rlock: type, ignored_globals: tuple[dict[str, Any], dict[str, Any]], /) -> bool:
     """Time these lock types, except for calls from the given module namespaces; return whether that works."""

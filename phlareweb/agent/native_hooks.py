@@ -38,14 +38,22 @@ def install_hooks(config: AgentConfig, import_hooks: ImportHooks) -> None:
 
 
 def _hook_signals() -> None:
-    """Wrap ``signal.signal``, so that the timers move to another signal when the program takes theirs."""
+    """Keep the timers out of the way of the program's handlers and signal masks, see ``native/timers.c``."""
 
     def yield_signal(number: Any, handler: Any) -> None:
         # SIGURG may be reset: it is then ignored until the sampler claims it again.
         if type(number) is int and 0 < number < _signal.NSIG and (number, handler) != (_signal.SIGURG, _signal.SIG_DFL):
             _native.yield_signal(number)
 
-    wrap(_signal, "signal", before=yield_signal)
+    def note_handler(_previous: object, number: Any) -> None:
+        if type(number) is int:
+            _native.note_python_handler(number)
+
+    wrap(_signal, "signal", before=yield_signal, after=note_handler)
+    wrap(_signal, "pthread_sigmask", after=lambda _previous: _native.follow_signal_mask())
+    for number in range(1, _signal.NSIG):
+        if callable(_signal.getsignal(number)):
+            _native.note_python_handler(number)
 
 
 def _hook_locks() -> None:

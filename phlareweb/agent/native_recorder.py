@@ -36,6 +36,7 @@ from phlareweb.agent.spans import current_span
 from phlareweb.agent.stack_links import task_link
 from phlareweb.agent.stacks import stack_of
 from phlareweb.agent.tasks import follow_rename
+from phlareweb.agent.timer_signals import has_deferred_timers
 from phlareweb.agent.trio_runs import TrioRuns
 from phlareweb.agent.wrapping import wrap
 
@@ -108,7 +109,7 @@ class NativeRecorder(Recorder):
             self._attach()
             if self._channel.may_be_run:
                 _native.begin_run(self._channel.is_test_suite)
-            _native.start(self._cpu_period_ns, self._wall_period_ns)
+            _native.start(self._cpu_period_ns, self._wall_period_ns, has_deferred_timers())
         except BaseException:
             _native.stop()
             raise

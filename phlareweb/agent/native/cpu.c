@@ -1,8 +1,7 @@
-/* CPU samples: each thread has a timer on its own CPU clock, and records its stack in the signal handler.
+/* CPU samples: each thread has a timer on its own CPU clock, and its stack is recorded when that expires.
  *
  * The kernel checks CPU timers at its tick, and only for the thread that is on the core. So a thread that sleeps or
- * waits for a core gets no sample. Kernels with POSIX_CPU_TIMERS_TASK_WORK (x86-64 since 5.10) raise the signal on the
- * return to user space, so it interrupts no system call. These timers are not inherited by fork and end at exec.
+ * waits for a core gets no sample. These timers are not inherited by fork and end at exec.
  *
  * The timer expires at every tick, and the handler skips ticks to reach the sampling rate. A longer timer would be
  * biased: it would often expire after the last tick of a burst, and be delivered in the next burst. `missed.c` samples
@@ -10,7 +9,6 @@
  */
 #include "cpu.h"
 
-#include "restarts.h"
 #include "budget.h"
 #include "stacks.h"
 
@@ -97,12 +95,16 @@ bool log_cpu_sample(struct thread *thread, int64_t weight_ns) {
     return true;
 }
 
-static void log_sample(struct thread *thread) {
-    PyThreadState *state = PyGILState_GetThisThreadState();
-    if (state != thread->state) set_thread_state(thread, state);
+/* Blocking calls release the GIL, so a thread that has it is at work even while it waits for a core. */
+bool is_at_work(struct thread *thread) {
+    if (holds_gil(thread->state)) return true;
+    int64_t before_ns = read_clock(cpu_clock_of(thread->tid));
+    return read_clock(cpu_clock_of(thread->tid)) > before_ns;
+}
+
+static void log_sample(struct thread *thread, bool is_python) {
     thread->active_at = read_clock(CLOCK_MONOTONIC);
     int64_t weight_ns = thread->ticks * tick_ns;
-    bool is_python = state || thread == this_thread(); /* a Python thread has no state while it exits */
     bool is_logged = is_python ? log_cpu_sample(thread, weight_ns) : log_native_sample(thread, weight_ns);
     if (!is_logged) return; /* the next tick tries again */
     thread->ticks = 0;
@@ -114,7 +116,7 @@ static void log_sample(struct thread *thread) {
 /* Returns the number of ticks that a timer signal represents. A long system call gets one signal for all its ticks. */
 static int count_ticks(struct thread *thread) {
     int64_t previous_ns = thread->ticked_ns;
-    thread->ticked_ns = read_clock(tick_clock_of(0));
+    thread->ticked_ns = read_clock(tick_clock_of(thread->tid));
     return (int)Py_MAX(1, (thread->ticked_ns - previous_ns + tick_ns / 2) / tick_ns);
 }
 
@@ -127,23 +129,46 @@ static void end_doze_for_work(int64_t now) {
     if (now - atomic_exchange(&ticked_at, now) < MAX_TICK_GAP_NS) end_doze(&sampling_thread);
 }
 
-static void on_timer([[maybe_unused]] int number, siginfo_t *info, void *context) {
-    unsigned slot = (unsigned)info->si_value.sival_int;
-    if (info->si_code != SI_TIMER || slot >= MAX_THREADS || !is_recording) return;
-    struct thread *thread = &threads[slot];
-    int saved_errno = errno;
-    keep_interruption(context, thread->waits_for_lock);
+/* Returns whether a sample is due. `state` is the thread's current one. */
+static bool add_ticks(struct thread *thread, PyThreadState *state) {
     int64_t now = read_clock(CLOCK_MONOTONIC);
     int ticks = count_ticks(thread);
     if (sampling_thread.is_dozing) end_doze_for_work(now);
     if (record_tick(&thread->phase.pattern, now, ticks)) thread->phase.has_periodic_ticks = true;
-    bool is_polled = is_sampled_by_polls(thread, now) && PyGILState_GetThisThreadState() == thread->state;
-    if (!is_polled) thread->ticks += ticks;
-    if (!is_polled && thread->ticks >= thread->stride && log_try_lock()) {
-        if (thread->tid == current_tid()) log_sample(thread);
-        log_unlock();
+    if (is_sampled_by_polls(thread, now) && state == thread->state) return false;
+    thread->ticks += ticks;
+    return thread->ticks >= thread->stride;
+}
+
+static void on_own_tick(struct thread *thread) {
+    PyThreadState *state = PyGILState_GetThisThreadState();
+    if (!add_ticks(thread, state)) return;
+    defer_foreign_handlers();
+    if (!log_try_lock()) return;
+    if (thread->tid == current_tid()) {
+        if (state != thread->state) set_thread_state(thread, state);
+        log_sample(thread, state || thread == this_thread()); /* a Python thread has no state while it exits */
     }
-    errno = saved_errno;
+    log_unlock();
+}
+
+/* The thread may have begun to wait since the tick. Its stack then says nothing about the work. */
+static void on_relayed_tick(struct thread *thread) {
+    register_this_thread(true);
+    log_lock();
+    if (thread->tid && !thread->is_profiler && add_ticks(thread, thread->state)) {
+        if (!has_thread_state(thread))
+            log_sample(thread, false);
+        else if (is_at_work(thread) || activity_or_state_of(thread->tid) == ACTIVITY_RUNNABLE)
+            log_sample(thread, true);
+        else
+            thread->ticks = 0;
+    }
+    log_unlock();
+}
+
+static void on_tick(unsigned slot, bool is_relayed) {
+    if (slot < MAX_THREADS && is_recording) (is_relayed ? on_relayed_tick : on_own_tick)(&threads[slot]);
 }
 
 /* A process that is mostly idle can afford more samples per CPU second, and needs them to be accurate. A
@@ -153,8 +178,8 @@ void set_cpu_utilization(double cores) {
     mean_stride = ticks_per_period * share;
 }
 
-bool cpu_start(int64_t period_ns) {
-    if (!timers_start(on_timer)) return false;
+bool cpu_start(int64_t period_ns, bool may_signal_threads) {
+    if (!timers_start(on_tick, may_signal_threads)) return false;
     ticks_per_period = (double)period_ns / (double)tick_ns;
     refresh_budget(); /* a fork does not inherit its parent's */
     set_cpu_utilization(0);

@@ -40,13 +40,6 @@ void sample_twice_until(int64_t end) {
     polling_until = Py_MAX(polling_until, end);
 }
 
-/* Blocking calls release the GIL, so a thread that has it is at work even while it waits for a core. */
-static bool is_at_work(struct thread *thread) {
-    if (holds_gil(thread->state)) return true;
-    int64_t before_ns = read_clock(cpu_clock_of(thread->tid));
-    return read_clock(cpu_clock_of(thread->tid)) > before_ns;
-}
-
 static void compare_clocks(struct thread *thread, int64_t now, bool may_be_crowded) {
     struct tick_audit *audit = &thread->audit;
     int64_t used_ns = thread->cpu_ns - audit->cpu_ns, ticked_ns = read_clock(tick_clock_of(thread->tid));

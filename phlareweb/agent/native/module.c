@@ -33,7 +33,7 @@ static void reset_after_fork(void) {
     threads_reset_after_fork();
     memory_reset();
     stalls_reset();
-    is_abandoned = sampling_thread.exists = task_thread.exists = false;
+    is_abandoned = sampling_thread.exists = task_thread.exists = relay_thread.exists = false;
 }
 
 static bool call_back(PyObject *function) {
@@ -148,6 +148,7 @@ static void stop_recording(void) {
         join_hidden_thread(&task_thread);
         Py_END_ALLOW_THREADS
     }
+    stop_relay();
     stalls_reset();
     log_lock();
     if (was_recording) log_run_end();
@@ -161,10 +162,12 @@ static void stop_recording(void) {
 
 FUNCTION(start) {
     long long cpu_period_ns, wall_period_ns;
-    if (!PyArg_ParseTuple(arguments, "LL", &cpu_period_ns, &wall_period_ns)) return nullptr;
+    int may_signal_threads;
+    if (!PyArg_ParseTuple(arguments, "LLp", &cpu_period_ns, &wall_period_ns, &may_signal_threads)) return nullptr;
+    if (!may_signal_threads && !start_relay()) return none_or_os_error(false);
     log_lock();
     threads_start();
-    is_recording = cpu_start(cpu_period_ns);
+    is_recording = cpu_start(cpu_period_ns, may_signal_threads);
     log_unlock();
     struct thread *thread = register_this_thread(false);
     if (!thread || !thread->timer.exists || !scheduler_start(wall_period_ns, on_abandoned)) {
@@ -200,7 +203,7 @@ FUNCTION(encode_tables) {
 }
 
 FUNCTION(count_threads) {
-    return PyLong_FromLong(sampling_thread.exists + task_thread.exists);
+    return PyLong_FromLong(sampling_thread.exists + task_thread.exists + relay_thread.exists);
 }
 
 FUNCTION(register_thread) {
@@ -404,6 +407,18 @@ FUNCTION(yield_signal) {
     return Py_NewRef(Py_None);
 }
 
+FUNCTION(note_python_handler) {
+    long number = PyLong_AsLong(arguments);
+    if (PyErr_Occurred()) return nullptr;
+    note_python_handler((int)number);
+    return Py_NewRef(Py_None);
+}
+
+FUNCTION(follow_signal_mask) {
+    follow_signal_mask();
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(hook_locks) {
     PyObject *lock, *rlock, *ignored;
     if (!PyArg_ParseTuple(arguments, "O!O!O!", &PyType_Type, &lock, &PyType_Type, &rlock, &PyTuple_Type, &ignored))
@@ -498,6 +513,8 @@ static PyMethodDef methods[] = {
     METHOD(hook_sys_exit, METH_VARARGS),
     METHOD(send_exit_status, METH_VARARGS),
     METHOD(yield_signal, METH_O),
+    METHOD(note_python_handler, METH_O),
+    METHOD(follow_signal_mask, METH_NOARGS),
     METHOD(hook_locks, METH_VARARGS),
     METHOD(observe_queries, METH_VARARGS),
     METHOD(hook_allocators, METH_NOARGS),

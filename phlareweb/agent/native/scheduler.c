@@ -114,6 +114,7 @@ void flush_interval(void) {
 static void next_interval(int64_t now) {
     log_lock();
     register_python_threads();
+    check_handlers();
     end_interval();
     refresh_budget();
     uint64_t bytes_read = log_bytes_read();

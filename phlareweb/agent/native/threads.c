@@ -29,7 +29,8 @@ static THREAD_LOCAL struct {
 static atomic_uint table = 1; /* changes when all threads are removed */
 static void (*before_exit)(struct thread *);
 static pthread_key_t exit_key;
-static int64_t explained_ns; /* the process's CPU time before the start, plus that of registered threads */
+static atomic_bool has_blocked_signal; /* whether Python code has blocked the timers' signal in any thread */
+static int64_t explained_ns;           /* the process's CPU time before the start, plus that of registered threads */
 static int64_t reported_unexplained_ns;
 
 struct thread *this_thread(void) {
@@ -56,7 +57,7 @@ static void start_cpu_timer(struct thread *thread) {
     thread->ticked_ns = read_clock(tick_clock_of(thread->tid));
     thread->audit = (struct tick_audit){.cpu_ns = thread->cpu_ns, .ticked_ns = thread->ticked_ns};
     thread->phase.check = (struct phase_check){thread->active_at, thread->cpu_ns, thread->ticked_ns};
-    start_timer(&thread->timer, thread->tid, (int)(thread - threads));
+    start_timer(&thread->timer, thread->tid, (int)(thread - threads), thread->blocks_signal);
 }
 
 static struct thread *find_thread(pid_t tid) {
@@ -192,8 +193,28 @@ struct thread *register_this_thread(bool is_profiler) {
     }
     log_unlock();
     pthread_setspecific(exit_key, &exit_key);
-    if (!is_profiler && current_tid() != process_id) unblock_timer_signal();
+    /* uWSGI starts its threads with all signals blocked, but does not wait for any. */
+    if (!is_profiler && current_tid() != process_id && !has_blocked_signal) unblock_timer_signal();
+    if (!is_profiler) follow_signal_mask();
     return thread;
+}
+
+/* A blocked signal stays pending. The program would receive it from `sigwait`, or be interrupted once it unblocks it.
+ */
+void follow_signal_mask(void) {
+    struct thread *thread = this_thread();
+    if (!thread || thread->blocks_signal == blocks_timer_signal()) return;
+    bool is_blocked = !thread->blocks_signal;
+    if (is_blocked) {
+        has_blocked_signal = true;
+        start_relay(); /* without it, the thread has no timer */
+    }
+    log_lock();
+    thread->blocks_signal = is_blocked;
+    stop_timer(&thread->timer);
+    start_cpu_timer(thread);
+    log_unlock();
+    if (is_blocked) discard_timer_signal();
 }
 
 /* Finds the threads that ran Python code before the start, and those that `threading` did not start. */

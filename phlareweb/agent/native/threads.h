@@ -7,6 +7,7 @@ constexpr int MAX_THREADS = 8192;
 struct thread {
     pid_t tid; /* 0: the slot is free */
     bool is_profiler, waits_for_lock;
+    bool blocks_signal;    /* that of the timers */
     bool has_stopped_loop; /* its event loop is running, and `stop` has been called */
     struct cpu_timer timer;
     PyThreadState *state;      /* may be stale; NULL for a library's own thread */
@@ -96,7 +97,8 @@ void threads_reset_after_fork(void);
 struct thread *this_thread(void);                      /* NULL unless it has registered itself */
 struct thread *register_this_thread(bool is_profiler); /* NULL unless the process is recording */
 void register_unknown_threads(void);
-bool is_script(void); /* whether the process may be part of a run, and has shown no sign of being a server */
+void follow_signal_mask(void); /* after the program has changed that of the calling thread; needs the GIL */
+bool is_script(void);          /* whether the process may be part of a run, and has shown no sign of being a server */
 /* Returns the mean time until a thread's next cycle: `pause_ns`, or more if it may doze after being idle so long. */
 int64_t begin_pause(struct hidden_thread *thread, int64_t pause_ns, int64_t idle_ns);
 

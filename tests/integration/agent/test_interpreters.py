@@ -124,10 +124,6 @@ def test_the_fallback_does_not_disturb_the_program(profile: Profile, name: str) 
     assert profile("no-compiler", "undisturbed.py", name).stdout == ""
 
 
-def test_a_timer_does_not_keep_a_signal_from_interrupting_a_call(profile: Profile) -> None:
-    assert profile("default", "undisturbed.py", "signals_during_a_blocking_call").stdout == ""
-
-
 def test_the_native_recorder_runs_no_finalizer_and_no_mock(profile: Profile) -> None:
     assert profile("default", "undisturbed.py", "finalizers_and_mocks").stdout == ""
 

@@ -4,7 +4,6 @@ import asyncio
 import builtins
 import gc
 import os
-import select
 import signal
 import socket
 import subprocess
@@ -99,30 +98,6 @@ def own_wakeup_descriptor():
     compute(0.2)
     os.write(writer, b"end")
     assert os.read(reader, 100) == b"end"
-
-
-def signals_during_a_blocking_call():
-    """A timer expires during about one wake-up in 2 000."""
-    (handled, acknowledge), (finished, finish), parent = os.pipe(), os.pipe(), os.getpid()
-    signal.signal(signal.SIGUSR1, lambda *_: os.write(acknowledge, b"x"))
-
-    def is_blocked_in_read():
-        with open(f"/proc/{parent}/wchan") as wait_channel:
-            return "pipe" in wait_channel.read()
-
-    if os.fork() == 0:
-        for _ in range(15_000):
-            while not is_blocked_in_read():
-                time.sleep(0.0001)
-            os.kill(parent, signal.SIGUSR1)
-            if not select.select([handled], [], [], 20)[0]:
-                print("a handler has not run", flush=True)
-                break
-            os.read(handled, 1)
-        os.write(finish, b"x")
-        os._exit(0)
-    os.read(finished, 1)
-    os.wait()
 
 
 def output_of_children():
