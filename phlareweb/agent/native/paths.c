@@ -15,6 +15,10 @@
  * A *reader* is a task that waits in library code, and wakes other tasks without ending, as the one that reads a
  * client's connection does. Its samples show only the line that started it, so it hands nothing over, like a socket.
  *
+ * A context can outlive the callback that it was given a trail for. Since Python 3.15, for example, a transport runs
+ * its first callbacks and all later reads in the same one. Unless the context is a task's, its trail therefore
+ * *expires* with the callback, so that a later socket or timer does not hand an old path over.
+ *
  * Greenlets are woken by their hub, for causes that cannot be seen. Each therefore keeps its own waits.
  *
  * A thread and its main greenlet are identified by the thread's id. Any other strand is identified by the address of
@@ -35,7 +39,10 @@ enum { TYPE_DEALLOC = 48 }; /* the offset of PyTypeObject.tp_dealloc */
 /* Values of `trail.sample`. The uploader never receives a sample with the second, so it does not trust that path. */
 enum { NO_SAMPLE, UNKNOWN_SAMPLE };
 
-enum { IS_MAIN_THREAD = 1, CONTINUES_WAIT = 2 }; /* bits of a step's `detail`, as in `decoding/events.py` */
+/* Bits of a step's `detail`, as in `decoding/events.py`. */
+enum { IS_MAIN_THREAD = 1, CONTINUES_WAIT = 2, IS_BETWEEN_CALLBACKS = 4 };
+
+constexpr uint64_t EXPIRED = UINT64_MAX; /* a value of `trail.lease` */
 
 struct trail {
     uint64_t call, sample;
@@ -48,6 +55,7 @@ struct trail {
      * a library. The second is forgotten when the path returns to the application. */
     uint64_t application_sample, library_sample;
     uint64_t earlier_application_sample; /* `application_sample` when the strand was last woken or started */
+    uint64_t lease;                      /* identifies the callback with which the trail expires; 0 if it does not */
     bool has_library_task_ended;         /* since `library_sample` */
 };
 
@@ -121,9 +129,10 @@ static struct trail *set_trail(uintptr_t strand, struct trail trail) {
     return &bucket->trails[way];
 }
 
-static void hand_over(struct trail trail, uintptr_t strand) {
+static struct trail *hand_over(struct trail trail, uintptr_t strand) {
     trail.finished_at = 0;
-    set_trail(strand, trail);
+    trail.lease = 0;
+    return set_trail(strand, trail);
 }
 
 static void forget_context(PyObject *context) {
@@ -172,7 +181,8 @@ static struct position own_position(void) {
 /* Returns the trail that the running code hands over, or NULL. A pool's thread reports its result after it has left
  * the call. What a loop runs between its callbacks, such as a signal handler, is not caused by the call. */
 static struct trail *waking_trail(struct position position) {
-    return position.phase == BETWEEN_CALLBACKS ? nullptr : find_trail(position.strand, position.call);
+    struct trail *trail = position.phase == BETWEEN_CALLBACKS ? nullptr : find_trail(position.strand, position.call);
+    return trail && trail->lease != EXPIRED ? trail : nullptr;
 }
 
 /* Returns the trail that a strand's samples extend, or NULL. */
@@ -241,7 +251,8 @@ static bool is_reader(const struct trail *waker, const struct trail *woken) {
     return woken->application_sample && woken->application_sample >= waker->application_sample;
 }
 
-static void wake_from(struct position position, uintptr_t context, bool is_join) {
+/* Returns the context's new trail, or NULL if the running code has handed none over. */
+static struct trail *wake_from(struct position position, uintptr_t context, bool is_join) {
     struct trail *woken = find_trail(context, 0), *waker = waking_trail(position);
     uint64_t call = waker ? peek_call(context).identity.id : 0;
     if (waker) {
@@ -256,15 +267,33 @@ static void wake_from(struct position position, uintptr_t context, bool is_join)
             trail.has_library_task_ended = false;
             if (woken->application_sample > woken->library_sample) trail.library_sample = NO_SAMPLE;
         }
-        hand_over(trail, context);
-    } else if (woken) {
-        note_wake_up(woken);
+        return hand_over(trail, context);
     }
+    if (woken) note_wake_up(woken);
+    return nullptr;
 }
 
 void wake_context(PyObject *context, bool is_join) {
     log_lock();
     wake_from(own_position(), (uintptr_t)context, is_join);
+    log_unlock();
+}
+
+uint64_t wake_callback(PyObject *context, bool is_join) {
+    log_lock();
+    const struct trail *previous = find_trail((uintptr_t)context, 0);
+    bool is_of_task = previous && !previous->lease;
+    struct trail *trail = wake_from(own_position(), (uintptr_t)context, is_join);
+    uint64_t lease = trail &&!is_of_task ? trail->lease = ++writes : 0;
+    log_unlock();
+    return lease;
+}
+
+void expire_lease(uintptr_t context, uint64_t lease) {
+    log_lock();
+    struct bucket *bucket = bucket_of(context);
+    for (struct trail *trail = bucket->trails; trail < bucket->trails + WAYS; trail++)
+        if (trail->lease == lease) trail->lease = EXPIRED;
     log_unlock();
 }
 
@@ -421,7 +450,9 @@ void trace_thread_sample(struct thread *thread, const struct event *sample) {
     struct trail *trail = open_trail(position);
     if (!trail && position.phase != IN_CALLBACK && is_followed(position.call))
         trail = set_trail(position.strand, (struct trail){.call = position.call, .sample = UNKNOWN_SAMPLE});
-    if (!trail || !extend(trail, thread->tid, thread->tid == run_thread ? IS_MAIN_THREAD : 0)) return;
+    uint16_t detail = (thread->tid == run_thread ? IS_MAIN_THREAD : 0) |
+                      (position.phase == BETWEEN_CALLBACKS ? IS_BETWEEN_CALLBACKS : 0);
+    if (!trail || !extend(trail, thread->tid, detail)) return;
     if (position.phase == IN_CALLBACK)
         thread->wall.callback_sample = trail->sample;
     else
@@ -437,6 +468,7 @@ void trace_task_sample(uintptr_t context, const struct event *sample, struct sta
         trail = set_trail(context, (struct trail){.call = call, .sample = link.site ? link.sample : UNKNOWN_SAMPLE});
     if (!trail || trail->task_cycle == (int64_t)sample->reference) return;
     trail->task_cycle = (int64_t)sample->reference;
+    trail->lease = 0; /* a wrapper around the task's steps has hidden that this is a task */
     struct event *step = extend(trail, running.blocked_thread, trail->sample > trail->woken_after ? CONTINUES_WAIT : 0);
     if (!step) return;
     step->count = (int64_t)(running.call ? running.woken_after : last_sample);

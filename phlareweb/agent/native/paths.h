@@ -8,7 +8,10 @@ bool paths_open(void);
 void begin_run(void); /* in the main thread */
 /* The running code schedules a task or callback in a context. `is_join` says that the cause is the end of a task. */
 void wake_context(PyObject *context, bool is_join);
-/* Likewise, for a scheduler that reports the end of a task after it has left that task's context. */
+/* Likewise, for a callback that is not known to be a task's step. Returns the trail's lease, or 0 if it has none. */
+uint64_t wake_callback(PyObject *context, bool is_join);
+void expire_lease(uintptr_t context, uint64_t lease); /* the callback has run, or never will */
+/* Like `wake_context`, for a scheduler that reports the end of a task after it has left that task's context. */
 void wake_context_after(PyObject *context, PyObject *finished);
 bool has_waking_trail(void);              /* whether that can have an effect */
 void wake_new_context(PyObject *context); /* a copy of the current one, in which the call may have been left */

@@ -47,6 +47,40 @@ static PyObject *call_in_new_context(PyObject *original, PyObject *const *argume
     return result;
 }
 
+struct lease {
+    uintptr_t context;
+    uint64_t number;
+};
+
+/* The callback of a weak reference to a handle. `self` is a `bytes` object with the lease. */
+static PyObject *end_lease(PyObject *self, PyObject *reference) {
+    struct lease lease;
+    memcpy(&lease, PyBytes_AsString(self), sizeof lease);
+    expire_lease(lease.context, lease.number);
+    Py_DECREF(reference); /* see `end_lease_with` */
+    return Py_NewRef(Py_None);
+}
+
+/* A loop drops a callback's handle as soon as that has run. The weak reference is owned by its own callback. */
+static void end_lease_with(PyObject *handle, struct lease lease) {
+    static PyMethodDef definition = {"end_lease", end_lease, METH_O, nullptr};
+    PyObject *self = PyBytes_FromStringAndSize((const char *)&lease, sizeof lease);
+    PyObject *callback = self ? PyCFunction_New(&definition, self) : nullptr;
+    if (!callback || !PyWeakref_NewRef(handle, callback)) PyErr_Clear();
+    Py_XDECREF(callback);
+    Py_XDECREF(self);
+}
+
+static int find_task(PyObject *object, [[maybe_unused]] void *argument) {
+    return is_asyncio_task(object);
+}
+
+/* Returns whether a callback is bound to a task, as its steps are. */
+static bool is_task_step(PyObject *callback) {
+    traverseproc traverse = (traverseproc)PyType_GetSlot(Py_TYPE(callback), Py_tp_traverse);
+    return traverse && !PyType_Check(callback) && traverse(callback, find_task, nullptr);
+}
+
 static bool has_only_context(PyObject *names) {
     if (PyTuple_Size(names) != 1) return false;
     PyObject *name = PyTuple_GetItem(names, 0);
@@ -57,16 +91,24 @@ static bool has_only_context(PyObject *names) {
 static PyObject *call_soon(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
     PyObject *original = ((struct observer *)self)->original;
     size_t count = flags & ~ARGUMENTS_OFFSET;
+    struct lease lease = {};
     if (is_recording && count > 1 && (!names || has_only_context(names)) && is_in_profiled_interpreter()) {
         PyObject *context = names ? arguments[count] : Py_None;
         if (Py_TYPE(context) == python.context_type) {
             share_variables(context);
-            wake_context(context, count == 3 && is_asyncio_task(arguments[2]));
+            bool is_join = count == 3 && is_asyncio_task(arguments[2]);
+            /* The context of a task's done callback usually has no other owner, and ends with the callback. */
+            if (is_task_step(arguments[1]) || (is_join && Py_REFCNT(context) == 1))
+                wake_context(context, is_join);
+            else
+                lease = (struct lease){(uintptr_t)context, wake_callback(context, is_join)};
         } else if (context == Py_None && count <= MAX_ARGUMENTS && has_waking_trail()) {
             return call_in_new_context(original, arguments, count);
         }
     }
-    return cpython.call(original, arguments, flags, names);
+    PyObject *handle = cpython.call(original, arguments, flags, names);
+    if (handle && lease.number) end_lease_with(handle, lease);
+    return handle;
 }
 
 /* Returns the context of the task that a method of Trio's runner receives, or NULL. */

@@ -125,6 +125,7 @@ class Program:
             reader, writer = await asyncio.open_connection(sock=near)
             asyncio.get_running_loop().call_later({seconds:.3f}, far.close)
             try:
+                await asyncio.sleep({seconds / 2:.3f})
                 await asyncio.create_task(reader.read())
             finally:
                 writer.close()
