@@ -252,6 +252,8 @@ class Outbox:
         last = LastStacks() if log is None else log.last_stacks(running)
         if process.run is not None and process.is_run:
             process.run.note_ending(ending, last.threads[0][0] if last.threads else ())
+        if process.own_run is not None and process.message.is_server and not ending.is_success:
+            process.own_run.note_serving()  # a worker's stop is no failure, and its crash is a death
         for child in self._processes if process.own_run else ():  # their calls would show that it is not counted
             if child.run is process.run and child.log is not None:
                 self.add(child, child.log.drain(is_flush=True))

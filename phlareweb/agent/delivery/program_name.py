@@ -20,15 +20,17 @@ _GENERIC_NAMES = frozenset(
 #: Servers that take the application as an argument.
 _SERVERS = frozenset({"daphne", "granian", "gunicorn", "hypercorn", "uvicorn", "waitress-serve"})
 _CELERY = frozenset({"celery", "celeryd"})
-#: Programs that wait for work or for a user, and Django's and Flask's commands that do.
+#: Programs that wait for a user, or for work that is measured as calls, and Django's commands that do. Any other worker
+#: is a run, because its waits would otherwise be in no table.
 _RESIDENT_PROGRAMS = (
     _SERVERS
     | _CELERY
-    | {"arq", "dramatiq", "dramatiq-gevent", "huey_consumer", "ipykernel_launcher", "ipython", "ipython3", "jupyter"}
-    | {"jupyter-lab", "jupyter-notebook", "pyuwsgi", "rq", "rqworker", "supervisord", "taskiq", "uwsgi"}
+    | {"dramatiq", "dramatiq-gevent", "ipykernel_launcher", "ipython", "ipython3", "jupyter"}
+    | {"jupyter-lab", "jupyter-notebook", "pyuwsgi", "rq", "rqworker", "supervisord", "uwsgi"}
 )
 _WORKER_COMMANDS = frozenset({"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runworker"})
-_RESIDENT_COMMANDS = _WORKER_COMMANDS | {"runserver", "shell", "shell_plus"}
+_RESIDENT_COMMANDS = frozenset({"rqworker", "rundramatiq", "runserver", "shell", "shell_plus"})
+_UNMEASURED_WORKERS = frozenset({"arq", "huey_consumer", "taskiq"})
 _QUEUE_WORKERS = frozenset({"celeryd", "dramatiq", "dramatiq-gevent", "huey_consumer", "rqworker"})
 _TEST_RUNNERS = frozenset({"behave", "coverage", "nose2", "nox", "py.test", "pytest", "test", "tox", "unittest"})
 _WITH_COMMANDS = frozenset({"django", "django-admin", "manage"})
@@ -98,7 +100,8 @@ def with_role(project: str, command: Sequence[str]) -> str:
 def run_name(command: Sequence[str], has_terminal: bool = True) -> str:
     """Return the name of a run of the interpreter's command line, such as ``job.py`` or ``manage.py migrate``.
 
-    It is empty for a server, a worker or a prompt. Without a terminal as its input, the interpreter reads a script.
+    It is empty for a prompt, and for a server or worker whose work is measured as calls.
+    Without a terminal as its input, the interpreter reads a script.
     """
     invocation = _parse(command) if is_python(command) else _Invocation()
     if invocation.option == "-c":
@@ -154,7 +157,7 @@ def command_package(command: Sequence[str], launcher_text: str) -> str:
     only run the user's code, so they have no such package.
     """
     invocation = _parse(unwrap(command))
-    if invocation.program in _RESIDENT_PROGRAMS | _TEST_RUNNERS | _WITH_COMMANDS:
+    if invocation.program in _RESIDENT_PROGRAMS | _UNMEASURED_WORKERS | _TEST_RUNNERS | _WITH_COMMANDS:
         return ""
     if invocation.option == "-m":
         return invocation.program

@@ -37,13 +37,14 @@ _sent_names = BoundedNames(MAX_SENT_NAMES, "pairs of a task and the queue that i
 _task_events = BoundedNames(MAX_TASK_EVENTS, "kinds of delayed and discarded tasks")
 
 
-def _task_labels(task: object, queue: object) -> LabelPairs:
+def task_labels(task: object, queue: object) -> LabelPairs:
+    """Return the labels of a task that has come from a queue."""
     return ("task", str(task)), ("queue", _queues[without_secrets(str(queue))])
 
 
 def _sent_name(task: object, queue: object) -> str:
     """Return ``TASK to QUEUE``, with the names that the task's worker will report."""
-    return _sent_names[" to ".join(value for _, value in _task_labels(task, queue))]
+    return _sent_names[" to ".join(value for _, value in task_labels(task, queue))]
 
 
 def _count_sent(profiler: ProcessProfiler, task: object, queue: object, is_delayed: bool = False) -> None:
@@ -128,7 +129,7 @@ class _CeleryJob(Job):
         queue = _celery_queue(self._request)
         if queue and not profiler.config.free_text and queue not in _configured_routing_keys(task.app):
             queue = PLACEHOLDER
-        super().__init__(profiler, _task_labels(getattr(task, "name", ""), queue), _celery_due_time(self._request))
+        super().__init__(profiler, task_labels(getattr(task, "name", ""), queue), _celery_due_time(self._request))
 
     def is_left_over(self) -> bool:
         """Return whether this is the current call, although its task has ended."""
@@ -251,9 +252,9 @@ def _hook_rq_queue(profiler: ProcessProfiler, module: Any) -> None:
 
 def _hook_rq(profiler: ProcessProfiler, module: Any) -> None:
     def new_job(job: Any) -> Scope:
-        labels = _task_labels("", "")
+        labels = task_labels("", "")
         with suppress_own(Exception):  # the job cannot be deserialized, which RQ reports itself
-            labels = _task_labels(job.func_name, job.origin)
+            labels = task_labels(job.func_name, job.origin)
         return Job(profiler, labels, _unix_time(job.enqueued_at) if getattr(job, "enqueued_at", None) else None)
 
     wrap(module.Job, "perform", around=new_job)
@@ -266,7 +267,7 @@ def _hook_dramatiq(profiler: ProcessProfiler, dramatiq: Any) -> None:
 
     def new_job(_worker: Any, message: Any) -> Scope:
         queued_at = message.options.get(_QUEUED_AT, message.message_timestamp / 1000)
-        return Job(profiler, _task_labels(message.actor_name, message.queue_name), queued_at)
+        return Job(profiler, task_labels(message.actor_name, message.queue_name), queued_at)
 
     # A message has the time of its creation. That is too early if a worker enqueues it: after a delay, for a retry, or
     # as the next step of a pipeline.

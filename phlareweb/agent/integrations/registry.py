@@ -12,6 +12,7 @@ from phlareweb.agent.integrations import (
     clients,
     connections,
     django,
+    django_tasks,
     drivers,
     executors,
     flask,
@@ -32,7 +33,14 @@ from phlareweb.agent.integrations.statements import StatementCache
 from phlareweb.agent.profiler import ProcessProfiler
 
 #: Features that only recent versions have. Nothing is missed without them.
-_OPTIONAL_MODULES = ("gunicorn.workers.gasgi", "redis.asyncio.client", "redis.asyncio.cluster", "redis.cluster")
+_OPTIONAL_MODULES = (
+    "django.tasks.signals",
+    "django_tasks.signals",
+    "gunicorn.workers.gasgi",
+    "redis.asyncio.client",
+    "redis.asyncio.cluster",
+    "redis.cluster",
+)
 
 
 def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> None:
@@ -47,6 +55,7 @@ def register_integrations(profiler: ProcessProfiler, config: AgentConfig) -> Non
     for integration in (servers, django, flask, starlette, aiohttp, graphql, grpc, jobs, executors, templates, workers):
         register(integration.HOOKS)
     register(child_processes.HOOKS)
+    register(django_tasks.HOOKS)
     register(notebooks.HOOKS)
     register(pytest_sessions.HOOKS)
     statements = StatementCache() if config.sql else None
