@@ -32,6 +32,17 @@ def stack_of(frame: FrameType | None, has_templates: bool = True) -> Stack:
     return cut(frames)
 
 
+def job_frames(stack: Stack) -> Stack:
+    """Return the frames of a thread that runs a job for other code, without those that only wait for that code.
+
+    Below ``async_to_sync``, asgiref runs such jobs on the waiting thread, on top of the server and its middleware.
+    """
+    for depth in range(1, len(stack)):
+        if stack[depth][0] == "CurrentThreadExecutor.run_until_future" and stack[depth - 1][0] == "_WorkItem.run":
+            return stack[: depth + 1]
+    return stack
+
+
 def cut(frames: Sequence[Frame]) -> Stack:
     """Return at most ``MAX_FRAMES`` frames. A marker replaces the middle of a deeper stack."""
     if len(frames) <= MAX_FRAMES:

@@ -38,7 +38,7 @@ from phlareweb.agent.delivery.timeline import Strand, label_pairs, slots_before
 from phlareweb.agent.delivery.truncation import fitting
 from phlareweb.agent.queries import operation_samples, outcome_samples
 from phlareweb.agent.schemas import SampleKey, SamplesBySchema, add_sample
-from phlareweb.agent.stacks import cut
+from phlareweb.agent.stacks import cut, job_frames
 
 #: A request gets its route only after its first samples. An interval therefore waits until its calls have ended, but
 #: for at most this many further intervals.
@@ -336,7 +336,7 @@ class EventAggregator:
             outcome, statement = divmod(definitions, 1 << 32)
             stack, awaiting = interval.sites[sites]
             if awaiting:
-                stack = cut(stack + awaiting)
+                stack = cut(job_frames(stack) + awaiting)
             schema, samples = operation_samples(self._definitions[statement], stack, durations)
             pairs = self._labeller.of_work(labels, call)
             if outcome:

@@ -35,7 +35,7 @@ SHRINK = 12  #: reference: the block; value: its new size, 0 if it was freed; co
 WALL_AGAIN = 13  #: as WALL, with the stack and labels of the thread's previous WALL
 IMPORTS = 14  #: payload: a sample of `schemas.IMPORTS`, in marshal's format
 #: The preceding WALL or TASK is on a path of the call. value: the sample's number; reference: that of the sample before
-#: it on the path; detail: the bits IS_MAIN_THREAD and CONTINUES_WAIT. Of a TASK, thread: see `PathStep.blocker`;
+#: it on the path; detail: the bits from IS_MAIN_THREAD on. Of a TASK, thread: see `PathStep.blocker`;
 #: count: `PathStep.polled_after`
 PATH_STEP = 15
 PATH_END = 16  #: precedes the end of the call; reference: the number of the last sample on its critical path
@@ -65,7 +65,7 @@ _COUNTED_RUN = re.compile(rb"(?s)(?:[%c%c%c]...\0{4}.{%d}){1,1000}" % (CALL, QUE
 WAITS_FOR_TASKS = 1
 #: A thread was in the task's call, and did not just wait for its tasks. In a run: the task has yet to start.
 HAS_BUSY_THREAD = 2
-IS_MAIN_THREAD, CONTINUES_WAIT = 1, 2
+IS_MAIN_THREAD, CONTINUES_WAIT, IS_BETWEEN_CALLBACKS = 1, 2, 4
 #: In place of a call's id, for the path of a program that may be a run.
 RUN_ID = (1 << 64) - 1
 #: In place of a sample's number, at the start of a path.
@@ -114,6 +114,7 @@ class PathStep(NamedTuple):
     continues_wait: bool = False  #: the previous sample is of the same task, which has not been woken since
     #: Of a task, the number of a sample after which its event loop is known to have polled for timers and sockets.
     polled_after: int = NO_SAMPLE
+    is_between_callbacks: bool = False  #: the thread runs an event loop, which is running no task or callback
 
 
 class Interval:
@@ -257,6 +258,7 @@ class EventDecoder:
             blocking.sample if blocking and blocking.call == header[CALL_ID] else None,
             bool(header[DETAIL] & CONTINUES_WAIT),
             header[COUNT],
+            bool(header[DETAIL] & IS_BETWEEN_CALLBACKS),
         )
         self.current.steps.append(step)
         if sample.kind == WALL:

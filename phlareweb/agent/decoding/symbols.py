@@ -11,7 +11,7 @@ from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.agent.redaction import public_code
 from phlareweb.agent.schemas import CHILD_TASK, TRUNCATED, WORKER_THREAD
 from phlareweb.agent.stack_links import TASK_STARTER
-from phlareweb.agent.stacks import cut
+from phlareweb.agent.stacks import cut, job_frames
 from phlareweb.agent.template_frames import frame_in
 
 #: The code of a coroutine, of a generator that acts as one, or of an asynchronous generator.
@@ -82,7 +82,7 @@ class SymbolTable(dict[int, Frame | None]):
         if frames and frames[0] is None:
             frames[0] = self._frame(locations[0])
         if (awaiting := self._sites.get(site, ())) and marker == _THREAD_MARKER:
-            awaiting = (WORKER_THREAD, *awaiting)
+            frames, awaiting = [*job_frames(tuple(filter(None, frames)))], (WORKER_THREAD, *awaiting)
         elif awaiting and marker == _GREENLET_MARKER:
             awaiting = (CHILD_TASK, *awaiting)
         elif awaiting and marker == _TASK_MARKER:

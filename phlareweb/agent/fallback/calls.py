@@ -23,7 +23,7 @@ from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels,
 from phlareweb.agent.queries import Operation, awaiting, operation_samples, outcome_samples
 from phlareweb.agent.schemas import SamplesBySchema
 from phlareweb.agent.spans import NO_SPAN, current_span, span_labels
-from phlareweb.agent.stacks import cut, stack_of
+from phlareweb.agent.stacks import cut, job_frames, stack_of
 from phlareweb.agent.template_frames import node_address, renderers
 
 #: The cache of stacks is emptied when it has more entries.
@@ -174,7 +174,7 @@ class CallCounter:
             return
         duration_ns, stack = now_ns() - start_ns, self.cached_stack(sys._getframe(1).f_back)
         if isinstance(callers := self.cached_stack(suspended) if suspended else awaiting.get(), tuple):
-            stack = cut(stack + callers)
+            stack = cut(job_frames(stack) + callers)
         self._queries.append((operation, stack, work_labels(copy_context()), duration_ns, outcome))
 
     def drain(self, is_last: bool) -> SamplesBySchema:

@@ -13,7 +13,7 @@ from phlareweb.agent.delivery.profiles import Stack
 from phlareweb.agent.fallback.calls import CallRecord, work_labels
 from phlareweb.agent.schemas import CHILD_TASK, WORKER_THREAD
 from phlareweb.agent.stack_links import MAX_LINK_DEPTH, task_link
-from phlareweb.agent.stacks import cut
+from phlareweb.agent.stacks import cut, job_frames
 
 
 class _Link(NamedTuple):
@@ -56,7 +56,7 @@ class PythonLinks:
     def of_thread(self, stack: Stack, thread: int, call: CallRecord | None) -> Stack:
         """Return the whole stack of a thread that works for ``call``."""
         link = self._by_thread.get(thread)
-        return cut((*stack, WORKER_THREAD, *link.stack)) if link and link.call is call else stack
+        return cut((*job_frames(stack), WORKER_THREAD, *link.stack)) if link and link.call is call else stack
 
 
 def linked_task_stack(stack: Stack, context: Context, call: CallRecord | None) -> Stack:

@@ -8,7 +8,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import Context
-from types import AsyncGeneratorType, CoroutineType, FrameType, FunctionType
+from types import AsyncGeneratorType, CoroutineType, FrameType, FunctionType, GeneratorType
 from typing import Any
 
 from phlareweb.agent.delivery.profiles import Samples, Stack
@@ -126,5 +126,8 @@ def _awaiting_frames(awaited: Any) -> Iterator[FrameType]:
         elif type(awaited) is AsyncGeneratorType and awaited.ag_frame:
             yield awaited.ag_frame
             awaited = awaited.ag_await
+        elif type(awaited) is GeneratorType:  # it may step a coroutine in a local variable, as greenback's does
+            stepped = (one for one in gc.get_referents(awaited) if type(one) is CoroutineType and one.cr_await)
+            awaited = awaited.gi_yieldfrom or next(stepped, None)
         else:
             return

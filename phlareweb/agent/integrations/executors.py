@@ -20,6 +20,15 @@ def _hook_futures(profiler: ProcessProfiler, module: Any) -> None:
     wrap(module.ThreadPoolExecutor, "submit", before=linked, replaces=(1,))
 
 
+def _hook_asgiref(profiler: ProcessProfiler, module: Any) -> None:
+    """Hook the executor with which ``sync_to_async`` returns to a thread that waits in ``async_to_sync``."""
+
+    def linked(_executor: Any, fn: Any) -> Any:
+        return profiler.links.job(fn)
+
+    wrap(module.CurrentThreadExecutor, "submit", before=linked, replaces=(1,))
+
+
 def _hook_anyio(profiler: ProcessProfiler, module: Any) -> None:
     """Hook the pool in which Starlette and FastAPI run synchronous endpoints, dependencies and streams."""
 
@@ -43,6 +52,7 @@ def _hook_thread_pool(profiler: ProcessProfiler, module: Any) -> None:
 
 HOOKS = {
     "anyio.to_thread": _hook_anyio,
+    "asgiref.current_thread_executor": _hook_asgiref,
     "multiprocessing.pool": _hook_thread_pool,
     "concurrent.futures.thread": _hook_futures,
 }

@@ -4,12 +4,13 @@
 enum { TYPE_NAME = 24 }; /* the offset of PyTypeObject.tp_name */
 
 static struct {
-    PyObject *cr_running, *gi_running, *cr_await, *ag_await, *gi_yieldfrom;
+    PyObject *cr_running, *gi_running, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *parent;
 } names;
 
 bool awaits_open(void) {
 #define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
-    return INTERN(cr_running) && INTERN(gi_running) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom);
+    return INTERN(cr_running) && INTERN(gi_running) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) &&
+           INTERN(gr_frame) && INTERN(parent);
 }
 
 void visit_referents(PyObject *object, visitproc visit, void *argument) {
@@ -88,11 +89,33 @@ bool is_executing(PyObject *generator) {
            Py_True;
 }
 
-int find_awaiting_frames(PyObject *generator, const char **frames, int max_frames) {
+/* Stores the frame object of a suspended greenlet other than the main one. Of several, the last one stays. */
+static int find_greenlet_frame(PyObject *value, void *found) {
+    if (!has_type_name(value, "greenlet.greenlet") || !attribute(value, names.parent)) return 0;
+    PyObject *frame = attribute(value, names.gr_frame);
+    if (frame && Py_TYPE(frame) == python.frame_type) *(PyObject **)found = frame;
+    return 0;
+}
+
+/* A plain generator may pass on what another coroutine yields, without `yield from`. greenback's does, and also runs
+ * that coroutine in a greenlet, so that synchronous code can wait. Either is in its local variables. */
+static PyObject *find_stepped_generator(PyObject *generator, uintptr_t *greenlet_frame) {
+    PyObject *stepped = nullptr, *frame = nullptr;
+    if (Py_TYPE(generator) != python.generator_type) return nullptr;
+    visit_referents(generator, find_awaiting_generator, &stepped);
+    if (!stepped) visit_referents(generator, find_greenlet_frame, &frame);
+    if (frame) *greenlet_frame = word_at(frame, FRAME_OBJECT_FRAME);
+    return stepped;
+}
+
+int find_awaiting_frames(PyObject *generator, const char **frames, int max_frames, uintptr_t *greenlet_frame) {
     int depth = 0;
     while (generator && depth < max_frames) {
         PyObject *awaited = attribute(generator, awaited_attribute(generator));
-        if (!awaited) break;
+        if (!awaited) { /* a stepped generator awaits something, so the loop makes progress */
+            generator = find_stepped_generator(generator, greenlet_frame);
+            continue;
+        }
         frames[depth++] = (const char *)generator + layout.generator_frame;
         generator = nullptr;
         find_generator(awaited, &generator);

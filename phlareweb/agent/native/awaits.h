@@ -16,5 +16,6 @@ PyObject *stored_attribute(PyObject *object, PyObject *name);
 /* Returns the generator or coroutine that a task runs, given what the task wraps. NULL if that is compiled code. */
 PyObject *generator_in(PyObject *awaitable);
 bool is_executing(PyObject *generator);
-/* Stores the frames of a suspended generator, which may be NULL, the outermost first. Returns their number. */
-int find_awaiting_frames(PyObject *generator, const char **frames, int max_frames);
+/* Stores the frames of a suspended generator, which may be NULL, the outermost first. Returns their number. If the last
+ * one steps a greenlet, `greenlet_frame` is set to the innermost frame of that. */
+int find_awaiting_frames(PyObject *generator, const char **frames, int max_frames, uintptr_t *greenlet_frame);

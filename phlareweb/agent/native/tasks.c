@@ -215,7 +215,8 @@ static void sample_task(PyObject *task, uint64_t drawn) {
     PyObject *generator = generator_in(fields.coroutine);
     if (generator && is_executing(generator)) return;
     PyObject *future = task_attribute(task, waiter_descriptor, names._fut_waiter);
-    int depth = find_awaiting_frames(generator, chain, MAX_DEPTH);
+    uintptr_t greenlet_frame = 0;
+    int depth = find_awaiting_frames(generator, chain, MAX_DEPTH, &greenlet_frame);
     /* A compiled coroutine has no frames, so its task's stack is only its link. */
     bool is_suspended = depth || future, waits_for_tasks = represents_tasks(future);
     /* A task that has yet to start matters only to a path on which it waits for the blocked loop. */
@@ -223,6 +224,7 @@ static void sample_task(PyObject *task, uint64_t drawn) {
     if (!is_suspended && !running.blocked_thread) return;
     log_lock();
     begin_stack(READ_DIRECTLY);
+    add_frames_from(greenlet_frame);
     while (depth--)
         add_frame(chain[depth]);
     struct stack_link link = peek_link(nullptr, (uintptr_t)fields.context);
@@ -427,11 +429,27 @@ static int64_t shortest_pause(void) {
     return Py_MAX(period_ns / SCRIPT_RATE_FACTOR, (int64_t)cycle.tasks * SCRIPT_PAUSE_PER_TASK_NS);
 }
 
+/* Since Python 3.15, a thread state begins with a base frame, which its next word refers to as well. Python's own
+ * sampler rejects the whole process if a thread has that frame alone, but accepts one without any. Returns the frame.
+ */
+static uintptr_t remove_base_frame(PyThreadState *state) {
+    uintptr_t *frames = (uintptr_t *)((char *)state + layout.thread_frame), base = frames[0];
+    if (Py_Version < 0x030F0000 || frames[1] != base) return 0;
+    frames[0] = frames[1] = 0;
+    return base;
+}
+
+static void restore_base_frame(PyThreadState *state, uintptr_t base) {
+    uintptr_t *frames = (uintptr_t *)((char *)state + layout.thread_frame);
+    if (base) frames[0] = frames[1] = base;
+}
+
 static void *sample_until_stopped(void *) {
     pthread_setname_np(pthread_self(), "phlare-tasks");
     register_this_thread(true);
     accept_handover();
     PyThreadState *state = PyThreadState_New(profiled_interpreter);
+    uintptr_t base_frame = state ? remove_base_frame(state) : 0;
     has_state = true;
     if (!state) return nullptr;
     /* Otherwise Python would call pthread_getattr_np, which allocates. */
@@ -452,6 +470,7 @@ static void *sample_until_stopped(void *) {
         pause_ns = Py_MIN(Py_MAX(shortest_pause(), (3 * pause_ns + affordable_ns) / 4), MAX_PAUSE_NS);
     }
     PyEval_RestoreThread(state);
+    restore_base_frame(state, base_frame);
     PyThreadState_Clear(state);
     python.delete_current_thread();
     return nullptr;
@@ -570,12 +589,15 @@ PyObject *run_linked(PyObject *arguments, PyObject *keywords) {
     link.kind = LINK_OF_JOB;
     log_lock();
     struct stack_link outer = is_linked ? swap_thread_link(state, link) : link;
-    if (is_linked) begin_job_path(&link);
+    /* A thread that waits for the call's tasks is already on its path, and stays there after the job. */
+    struct thread *thread = this_thread();
+    bool is_of_pool = is_linked && !(thread && thread->task_wait.call == link.call);
+    if (is_of_pool) begin_job_path(&link);
     log_unlock();
     PyObject *result = PyObject_Call(function, rest, keywords);
     log_lock();
     if (is_linked) swap_thread_link(state, outer);
-    if (is_linked) end_job_path(&link);
+    if (is_of_pool) end_job_path(&link);
     log_unlock();
     Py_DECREF(rest);
     return result;

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import signal
 import sys
 
 import pytest
 
 from tests.integration.agent.programs import blocked_loop, script_waits, spawning_requests
-from tests.integration.agent.receiver import ProfileReceiver
+from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.integration.agent.waits import measure_generated, measure_stack
 from tests.support.agent.interpreters import interpreter
 from tests.support.clients.toolchains import python_with
@@ -89,6 +90,29 @@ def test_a_run_has_the_waits_of_its_tasks_jobs_and_workers(receiver: ProfileRece
     assert seconds("upload") == pytest.approx(script_waits.SECONDS, rel=0.4)
     assert seconds("heartbeat") + seconds("forgotten") < 0.3 * script_waits.SECONDS
     assert seconds("") <= 1.1 * receiver.total("duration", __name__="runs") / 1e9
+
+
+_HANGING_SCRIPT = """
+import asyncio, os, sys, threading, time
+async def forgotten(): await asyncio.sleep(60)
+async def fetch(): await asyncio.sleep(60)
+def prepare(): time.sleep(1)
+async def main():
+    background = asyncio.create_task(forgotten())
+    threading.Timer(2, os.kill, [os.getpid(), 15]).start()
+    await (asyncio.gather(fetch()) if sys.argv[1] == "child" else fetch())
+prepare()
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("task", ["main", "child"])
+def test_a_run_that_is_killed_in_its_event_loop_has_the_wait_that_hung(receiver: ProfileReceiver, task: str) -> None:
+    assert run([*receiver.phlare_run(), sys.executable, "-c", _HANGING_SCRIPT, task]).returncode == -signal.SIGTERM
+    wait_for(lambda: receiver.total("runs") == 1, 30, "the run arrives")
+
+    seconds = {name: receiver.total("backlog_wall", name) / 1e9 for name in ("prepare", "fetch", "forgotten")}
+    assert seconds == pytest.approx({"prepare": 1, "fetch": 2, "forgotten": 0}, rel=0.4)
 
 
 @pytest.mark.parametrize("kind", ["run", "call"])

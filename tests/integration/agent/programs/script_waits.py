@@ -3,9 +3,12 @@
 import asyncio
 import collections.abc
 import concurrent.futures
+import contextlib
+import contextvars
 import multiprocessing
 import multiprocessing.pool
 import socket
+import struct
 import sys
 import threading
 import time
@@ -150,6 +153,58 @@ def client_with_reader():
     asyncio.run(main())
 
 
+def own_connection(resets=False):
+    """Since Python 3.15, a transport runs its first callbacks, its reads and its closing in one context."""
+
+    def reply():
+        peer, _ = listener.accept()
+        time.sleep(SECONDS)
+        if resets:
+            peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        peer.close()
+
+    async def fetch():
+        reader, writer = await asyncio.open_connection(*listener.getsockname())
+        await asyncio.sleep(SECONDS / 2)
+        with contextlib.suppress(ConnectionResetError):
+            await reader.read()
+        writer.close()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=reply).start()
+        asyncio.run(fetch())
+
+
+def reset_connection():
+    own_connection(resets=True)
+
+
+def reused_context():
+    """A library runs a callback and a later timer in a context of its own."""
+
+    async def fetch():
+        loop, context = asyncio.get_running_loop(), contextvars.copy_context()
+        loop.call_soon(int, context=context)
+        loop.call_later(SECONDS, (response := loop.create_future()).set_result, None, context=context)
+        await response
+
+    asyncio.run(fetch())
+
+
+def greenback_portal():
+    import greenback
+
+    def fetch_synchronously():
+        greenback.await_(asyncio.sleep(SECONDS / 2))
+
+    async def fetch():
+        await greenback.ensure_portal()
+        await asyncio.sleep(SECONDS / 2)
+        fetch_synchronously()
+
+    asyncio.run(fetch())
+
+
 def greenlets():
     import gevent
 
@@ -275,12 +330,13 @@ TRUTHS = {
     **dict.fromkeys(
         ("beside_many_tasks", "client_with_reader", "greenlets", "eventlet_threads", "trio_tasks"), "fetch"
     ),
+    **dict.fromkeys(("own_connection", "reset_connection", "reused_context", "greenback_portal"), "fetch"),
     **dict.fromkeys(("thread_pool", "thread_pool_without_results", "with_port"), "download"),
     **dict.fromkeys(("process_pool", "multiprocessing_pool", "processes"), "download"),
 }
 #: What the ways of waiting need beyond the packages of the tests.
-PACKAGES = ("eventlet==0.41.4", "trio==0.35.0")
-NEED_PACKAGES = ("eventlet_threads", "trio_tasks")
+PACKAGES = ("eventlet==0.41.4", "greenback==1.3.0", "trio==0.35.0")
+NEED_PACKAGES = ("eventlet_threads", "greenback_portal", "trio_tasks")
 
 if __name__ == "__main__":
     globals()[sys.argv[1]]()
