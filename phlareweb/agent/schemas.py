@@ -8,6 +8,8 @@ SampleKey = tuple[Stack, LabelPairs]
 #: What a sampler has collected.
 SamplesBySchema = dict[ProfileSchema, Samples]
 
+#: The line of a frame whose function is known, but not its position in that.
+UNKNOWN_LINE = 0
 MAX_FRAMES = 256
 #: The outermost frames that a deeper stack retains.
 ROOT_FRAMES = 64

@@ -2,7 +2,8 @@
 
 The sampler thread gets the GIL either because its holder was preempted after the switch interval, or because the holder
 blocked. Only the first case shows where the CPU time went. Taking the second for a sample would blame each wait for the
-work before it, so such time stays ``[not sampled]``.
+work before it, so such time stays ``[not sampled]``. Samples are never scaled up, because those of long bursts would
+then get the time of short ones, which no sample can show.
 """
 
 from __future__ import annotations
@@ -14,10 +15,6 @@ from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples, Stack
 from phlareweb.agent.fallback.calls import WorkLabels
 from phlareweb.agent.schemas import NOT_SAMPLED, add_sample
 
-#: A sample explains at most this multiple of its weight, so that long bursts are not charged for all short ones.
-_MAX_EXTRAPOLATION = 2
-#: Fewer samples of a function may be chance.
-_MIN_DOMINANT_SAMPLES = 3
 _MAX_LINES = 20_000
 
 
@@ -57,41 +54,21 @@ class CpuLedger:
         """Return the CPU time and the number of samples per stack. The times add up to those of :meth:`add_time`."""
         times: Counter[tuple[int, LabelPairs]] = Counter()
         weights: defaultdict[tuple[int, LabelPairs], Samples] = defaultdict(dict)
-        blocked: Counter[tuple[int, LabelPairs, str]] = Counter()  # weights by account and function
         for (thread, measured), cpu_ns in self._times:
             times[thread, measured.pairs] += cpu_ns
         for (thread, measured), labels, stack, weight_ns, is_sure in self._samples:
             if is_sure or self._blocking[stack[0]] < 0:
                 add_sample(weights[thread, measured.pairs], (stack, labels.pairs), weight_ns, 1)
-            else:
-                blocked[thread, measured.pairs, stack[0][0]] += weight_ns
         self._times, self._samples = [], []
         if len(self._blocking) > _MAX_LINES:
             self._blocking.clear()
         result: Samples = {}
-        dominant = _dominant_functions(weights)
         for (thread, pairs), cpu_ns in times.items():
             total_weight = sum(weight for weight, _ in weights[thread, pairs].values())
-            # A function that does most of the visible work and also blocks, as on a contended lock, hides its own work.
-            hidden_ns = blocked[thread, pairs, dominant[pairs]] if total_weight else 0
-            explained_ns = min(cpu_ns, _MAX_EXTRAPOLATION * total_weight + hidden_ns)
+            explained_ns = min(cpu_ns, total_weight)
             if cpu_ns > explained_ns:
                 add_sample(result, ((NOT_SAMPLED,), pairs), cpu_ns - explained_ns, 0)
             for key, (weight, count) in weights[thread, pairs].items():
                 add_sample(result, key, share_ns := explained_ns * weight // total_weight, count)
                 explained_ns, total_weight = explained_ns - share_ns, total_weight - weight
         return result
-
-
-def _dominant_functions(weights: dict[tuple[int, LabelPairs], Samples]) -> defaultdict[LabelPairs, str]:
-    """Return the function that has most of the samples of each label set, or an empty string."""
-    counts: defaultdict[LabelPairs, Counter[str]] = defaultdict(Counter)
-    for (_, pairs), samples in weights.items():
-        for (stack, _), (_, count) in samples.items():
-            counts[pairs][stack[0][0]] += count
-    dominant: defaultdict[LabelPairs, str] = defaultdict(str)
-    for pairs, by_function in counts.items():
-        [(function, count)] = by_function.most_common(1)
-        if count >= _MIN_DOMINANT_SAMPLES and 2 * count > by_function.total():
-            dominant[pairs] = function
-    return dominant

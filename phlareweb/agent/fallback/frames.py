@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from phlareweb.agent import template_frames
 from phlareweb.agent.delivery.profiles import Frame, Stack
+from phlareweb.agent.schemas import UNKNOWN_LINE
 from phlareweb.agent.stacks import code_frame, cut
 
 IS_FREE_THREADED = "t" in sys.abiflags
@@ -25,6 +26,8 @@ IS_FREE_THREADED = "t" in sys.abiflags
 _MAX_CACHED_FRAMES = 20_000
 #: These instructions never block, so a thread that is paused at one of them was interrupted at work.
 _NEVER_BLOCKING = frozenset(code for name, code in opmap.items() if name == "RESUME" or "JUMP_BACKWARD" in name)
+#: No thread is ever paused at one of these. Without a GIL, a function can return before its frame is read.
+_RETURNS = frozenset(code for name, code in opmap.items() if name in ("RETURN_VALUE", "RETURN_CONST"))
 # Descriptors need no attribute lookup, which could wait for a lock that a stopped thread holds.
 _caller, _code, _offset = (vars(FrameType)[name].__get__ for name in ("f_back", "f_code", "f_lasti"))
 
@@ -81,6 +84,8 @@ class StackReader:
 
     def _describe(self, code: CodeType, offset: int) -> tuple[Frame, bool, CodeType]:
         line = next((line for _, end, line in code.co_lines() if offset < end), None) or code.co_firstlineno
+        if code.co_code[offset] in _RETURNS:
+            line = UNKNOWN_LINE
         template = template_frames.parts.get(id(code))
         frame = template_frames.frame_in(template[0], line) if template else code_frame(code, line)
         entry = self._frames[id(code), offset] = frame, code.co_code[offset] not in _NEVER_BLOCKING, code

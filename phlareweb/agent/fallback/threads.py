@@ -111,7 +111,9 @@ class ThreadSampler:
                 thread.evidence = Evidence.WORKING if is_sure or native_id in on_core else _evidence(delay_ns, used_ns)
                 if not is_sure and thread.evidence is not Evidence.BLOCKED and is_sleeping(native_id):
                     thread.evidence = Evidence.BLOCKED
-                self._cpu.add_sample(account, labels, position.stack, max(used_ns, self._period_ns), is_sure)
+                # Without a GIL, rounds come at random times, so one that finds work also stands for those that miss it.
+                weight_ns = elapsed_ns if IS_FREE_THREADED else used_ns
+                self._cpu.add_sample(account, labels, position.stack, weight_ns, is_sure)
         return has_worked
 
     def exclude(self, cpu_ns: int) -> None:

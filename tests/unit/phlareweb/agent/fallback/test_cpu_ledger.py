@@ -14,10 +14,10 @@ LABELS = WorkLabels((("thread", "worker"),))
     ("blocking", "working_samples", "expected"),
     [
         ("query", 0, {"[not sampled]": 101}),
-        ("query", 3, {"render": 60, "[not sampled]": 41}),
-        ("query", 7, {"render": 101}),
-        ("render", 1, {"render": 20, "[not sampled]": 81}),
-        ("render", 3, {"render": 101}),
+        ("query", 3, {"render": 30, "[not sampled]": 71}),
+        ("query", 11, {"render": 101}),
+        ("render", 1, {"render": 10, "[not sampled]": 91}),
+        ("render", 3, {"render": 30, "[not sampled]": 71}),
     ],
 )
 def test_time_goes_only_as_far_as_samples_support_it(blocking: str, working_samples: int, expected: dict) -> None:
