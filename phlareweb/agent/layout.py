@@ -19,6 +19,7 @@ class Layout(NamedTuple):
     thread_status: int  #: PyThreadState._status
     thread_context: int  #: PyThreadState.context
     thread_native_id: int  #: PyThreadState.native_thread_id
+    thread_executor: int  #: PyThreadState.current_executor, which is set while the JIT's code runs
     frame_code: int  #: _PyInterpreterFrame.f_executable, or .f_code before 3.13
     frame_previous: int  #: _PyInterpreterFrame.previous
     frame_instruction: int  #: _PyInterpreterFrame.instr_ptr, or .prev_instr before 3.13
@@ -37,6 +38,7 @@ LAYOUTS = {
         thread_status=-1,
         thread_context=224,
         thread_native_id=160,
+        thread_executor=-1,
         frame_code=32,
         frame_previous=48,
         frame_instruction=56,
@@ -53,6 +55,7 @@ LAYOUTS = {
         thread_status=24,
         thread_context=208,
         thread_native_id=144,
+        thread_executor=-1,
         frame_code=0,
         frame_previous=8,
         frame_instruction=56,
@@ -69,6 +72,7 @@ LAYOUTS = {
         thread_status=32,
         thread_context=208,
         thread_native_id=160,
+        thread_executor=-1,
         frame_code=0,
         frame_previous=8,
         frame_instruction=56,
@@ -85,6 +89,7 @@ LAYOUTS = {
         thread_status=32,
         thread_context=208,
         thread_native_id=160,
+        thread_executor=272,
         frame_code=0,
         frame_previous=8,
         frame_instruction=56,
@@ -101,6 +106,7 @@ LAYOUTS = {
         thread_status=32,
         thread_context=232,
         thread_native_id=184,
+        thread_executor=304,
         frame_code=0,
         frame_previous=8,
         frame_instruction=56,

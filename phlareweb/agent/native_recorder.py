@@ -43,6 +43,9 @@ from phlareweb.agent.wrapping import wrap
 _MAX_STATEMENTS = 10_000
 #: Suspended tasks are sampled once in this many wall-clock periods, because that needs the GIL.
 _TASK_PERIODS = 3
+_JIT_NOTICE = (
+    "the time in code that Python's JIT has compiled is shown by function, without a line; set PYTHON_JIT=0 for lines"
+)
 
 
 class _CallLabelIds(DefinitionIds):
@@ -116,6 +119,8 @@ class NativeRecorder(Recorder):
         _native.hook_fatal_signals()  # again in each fork, because uWSGI replaces the handlers before it forks
         if not self._has_hooks:
             self._has_hooks = True
+            if _uses_jit():
+                report_once(_JIT_NOTICE)
             NO_LABELS.observe(describe_labels)
             describe_templates()
             self._import_hooks.register(spans.MODULE, lambda _module: _native.expect_spans())
@@ -209,6 +214,13 @@ class NativeRecorder(Recorder):
             if not is_own_error(error):
                 raise
             report_once(f"profiles are being dropped: cannot pass them to the uploader process: {error}")
+
+
+def _uses_jit() -> bool:
+    """Python enables the JIT only after ``sitecustomize`` has started the profiler."""
+    jit = getattr(sys, "_jit", None)
+    is_requested = posix.environ.get(b"PYTHON_JIT", b"0")[:1] not in (b"", b"0")
+    return jit is not None and (jit.is_enabled() or (jit.is_available() and is_requested))
 
 
 def _measure_layout() -> bool:

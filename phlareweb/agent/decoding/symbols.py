@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from phlareweb.agent.decoding.line_tables import line_at
 from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.agent.redaction import public_code
-from phlareweb.agent.schemas import CHILD_TASK, TRUNCATED, WORKER_THREAD
+from phlareweb.agent.schemas import CHILD_TASK, TRUNCATED, UNKNOWN_LINE, WORKER_THREAD
 from phlareweb.agent.stack_links import TASK_STARTER
 from phlareweb.agent.stacks import cut, job_frames
 from phlareweb.agent.template_frames import frame_in
@@ -20,6 +20,8 @@ _PROFILER_FOLDER = "/phlareweb/agent/"
 _MAX_CACHED_STACKS = 2048
 #: A stack continues in a site if its last location has one of these as its function, and the site's id as its offset.
 _SITE_MARKER, _TASK_MARKER, _THREAD_MARKER, _GREENLET_MARKER = 0xFFFFFFFF, 0xFFFFFFFE, 0xFFFFFFFD, 0xFFFFFFFC
+#: In place of the offset of a frame's instruction.
+_UNKNOWN_OFFSET = 0xFFFFFFFF
 #: The functions that run a step of a task. uvloop's own are compiled, and have no frames.
 _TASK_RUNNERS = ("Handle._run", TASK_STARTER)
 
@@ -125,4 +127,5 @@ class SymbolTable(dict[int, Frame | None]):
 
 @lru_cache(maxsize=16_384)  # workers run the same code, and each log lists its functions again after a reset
 def _frame_at(name: str, file: str, line_table: bytes, first_line: int, offset: int) -> Frame:
-    return name or "[unknown]", file, line_at(line_table, first_line, offset)
+    line = UNKNOWN_LINE if offset == _UNKNOWN_OFFSET else line_at(line_table, first_line, offset)
+    return name or "[unknown]", file, line

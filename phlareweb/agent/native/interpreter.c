@@ -86,6 +86,12 @@ uintptr_t peek_innermost_frame(PyThreadState *state) {
     return innermost_frame(state, peek_word);
 }
 
+/* The JIT's code updates the instruction only before an operation that may run other code or release the GIL. */
+bool peek_is_in_jit(PyThreadState *state) {
+    return state && layout.thread_executor >= 0 && peek_word((uintptr_t)state + layout.thread_executor) &&
+           peek_word((uintptr_t)state + layout.thread_status) & STATUS_ACTIVE;
+}
+
 uintptr_t peek_context(PyThreadState *state) {
     return peek_word((uintptr_t)state + layout.thread_context);
 }

@@ -4,7 +4,7 @@
 
 /* Byte offsets in CPython's structures. The first group is in the order of `layout.Layout`. */
 extern struct layout {
-    int thread_frame, cframe_frame, thread_status, thread_context, thread_native_id;
+    int thread_frame, cframe_frame, thread_status, thread_context, thread_native_id, thread_executor;
     int frame_code, frame_previous, frame_instruction, frame_owner;
     int code_first_line, code_first_traceable, code_instructions, ascii_data, unicode_data;
 
@@ -13,6 +13,8 @@ extern struct layout {
 
 /* Offsets that are the same in all supported versions. */
 enum { OBJECT_TYPE = 8, OBJECT_SIZE = 16, BYTES_DATA = 32, FRAME_OBJECT_FRAME = 24, THREAD_NEXT = 8 };
+
+enum { THREAD_INTERPRETER = 16 };
 
 enum { CONTEXT_PREVIOUS = 16, CONTEXT_IS_ENTERED = 40 };
 
@@ -104,6 +106,7 @@ void begin_peeking(enum access access);
 bool peek(uintptr_t address, void *target, size_t size);
 bool peek_frame(uintptr_t address, void *target, size_t size);
 uintptr_t peek_innermost_frame(PyThreadState *state);
+bool peek_is_in_jit(PyThreadState *state); /* whether the innermost frame's instruction may be out of date */
 uintptr_t peek_context(PyThreadState *state);
 uintptr_t peek_root_context(uintptr_t context); /* the one that was current outside all calls of `Context.run` */
 uintptr_t peek_variable(uintptr_t context, struct variable variable); /* the value's address, or 0 */

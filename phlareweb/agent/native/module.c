@@ -60,8 +60,8 @@ FUNCTION(open) {
     static bool has_fork_handler;
     struct layout l = {0};
     PyObject *labels, *span, *call, *link;
-    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiii)OOOO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
-                          &l.thread_context, &l.thread_native_id, &l.frame_code, &l.frame_previous,
+    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiiii)OOOO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
+                          &l.thread_context, &l.thread_native_id, &l.thread_executor, &l.frame_code, &l.frame_previous,
                           &l.frame_instruction, &l.frame_owner, &l.code_first_line, &l.code_first_traceable,
                           &l.code_instructions, &l.ascii_data, &l.unicode_data, &labels, &span, &call, &link))
         return nullptr;

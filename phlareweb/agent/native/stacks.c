@@ -36,6 +36,8 @@ enum { BUDGETED_INTERVALS = 10 };
 /* As in `decoding/symbols.py`. A link's marker is this minus its kind. */
 constexpr uint32_t SITE_MARKER = UINT32_MAX;
 
+constexpr uint32_t UNKNOWN_OFFSET = UINT32_MAX; /* likewise */
+
 enum { LINK_BITS = 8, THREAD_LINK_BITS = 12 };
 
 struct function {
@@ -69,6 +71,7 @@ static struct frame {
 } frames[MAX_FRAMES];
 
 static int depth; /* of the stack. The last ROOT_FRAMES entries of `frames` are a ring of the outermost frames. */
+static bool has_unknown_line; /* in the innermost frame */
 static struct iovec code_addresses[MAX_FRAMES];
 static char codes[MAX_FRAMES][CODE_HEADER];
 static struct stack_link callers;
@@ -100,6 +103,7 @@ void begin_stack(enum access access) {
     if (function_count > FUNCTION_SLOTS / 2) stacks_reset();
     begin_peeking(access);
     depth = 0;
+    has_unknown_line = false;
     callers.site = 0;
 }
 
@@ -232,7 +236,8 @@ static int resolve_frames(void) {
         /* Like tracebacks, leave out a frame that has not started and the interpreter's own trampolines. */
         if (!frame->is_generator && offset < function->first_traceable) continue;
         uint32_t line = log_definition(frame->template_line);
-        locations[resolved++] = line ? line : (uint64_t)function->id << 32 | (uint32_t)Py_MAX(offset, 0);
+        uint32_t position = !index && has_unknown_line ? UNKNOWN_OFFSET : (uint32_t)Py_MAX(offset, 0);
+        locations[resolved++] = line ? line : (uint64_t)function->id << 32 | position;
     }
     uint64_t marker = SITE_MARKER - callers.kind;
     if (callers.site) locations[resolved++] = marker << 32 | callers.site;
@@ -335,10 +340,16 @@ static bool may_be_torn(pid_t thread) {
     return depth && frame_at(depth - 1)->is_generator && thread != current_tid();
 }
 
+/* The other events are logged by a hook that the frame has called, or by a thread that waits. */
+static bool may_interrupt_jit(enum event_kind kind) {
+    return kind == EVENT_CPU || kind == EVENT_WALL || kind == EVENT_STALL || kind == EVENT_ALLOCATION;
+}
+
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access) {
     for (int reads = 1;; reads++) {
         begin_stack(access);
         uintptr_t frame = peek_innermost_frame(state), context = peek_context(state);
+        has_unknown_line = may_interrupt_jit(kind) && peek_is_in_jit(state);
         const struct link *link = &links[hash_bits(context, LINK_BITS)];
         if (link->context == context && link->generation == log_generation && link->parent_frame != frame)
             callers = (struct stack_link){.site = link->site};

@@ -174,6 +174,8 @@ void set_thread_state(struct thread *thread, PyThreadState *state) {
     if (state != thread->state) thread->phase.locked_until = 0; /* polls cannot follow a state that comes and goes */
     thread->state = state;
     thread->state_owner = state ? native_id_of(state) : 0;
+    thread->is_in_subinterpreter =
+        state && read_word((uintptr_t)state + THREAD_INTERPRETER) != (uintptr_t)profiled_interpreter;
 }
 
 bool has_thread_state(struct thread *thread) {

@@ -7,8 +7,9 @@ constexpr int MAX_THREADS = 8192;
 struct thread {
     pid_t tid; /* 0: the slot is free */
     bool is_profiler, waits_for_lock;
-    bool blocks_signal;    /* that of the timers */
-    bool has_stopped_loop; /* its event loop is running, and `stop` has been called */
+    bool is_in_subinterpreter; /* `state` is of another interpreter, which the thread may have left since */
+    bool blocks_signal;        /* that of the timers */
+    bool has_stopped_loop;     /* its event loop is running, and `stop` has been called */
     struct cpu_timer timer;
     PyThreadState *state;      /* may be stale; NULL for a library's own thread */
     unsigned long state_owner; /* `native_id_of(state)` while `state` is valid */

@@ -50,6 +50,9 @@ static bool sample_thread(struct thread *thread, struct wall_cycle cycle) {
     if (cycle.scope != ALL_THREADS && !is_in_scope(cycle, is_in_call(thread))) return false;
     elapsed_ns -= repeat_for_doze(thread, cycle, elapsed_ns);
     log_repeated_wall_time(thread, now);
+    /* A thread that returns from a subinterpreter and then only waits gets no tick that would correct its state. */
+    if (thread->is_in_subinterpreter && !(has_thread_state(thread) && is_running_python(thread->state)))
+        register_python_threads();
     if (!has_thread_state(thread)) {
         *last = (struct wall_sample){.at = last->at};
         return false;

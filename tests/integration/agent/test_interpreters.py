@@ -31,6 +31,17 @@ def score(count):
 with ThreadPoolExecutor(4) as pool:
     list(pool.map(score, [20_000] * 1000))
 """
+_CONCATENATION = """import sys, time
+def build(head, body):
+    for n in range(20_000):
+        size = abs(n)
+        page = head + body
+        page = None
+end = time.process_time() + 1
+while time.process_time() < end:
+    build("h" * 100, "b" * 100_000)
+print(sys._jit.is_enabled())
+"""
 
 Profile = Callable[..., subprocess.CompletedProcess[str]]
 
@@ -167,10 +178,26 @@ def test_the_fallback_does_not_blame_a_return_without_a_gil(receiver: ProfileRec
     assert on_return == []
 
 
+@pytest.mark.parametrize("python", ["3.14", "3.15"])
+def test_under_the_jit_no_line_has_the_time_of_another(receiver: ProfileReceiver, python: str) -> None:
+    done = receiver.profile([interpreter(python), "-c", _CONCATENATION], PYTHON_JIT="1")
+    wait_for(lambda: receiver.cpu_seconds("build") > 0.5, 30, "the CPU time arrives")
+
+    on_cheap_line = [one for one in receiver.select("cpu") if (one.functions[0], one.lines[0]) == ("build", 4)]
+    assert sum(one.value for one in on_cheap_line) < 0.1 * receiver.total("cpu", "build")
+    assert (done.stdout, "JIT" in done.stderr) == ("True\n", True)
+
+
 def test_the_main_interpreter_is_profiled_beside_subinterpreters(receiver: ProfileReceiver, profile: Profile) -> None:
     profile("3.14", "undisturbed.py", "subinterpreters")
 
     wait_for(lambda: receiver.cpu_seconds("compute") > 0.2, 30, "the CPU time arrives")
+
+
+def test_a_thread_has_its_waits_after_it_has_left_a_subinterpreter(receiver: ProfileReceiver, profile: Profile) -> None:
+    profile("3.14", "undisturbed.py", "wait_after_subinterpreter")
+
+    wait_for(lambda: receiver.total("wall", "wait") > 0.9e9, 30, "the waits arrive")
 
 
 def test_an_unsupported_child_is_reported_once_and_not_in_its_own_output(receiver: ProfileReceiver) -> None:

@@ -113,5 +113,18 @@ def subinterpreters():
     compute(0.3)
 
 
+def wait_after_subinterpreter():
+    from concurrent import interpreters
+
+    def wait():
+        time.sleep(0.3)
+
+    other = interpreters.create()
+    for _ in range(4):
+        other.exec("sum(one * one for one in range(500_000))")
+        wait()
+    other.close()
+
+
 if __name__ == "__main__":
     globals()[sys.argv[1]]()
