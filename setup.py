@@ -15,7 +15,7 @@ from setuptools.errors import CompileError, SetupError
 
 #: The modules at the top of the package that belong to the server's distribution.
 SERVER_MODULES = ("celery", "celery_main", "settings", "web_main", "wsgi")
-#: Free-threaded Python has no stable ABI, so it gets a package without the extension.
+#: Free-threaded Python has no stable ABI, so its extension is for one version. Before 3.14 it gets none.
 HAS_STABLE_ABI = not sysconfig.get_config_var("Py_GIL_DISABLED")
 C_STANDARD = "-std=gnu23"
 
@@ -46,7 +46,7 @@ class ExtensionBuild(build_ext):
 
     def get_ext_filename(self, fullname: str) -> str:
         """Return a name that all supported Pythons import. Python 3.15 would add the platform to it."""
-        return f"{Path(*fullname.split('.'))}.abi3.so"
+        return f"{Path(*fullname.split('.'))}.abi3.so" if HAS_STABLE_ABI else super().get_ext_filename(fullname)
 
     def build_extensions(self) -> None:
         if not self._compiles("int probe;"):
@@ -74,10 +74,10 @@ class ExtensionBuild(build_ext):
 
 
 def extensions() -> list[Extension]:
-    """Return the profiler's C extension, which uses the stable ABI."""
+    """Return the profiler's C extension."""
     folder = Path("phlareweb", "agent", "native")
     sources = sorted(map(str, folder.glob("*.c")))
-    if sys.platform != "linux" or not HAS_STABLE_ABI:
+    if sys.platform != "linux" or (not HAS_STABLE_ABI and sys.version_info < (3, 14)):
         return []
     native = Extension(
         "phlareweb.agent._native",
@@ -86,7 +86,7 @@ def extensions() -> list[Extension]:
         libraries=["rt", "dl"],
         # Debug information would contain the path of the build folder, and builds would not be reproducible.
         extra_compile_args=[C_STANDARD, "-fvisibility=hidden", "-g0"],
-        py_limited_api=True,
+        py_limited_api=HAS_STABLE_ABI,
     )
     return [native]
 

@@ -1,4 +1,4 @@
-"""The offsets with which the C extension and ``phlare attach`` read CPython's structures, for 64-bit GIL builds.
+"""The offsets with which the C extension and ``phlare attach`` read CPython's structures, for 64-bit builds.
 
 The offsets were computed with ``offsetof`` from each version's headers. Before the extension samples, it reads a stack
 with them and compares it with ``sys._getframe()``. If the stacks differ, the pure-Python sampler is used instead.
@@ -24,9 +24,11 @@ class Layout(NamedTuple):
     frame_previous: int  #: _PyInterpreterFrame.previous
     frame_instruction: int  #: _PyInterpreterFrame.instr_ptr, or .prev_instr before 3.13
     frame_owner: int  #: _PyInterpreterFrame.owner
+    frame_bytecode_index: int  #: _PyInterpreterFrame.tlbc_index
     code_first_line: int  #: PyCodeObject.co_firstlineno
     code_first_traceable: int  #: PyCodeObject._co_firsttraceable
     code_instructions: int  #: PyCodeObject.co_code_adaptive
+    code_bytecodes: int  #: PyCodeObject.co_tlbc
     ascii_data: int  #: sizeof(PyASCIIObject)
     unicode_data: int  #: sizeof(PyCompactUnicodeObject)
 
@@ -43,9 +45,11 @@ LAYOUTS = {
         frame_previous=48,
         frame_instruction=56,
         frame_owner=69,
+        frame_bytecode_index=-1,
         code_first_line=72,
         code_first_traceable=168,
         code_instructions=184,
+        code_bytecodes=-1,
         ascii_data=48,
         unicode_data=72,
     ),
@@ -60,9 +64,11 @@ LAYOUTS = {
         frame_previous=8,
         frame_instruction=56,
         frame_owner=70,
+        frame_bytecode_index=-1,
         code_first_line=68,
         code_first_traceable=176,
         code_instructions=192,
+        code_bytecodes=-1,
         ascii_data=40,
         unicode_data=56,
     ),
@@ -77,9 +83,11 @@ LAYOUTS = {
         frame_previous=8,
         frame_instruction=56,
         frame_owner=70,
+        frame_bytecode_index=-1,
         code_first_line=68,
         code_first_traceable=184,
         code_instructions=200,
+        code_bytecodes=-1,
         ascii_data=40,
         unicode_data=56,
     ),
@@ -94,9 +102,11 @@ LAYOUTS = {
         frame_previous=8,
         frame_instruction=56,
         frame_owner=74,
+        frame_bytecode_index=-1,
         code_first_line=68,
         code_first_traceable=192,
         code_instructions=208,
+        code_bytecodes=-1,
         ascii_data=40,
         unicode_data=56,
     ),
@@ -111,13 +121,29 @@ LAYOUTS = {
         frame_previous=8,
         frame_instruction=56,
         frame_owner=74,
+        frame_bytecode_index=-1,
         code_first_line=68,
         code_first_traceable=192,
         code_instructions=208,
+        code_bytecodes=-1,
         ascii_data=40,
         unicode_data=56,
     ),
 }
+FREE_THREADED_LAYOUTS = {
+    (3, 14): LAYOUTS[3, 14]._replace(
+        frame_owner=78,
+        frame_bytecode_index=72,
+        code_first_line=84,
+        code_first_traceable=208,
+        code_instructions=232,
+        code_bytecodes=224,
+        ascii_data=56,
+        unicode_data=72,
+    ),
+}
+#: The oldest that is known not to take an object's lock while the other threads are stopped, which could deadlock.
+MIN_FREE_THREADED_VERSION = (3, 14, 7)
 
 
 class RemoteLayout(NamedTuple):

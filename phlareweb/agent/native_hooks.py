@@ -15,6 +15,7 @@ from phlareweb.agent.calls import now_ns
 from phlareweb.agent.config import AgentConfig
 from phlareweb.agent.delivery.channel import report_once
 from phlareweb.agent.errors import is_own_error
+from phlareweb.agent.extension import IS_FREE_THREADED
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.wrapping import Scope, wrap
 
@@ -61,6 +62,8 @@ def _hook_locks() -> None:
     ignored = (vars(threading), vars(sys.modules["_frozen_importlib"]))
     if not _native.hook_locks(_thread.LockType, _thread.RLock, ignored):
         report_once("locks are not profiled: this build of Python does not allow it")
+    elif IS_FREE_THREADED:
+        report_once("on free-threaded Python, the waits and holds of locks have no profiles of their own")
 
 
 def _hook_wakeups(loop_class: Any) -> None:

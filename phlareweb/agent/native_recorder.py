@@ -20,11 +20,12 @@ from phlareweb.agent.decoding.symbols import is_profiler_frame
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.errors import is_own_error
+from phlareweb.agent.extension import IS_FREE_THREADED
 from phlareweb.agent.greenlets import Greenlets
 from phlareweb.agent.import_hooks import ImportHooks
 from phlareweb.agent.imports import import_sample
 from phlareweb.agent.labels import MAX_CALL_LABEL_SETS, NO_LABELS, ActiveLabels, current, with_defaults
-from phlareweb.agent.layout import LAYOUTS
+from phlareweb.agent.layout import FREE_THREADED_LAYOUTS, LAYOUTS, MIN_FREE_THREADED_VERSION
 from phlareweb.agent.loops import RunningLoops
 from phlareweb.agent.names import thread_label
 from phlareweb.agent.native_hooks import install_hooks
@@ -71,7 +72,9 @@ class NativeRecorder(Recorder):
         ensure_started: Callable[[], None],
     ) -> None:
         """Raises OSError if the C extension does not support this interpreter."""
-        if (layout := LAYOUTS.get(sys.version_info[:2])) is None:
+        if IS_FREE_THREADED and sys.version_info < MIN_FREE_THREADED_VERSION:
+            raise OSError("it needs a newer version of free-threaded Python")
+        if (layout := (FREE_THREADED_LAYOUTS if IS_FREE_THREADED else LAYOUTS).get(sys.version_info[:2])) is None:
             raise OSError("this version of Python is not supported yet")
         _native.open(layout, current, current_span, current_call, task_link)
         _native.describe_application(

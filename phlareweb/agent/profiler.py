@@ -21,6 +21,7 @@ from phlareweb.agent.constants import Caller
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, Samples, Stack
 from phlareweb.agent.errors import is_own_error
+from phlareweb.agent.extension import IS_FREE_THREADED, check_extension
 from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fork_warning import add_fork_filter, remove_fork_filter
 from phlareweb.agent.greenlets import Greenlets
@@ -243,8 +244,7 @@ class ProcessProfiler:
     def _start_best_recorder(self) -> Recorder:
         """Start the native recorder, or else the fallback. Each is imported only if it is needed."""
         try:
-            if "t" in sys.abiflags:  # the import alone would crash
-                raise OSError("free-threaded Python has another ABI")
+            check_extension()
             from phlareweb.agent.native_recorder import NativeRecorder
 
             recorder: Recorder = NativeRecorder(
@@ -254,6 +254,8 @@ class ProcessProfiler:
             return recorder
         except ImportError:
             cause = "is missing (install a wheel of phlareweb, or reinstall it with a C compiler and Python's headers)"
+            if IS_FREE_THREADED:
+                cause = "is missing (install phlareweb with this free-threaded Python and a C compiler)"
         except OSError as error:
             if not is_own_error(error):
                 raise

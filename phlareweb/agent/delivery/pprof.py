@@ -5,7 +5,6 @@ One uploader encodes the profiles of all workers, so the C extension builds the 
 
 from __future__ import annotations
 
-import sys
 import zlib
 from collections import defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
@@ -17,6 +16,7 @@ from typing import TypeVar
 from phlareweb.agent.delivery.packages import APPLICATION_MAPPING, installed_package
 from phlareweb.agent.delivery.profiles import Frame, LabelPairs, ProcessProfile, Samples, Stack, ValueType
 from phlareweb.agent.delivery.text_filter import public_samples
+from phlareweb.agent.extension import check_extension
 
 _Key = TypeVar("_Key", bound=Hashable)
 _Function = tuple[str, str, str]  #: name, system name, file
@@ -99,9 +99,8 @@ def encode_push_request(series: Iterable[tuple[Mapping[str, str], bytes]]) -> by
 
 @cache
 def _fastest_table_encoder() -> Callable[..., bytes]:
-    if "t" in getattr(sys, "abiflags", ""):  # a free-threaded build cannot load the extension
-        return encode_tables
     try:
+        check_extension()
         from phlareweb.agent import _native
     except ImportError:
         return encode_tables

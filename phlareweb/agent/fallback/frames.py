@@ -18,10 +18,9 @@ from typing import NamedTuple
 
 from phlareweb.agent import template_frames
 from phlareweb.agent.delivery.profiles import Frame, Stack
+from phlareweb.agent.extension import IS_FREE_THREADED
 from phlareweb.agent.schemas import UNKNOWN_LINE
 from phlareweb.agent.stacks import code_frame, cut
-
-IS_FREE_THREADED = "t" in sys.abiflags
 
 _MAX_CACHED_FRAMES = 20_000
 #: These instructions never block, so a thread that is paused at one of them was interrupted at work.

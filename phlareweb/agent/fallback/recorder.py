@@ -19,9 +19,10 @@ from phlareweb.agent.config import AgentConfig, Clock
 from phlareweb.agent.delivery.channel import Channel, report_once
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
 from phlareweb.agent.errors import suppress_own
+from phlareweb.agent.extension import IS_FREE_THREADED
 from phlareweb.agent.fallback.calls import CallCounter, PythonCall
 from phlareweb.agent.fallback.collector_gate import CollectorGate
-from phlareweb.agent.fallback.frames import IS_FREE_THREADED, StackReader
+from phlareweb.agent.fallback.frames import StackReader
 from phlareweb.agent.fallback.links import PythonLinks
 from phlareweb.agent.fallback.tasks import TaskSampler
 from phlareweb.agent.fallback.threads import ThreadSampler, clock_ns

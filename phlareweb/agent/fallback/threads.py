@@ -15,9 +15,10 @@ from types import FrameType
 from phlareweb.agent import schemas
 from phlareweb.agent.calls import now_ns
 from phlareweb.agent.delivery.profiles import Frame, Samples, Stack
+from phlareweb.agent.extension import IS_FREE_THREADED
 from phlareweb.agent.fallback.calls import WorkLabels, work_labels
 from phlareweb.agent.fallback.cpu_ledger import Account, CpuLedger, Evidence
-from phlareweb.agent.fallback.frames import IS_FREE_THREADED, StackReader
+from phlareweb.agent.fallback.frames import StackReader
 from phlareweb.agent.fallback.links import PythonLinks
 from phlareweb.agent.fallback.tasks import TaskSampler
 from phlareweb.agent.fallback.wait_channel import is_sleeping

@@ -1,8 +1,6 @@
 /* Follows the chain of what a suspended task awaits. It creates no object, frees none and runs no Python code. */
 #include "awaits.h"
 
-enum { TYPE_NAME = 24 }; /* the offset of PyTypeObject.tp_name */
-
 static struct {
     PyObject *cr_running, *gi_running, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *parent;
 } names;

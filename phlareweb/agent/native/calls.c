@@ -75,16 +75,17 @@ void publish_running_calls(void) {
 }
 
 static void take_slot(struct call *call) {
+    log_lock();
     call->slot = free_count ? free_slots[--free_count] : used_slots < MAX_RUNNING_CALLS ? ++used_slots : 0;
-    if (!call->slot) return;
-    slot_owners[call->slot - 1] = call;
-    calls_begun++;
+    if (call->slot) {
+        slot_owners[call->slot - 1] = call;
+        calls_begun++;
+        publish(call);
+        begin_path(id_of(call));
+    }
+    log_unlock();
     end_doze(&sampling_thread);
     end_doze(&task_thread);
-    log_lock();
-    publish(call);
-    begin_path(id_of(call));
-    log_unlock();
 }
 
 /* Setting a variable copies a part of the context, so it is avoided if the value is the same. */
@@ -141,11 +142,12 @@ PyObject *begin_call(PyObject *pairs) {
 
 static void replace(PyObject **field, PyObject *value) {
     PyObject *previous = *field;
-    *field = value;
+    __atomic_store_n(field, value, __ATOMIC_RELEASE); /* the interpreter reads a member without the hook lock */
     Py_XDECREF(previous);
 }
 
 static PyObject *call_rename(struct call *call, PyObject *pairs) {
+    HOLD_HOOK_LOCK;
     uint32_t labels;
     if (call->has_ended) return Py_NewRef(Py_None);
     if (!look_up_id(label_ids, pairs, &labels)) return nullptr;
@@ -158,6 +160,7 @@ static PyObject *call_rename(struct call *call, PyObject *pairs) {
 }
 
 static PyObject *call_fail(struct call *call, PyObject *cause) {
+    HOLD_HOOK_LOCK;
     if (call->has_exception || call->has_ended) return Py_NewRef(Py_None);
     PyObject *failure = PyObject_CallFunctionObjArgs(encode_failure, cause, nullptr);
     if (!failure) return ignore_error() ? Py_NewRef(Py_None) : nullptr;
@@ -167,11 +170,13 @@ static PyObject *call_fail(struct call *call, PyObject *cause) {
 }
 
 static PyObject *call_suspend(struct call *call, [[maybe_unused]] PyObject *arguments) {
+    HOLD_HOOK_LOCK;
     if (current_call() == call) switch_to(call->parent);
     return Py_NewRef(Py_None);
 }
 
 static PyObject *call_resume(struct call *call, [[maybe_unused]] PyObject *arguments) {
+    HOLD_HOOK_LOCK;
     if (!call->has_ended) switch_to(call);
     return Py_NewRef(Py_None);
 }
@@ -183,7 +188,10 @@ static PyObject *call_run(struct call *call, PyObject *arguments, PyObject *keyw
     struct call *previous = (struct call *)Py_XNewRef((PyObject *)current_call());
     struct thread *thread = this_thread();
     uint64_t previous_meter = thread && thread->meter.is_running ? thread->meter.call : 0;
-    switch_to(call);
+    {
+        HOLD_HOOK_LOCK;
+        switch_to(call);
+    }
     PyObject *result = PyObject_Call(function, rest, keywords);
     PyErr_Fetch(&type, &error, &traceback);
     /* A pool's thread may have a copy of the call's context, so `previous` does not tell which meter was running. */
@@ -217,6 +225,7 @@ static void log_call(struct call *call, struct thread *thread, int64_t duration_
 }
 
 static PyObject *call_end(struct call *call, [[maybe_unused]] PyObject *arguments) {
+    HOLD_HOOK_LOCK;
     bool is_current = current_call() == call;
     if (!call->has_ended) {
         call->has_ended = true;
@@ -285,12 +294,10 @@ static PyMethodDef methods[] = {
 
 #define MEMBER(name, type, flags) {#name, type, offsetof(struct call, name), flags, nullptr}
 static PyMemberDef members[] = {
-    MEMBER(pairs, T_OBJECT, READONLY),
-    MEMBER(outer_pairs, T_OBJECT, READONLY),
-    MEMBER(has_ended, T_BOOL, READONLY),
-    MEMBER(status, T_INT, 0),
-    MEMBER(state, T_OBJECT_EX, 0), /* the only type for which the interpreter has a fast path */
-    {0},
+    /* T_OBJECT_EX is the only type of object that the interpreter reads on a fast path, and safely without a GIL. */
+    MEMBER(pairs, T_OBJECT_EX, READONLY), MEMBER(outer_pairs, T_OBJECT_EX, READONLY),
+    MEMBER(has_ended, T_BOOL, READONLY),  MEMBER(status, T_INT, 0),
+    MEMBER(state, T_OBJECT_EX, 0),        {0},
 };
 
 bool calls_open(PyObject *ids, PyObject *merge, PyObject *encode) {

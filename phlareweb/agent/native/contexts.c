@@ -29,6 +29,7 @@ static bool is_same_node(const char *first, const char *second) {
 }
 
 void share_variables(PyObject *context) {
+    if (IS_FREE_THREADED) return; /* another thread may be changing the previous context */
     PyObject *running = (PyObject *)word_at(PyThreadState_Get(), layout.thread_context), *own = *variables_of(context);
     if (!running || context == running || own != *variables_of(running)) return; /* it is no new copy */
     /* During a collection, the previous context may be garbage whose trie is about to be cleared. */

@@ -16,7 +16,7 @@ static struct definition {
     uint32_t size, logged_in;
 } *definitions;
 
-static uint32_t count;
+static _Atomic uint32_t count; /* grows after the definition is written, because the sampler reads without the GIL */
 
 /* The definition that describes the object at an address. An entry packs both, so readers need no lock. Entries are not
  * removed: the next object of that kind at the address replaces them. */
@@ -36,8 +36,9 @@ bool definitions_open(void) {
 
 uint32_t define(PyObject *bytes) {
     if (count == ID_MASK) return 0;
-    definitions[++count] = (struct definition){PyBytes_AsString(Py_NewRef(bytes)), (uint32_t)PyBytes_Size(bytes), 0};
-    return count;
+    const char *data = PyBytes_AsString(Py_NewRef(bytes));
+    definitions[count + 1] = (struct definition){data, (uint32_t)PyBytes_Size(bytes), 0};
+    return ++count;
 }
 
 uint32_t log_definition(uint32_t id) {

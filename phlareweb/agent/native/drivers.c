@@ -30,6 +30,7 @@ static PyObject *timing_variable, *subject_name;
 static int weight_at(int64_t now_ns) {
     static int64_t second_ns;
     static unsigned seen, skipped;
+    HOLD_HOOK_LOCK;
     if (now_ns - second_ns >= 1000 * MILLISECOND) second_ns = now_ns, seen = 0;
     if (++seen <= MAX_EXACT_PER_SECOND) return 1;
     return ++skipped % STRIDE ? 0 : STRIDE;

@@ -7,7 +7,7 @@
 
 enum { FREE_EXCEPTIONS = 4, CLASS_BITS = 8 };
 
-enum { TRACEBACK_NEXT = 16 }; /* the offset of `tb_next` in all supported versions */
+constexpr int TRACEBACK_NEXT = OBJECT_HEADER; /* the offset of `tb_next` in all supported versions */
 
 /* With the few samples of a budgeted process, a frequent class would hide a rare one, so each is counted separately. */
 static struct budget *budget_of(PyObject *exception) {
@@ -27,6 +27,7 @@ static bool is_raised_here(PyObject *exception) {
 
 void record_exception(PyObject *exception) {
     if (!is_recording || !is_raised_here(exception)) return;
+    HOLD_HOOK_LOCK;
     double weight = sample_weight(budget_of(exception), 0);
     if (!weight) return;
     PyObject *module = PyObject_GetAttrString((PyObject *)Py_TYPE(exception), "__module__");

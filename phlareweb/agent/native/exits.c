@@ -159,7 +159,7 @@ void send_exit_status_to(int connection, int timeout_ms) {
     if (exit_status >= 0) send_exit_status(exit_status, nullptr); /* uWSGI finalizes Python in a later exit handler */
 }
 
-enum { BUILTIN_DEFINITION = 16 }; /* the offset of PyCFunctionObject.m_ml */
+constexpr int BUILTIN_DEFINITION = OBJECT_HEADER; /* the offset of PyCFunctionObject.m_ml */
 
 typedef PyObject *(*fast_function)(PyObject *module, PyObject *const *arguments, Py_ssize_t count);
 

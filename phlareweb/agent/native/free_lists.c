@@ -14,7 +14,7 @@
 
 enum { PYTHON_3_12 = 0x030C0000, PYTHON_3_13 = 0x030D0000, PYTHON_3_14 = 0x030E0000 };
 
-enum { TYPE_DEALLOC = 48, DICT_KEYS = 32 }; /* offsets */
+constexpr int DICT_KEYS = OBJECT_HEADER + 16; /* an offset */
 
 enum { MAX_INTERPRETER_SIZE = 512 << 10, WINDOW_SIZE = 16 << 10, WINDOW_LENGTH = WINDOW_SIZE / sizeof(int32_t) };
 

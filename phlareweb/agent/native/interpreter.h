@@ -1,24 +1,35 @@
 #pragma once
 
-#include "system.h"
+#include "exclusion.h"
 
 /* Byte offsets in CPython's structures. The first group is in the order of `layout.Layout`. */
 extern struct layout {
     int thread_frame, cframe_frame, thread_status, thread_context, thread_native_id, thread_executor;
-    int frame_code, frame_previous, frame_instruction, frame_owner;
-    int code_first_line, code_first_traceable, code_instructions, ascii_data, unicode_data;
+    int frame_code, frame_previous, frame_instruction, frame_owner, frame_bytecode_index;
+    int code_first_line, code_first_traceable, code_instructions, code_bytecodes, ascii_data, unicode_data;
 
     int frame_locals, generator_frame; /* measured by `measure_layout` */
 } layout;
 
-/* Offsets that are the same in all supported versions. */
-enum { OBJECT_TYPE = 8, OBJECT_SIZE = 16, BYTES_DATA = 32, FRAME_OBJECT_FRAME = 24, THREAD_NEXT = 8 };
-
-enum { THREAD_INTERPRETER = 16 };
-
-enum { CONTEXT_PREVIOUS = 16, CONTEXT_IS_ENTERED = 40 };
-
-enum { CONTEXT_VARIABLES = 24, HAMT_ROOT = 16, BITMAP_NODE_BITMAP = 24, BITMAP_NODE_ITEMS = 32, ARRAY_NODE_ITEMS = 16 };
+/* Offsets that are the same in all supported versions. Those in objects count from the end of the object's header,
+ * which is larger on free-threaded Python. */
+constexpr int OBJECT_TYPE = offsetof(PyObject, ob_type);
+constexpr int OBJECT_HEADER = sizeof(PyObject);
+constexpr int OBJECT_SIZE = OBJECT_HEADER;
+constexpr int BYTES_DATA = OBJECT_HEADER + 16;
+constexpr int FRAME_OBJECT_FRAME = OBJECT_HEADER + 8;
+constexpr int TYPE_NAME = OBJECT_HEADER + 8;
+constexpr int TYPE_BASIC_SIZE = OBJECT_HEADER + 16;
+constexpr int TYPE_DEALLOC = OBJECT_HEADER + 32;
+constexpr int CONTEXT_PREVIOUS = OBJECT_HEADER;
+constexpr int CONTEXT_VARIABLES = OBJECT_HEADER + 8;
+constexpr int CONTEXT_IS_ENTERED = OBJECT_HEADER + 24;
+constexpr int HAMT_ROOT = OBJECT_HEADER;
+constexpr int ARRAY_NODE_ITEMS = OBJECT_HEADER;
+constexpr int BITMAP_NODE_BITMAP = OBJECT_HEADER + 8;
+constexpr int BITMAP_NODE_ITEMS = OBJECT_HEADER + 16;
+constexpr int THREAD_NEXT = 8;
+constexpr int THREAD_INTERPRETER = 16;
 
 enum { MAX_FRAME_LOCALS = 96 };
 
@@ -99,8 +110,12 @@ enum thread_activity activity_of(pid_t tid);
 enum thread_activity activity_or_state_of(pid_t tid);
 
 /* Reads for one sample, through a cache that saves system calls. They need the log's lock. READ_DIRECTLY is for a
- * caller that holds the GIL at a point where Python code could run. */
+ * caller that holds the GIL at a point where Python code could run. Without a GIL, the objects must also be its own,
+ * or all other threads stopped. */
 enum access { READ_SAFELY, READ_DIRECTLY };
+
+/* For a caller that holds the GIL, and reads objects that other threads use. */
+constexpr enum access READ_SHARED = IS_FREE_THREADED ? READ_SAFELY : READ_DIRECTLY;
 
 void begin_peeking(enum access access);
 bool peek(uintptr_t address, void *target, size_t size);

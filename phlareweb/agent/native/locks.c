@@ -2,7 +2,8 @@
  *
  * Locks are timed by replacing function pointers in the method tables of their types. Lock objects and types stay the
  * same, so the program sees no difference, and locks that existed before the start are timed as well.
- * Everything here runs with the GIL.
+ * Everything here runs with the GIL. Without one, a shared table of holds would make all threads contend, so locks are
+ * only followed for the critical path there.
  */
 #include "locks.h"
 
@@ -36,6 +37,7 @@ static void record_duration(enum event_kind kind, struct budget *budget, int64_t
 }
 
 static bool is_caller_timed(void) {
+    if (IS_FREE_THREADED) return false;
     PyObject *globals = PyEval_GetGlobals();
     for (int index = 0; index < IGNORED_MODULES; index++)
         if (globals == ignored_globals[index]) return false;
@@ -64,11 +66,11 @@ static PyObject *acquire(enum operation operation, method original, PyObject *lo
     bool is_timed = is_caller_timed();
     int64_t start = read_clock(CLOCK_MONOTONIC);
     struct thread *thread = this_thread();
-    if (thread) thread->waits_for_lock = true;
+    if (thread) atomic_store_explicit(&thread->waits_for_lock, true, memory_order_relaxed);
     bool is_traced = thread && begin_lock_wait(thread, lock, start);
     PyObject *result = original(lock, a, b, c);
     if (is_traced) end_lock_wait(thread);
-    if (thread) thread->waits_for_lock = false;
+    if (thread) atomic_store_explicit(&thread->waits_for_lock, false, memory_order_relaxed);
     if (!is_timed || !result) return result;
 
     int64_t end = read_clock(CLOCK_MONOTONIC);

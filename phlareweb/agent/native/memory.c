@@ -463,7 +463,8 @@ void accept_handover(void) {
 bool start_with_handover(struct hidden_thread *thread, void *(*function)(void *), atomic_bool *is_ready) {
     void (*get)(int domain, struct allocator *) = dlsym(RTLD_DEFAULT, "PyMem_GetAllocator");
     void (*set)(int domain, struct allocator *) = dlsym(RTLD_DEFAULT, "PyMem_SetAllocator");
-    if (!get || !set) return start_hidden_thread(thread, function);
+    /* Without a GIL, replacing the allocator is a race. */
+    if (!get || !set || IS_FREE_THREADED) return start_hidden_thread(thread, function);
     get(0, &handover.original);
     /* Only one pointer changes, so threads without the GIL may allocate meanwhile. */
     struct allocator raw = handover.original;

@@ -21,7 +21,12 @@
 #include "wakeups.h"
 
 #define FUNCTION(name)                                                                                                 \
-    static PyObject *py_##name([[maybe_unused]] PyObject *module, [[maybe_unused]] PyObject *arguments)
+    static PyObject *locked_##name(PyObject *arguments);                                                               \
+    static PyObject *py_##name([[maybe_unused]] PyObject *module, PyObject *arguments) {                               \
+        HOLD_HOOK_LOCK;                                                                                                \
+        return locked_##name(arguments);                                                                               \
+    }                                                                                                                  \
+    static PyObject *locked_##name([[maybe_unused]] PyObject *arguments)
 
 static PyObject *ensure_started, *reattach;
 static atomic_bool is_abandoned;
@@ -29,6 +34,7 @@ static atomic_bool is_abandoned;
 /* Runs for every fork, also where a C program forks without telling Python. The child records after `start`. */
 static void reset_after_fork(void) {
     system_reset();
+    exclusion_reset_after_fork();
     log_reset_after_fork();
     threads_reset_after_fork();
     memory_reset();
@@ -60,10 +66,11 @@ FUNCTION(open) {
     static bool has_fork_handler;
     struct layout l = {0};
     PyObject *labels, *span, *call, *link;
-    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiiii)OOOO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
+    if (!PyArg_ParseTuple(arguments, "(iiiiiiiiiiiiiiiii)OOOO", &l.thread_frame, &l.cframe_frame, &l.thread_status,
                           &l.thread_context, &l.thread_native_id, &l.thread_executor, &l.frame_code, &l.frame_previous,
-                          &l.frame_instruction, &l.frame_owner, &l.code_first_line, &l.code_first_traceable,
-                          &l.code_instructions, &l.ascii_data, &l.unicode_data, &labels, &span, &call, &link))
+                          &l.frame_instruction, &l.frame_owner, &l.frame_bytecode_index, &l.code_first_line,
+                          &l.code_first_traceable, &l.code_instructions, &l.code_bytecodes, &l.ascii_data,
+                          &l.unicode_data, &labels, &span, &call, &link))
         return nullptr;
     if (is_recording || (profiled_interpreter && !is_in_profiled_interpreter()))
         return PyErr_Format(PyExc_OSError, "another interpreter of this process uses it");
@@ -240,6 +247,7 @@ FUNCTION(begin_call) {
 
 static PyObject *py_count_query([[maybe_unused]] PyObject *module, PyObject *const *arguments, Py_ssize_t count) {
     if (count < 1 || count > 4) return PyErr_Format(PyExc_TypeError, "count_query takes 1 to 4 arguments");
+    HOLD_HOOK_LOCK;
     int64_t start_ns = PyLong_AsLongLong(arguments[0]);
     PyObject *statement = count > 1 ? arguments[1] : Py_None, *suspended = count > 2 ? arguments[2] : Py_None;
     PyObject *outcome = count > 3 ? arguments[3] : Py_None;
@@ -434,7 +442,7 @@ FUNCTION(observe_queries) {
 }
 
 FUNCTION(hook_allocators) {
-    return PyBool_FromLong(hook_python_allocators());
+    return PyBool_FromLong(!IS_FREE_THREADED && hook_python_allocators());
 }
 
 FUNCTION(disable_free_lists) {
@@ -526,10 +534,18 @@ static PyMethodDef methods[] = {
     {nullptr, nullptr, 0, nullptr},
 };
 
+static PyModuleDef_Slot slots[] = {
+#ifdef Py_GIL_DISABLED
+    {Py_mod_gil, Py_MOD_GIL_NOT_USED},
+#endif
+    {},
+};
+
 static struct PyModuleDef definition = {
     PyModuleDef_HEAD_INIT,
     .m_name = "phlareweb.agent._native",
     .m_methods = methods,
+    .m_slots = slots,
 };
 
 [[gnu::visibility("default")]] PyObject *PyInit__native(void) {

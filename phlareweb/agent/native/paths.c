@@ -34,8 +34,6 @@ constexpr int64_t MIN_LOCK_WAIT_NS = MILLISECOND;
 
 enum { BUCKET_BITS = 11, WAYS = 8, MAX_TRAILS_PER_STRAND = 4, LOCK_BITS = 10, SAMPLED_BITS = 12 };
 
-enum { TYPE_DEALLOC = 48 }; /* the offset of PyTypeObject.tp_dealloc */
-
 /* Values of `trail.sample`. The uploader never receives a sample with the second, so it does not trust that path. */
 enum { NO_SAMPLE, UNKNOWN_SAMPLE };
 
@@ -66,8 +64,8 @@ static struct bucket {
 } *buckets;
 
 static uint64_t writes, last_sample = UNKNOWN_SAMPLE;
-static uint64_t sampled_calls[1 << SAMPLED_BITS]; /* by id; after a collision, one call's path is unknown */
-static uint16_t lock_waiters[1 << LOCK_BITS];     /* by the hash of the lock; protected by the GIL */
+static uint64_t sampled_calls[1 << SAMPLED_BITS];     /* by id; after a collision, one call's path is unknown */
+static _Atomic uint16_t lock_waiters[1 << LOCK_BITS]; /* by the hash of the lock */
 static int64_t last_job_end;
 static destructor dealloc_context;
 
@@ -254,6 +252,7 @@ static bool is_reader(const struct trail *waker, const struct trail *woken) {
 /* Returns the context's new trail, or NULL if the running code has handed none over. */
 static struct trail *wake_from(struct position position, uintptr_t context, bool is_join) {
     struct trail *woken = find_trail(context, 0), *waker = waking_trail(position);
+    begin_peeking(READ_SHARED);
     uint64_t call = waker ? peek_call(context).identity.id : 0;
     if (waker) {
         waker->ran_after = last_sample;
@@ -339,30 +338,42 @@ void join_context(PyObject *context) {
     log_unlock();
 }
 
-static uint16_t *waiters_of(uintptr_t lock) {
+static _Atomic uint16_t *waiters_of(uintptr_t lock) {
     return &lock_waiters[hash_bits(lock, LOCK_BITS)];
 }
 
+/* Every acquisition comes here, so this takes no lock. Under the GIL, it needs no atomic addition either. */
+static void count_waiter(uintptr_t lock, int change) {
+    _Atomic uint16_t *waiters = waiters_of(lock);
+    if (IS_FREE_THREADED)
+        *waiters += change;
+    else
+        atomic_store_explicit(waiters, *waiters + change, memory_order_relaxed);
+}
+
 bool begin_lock_wait(struct thread *thread, PyObject *lock, int64_t since) {
-    if (thread->lock_wait.lock) return false; /* a signal handler has interrupted another wait */
-    thread->lock_wait = (struct lock_wait){.lock = (uintptr_t)lock, .since = since};
-    ++*waiters_of((uintptr_t)lock);
+    struct lock_wait *wait = &thread->lock_wait;
+    if (wait->lock) return false; /* a signal handler has interrupted another wait */
+    atomic_store_explicit(&wait->call, 0, memory_order_relaxed);
+    atomic_store_explicit(&wait->since, since, memory_order_relaxed);
+    atomic_store_explicit(&wait->lock, (uintptr_t)lock, memory_order_release);
+    count_waiter((uintptr_t)lock, 1);
     return true;
 }
 
 void end_lock_wait(struct thread *thread) {
-    struct lock_wait wait = thread->lock_wait;
-    if (!wait.lock) return; /* a signal handler has forked, or restarted the profiler */
-    --*waiters_of(wait.lock);
-    thread->lock_wait.lock = 0;
-    if (!wait.call) return;
+    struct lock_wait *wait = &thread->lock_wait;
+    if (!wait->lock) return; /* a signal handler has forked, or restarted the profiler */
+    count_waiter(wait->lock, -1);
+    atomic_store_explicit(&wait->lock, 0, memory_order_relaxed);
+    if (!wait->call) return;
     log_lock();
     struct position position = own_position();
     const struct trail *own = open_trail(position);
     /* A library's event loop in another thread runs none of the caller's code, so the waiting line says more. */
-    bool is_of_caller = !wait.is_from_task || is_waiting_for_tasks(thread, position.call);
-    if (own && own->call == wait.call && is_of_caller)
-        set_trail(position.strand, (struct trail){.call = wait.call, .sample = wait.sample});
+    bool is_of_caller = !wait->is_from_task || is_waiting_for_tasks(thread, position.call);
+    if (own && own->call == wait->call && is_of_caller)
+        set_trail(position.strand, (struct trail){.call = wait->call, .sample = wait->sample});
     log_unlock();
 }
 

@@ -14,11 +14,19 @@
 #include <sys/uio.h>
 
 /* Offsets that are the same in all supported versions. */
-enum { UNICODE_STATE = 32, CODE_FLAGS = 48, CODE_FILE = 112, CODE_QUALIFIED_NAME = 128, CODE_LINE_TABLE = 136 };
+constexpr int UNICODE_STATE = OBJECT_HEADER + 16;
+constexpr int CODE_FLAGS = OBJECT_HEADER + 32;
+constexpr int CODE_FILE = OBJECT_HEADER + 96;
+constexpr int CODE_QUALIFIED_NAME = OBJECT_HEADER + 112;
+constexpr int CODE_LINE_TABLE = OBJECT_HEADER + 120;
+constexpr int BYTECODE_ENTRIES = 8; /* _PyCodeArray.entries */
 
-enum { UNICODE_ASCII = 0x40, CODE_IS_FUNCTION = 0x2 /* CO_NEWLOCALS */ };
+/* In the state of a string, whose first field is a whole byte on free-threaded Python. */
+constexpr int UNICODE_KIND_SHIFT = IS_FREE_THREADED ? 8 : 2;
+constexpr int UNICODE_ASCII = 0x10 << UNICODE_KIND_SHIFT;
+constexpr int CODE_IS_FUNCTION = 0x2; /* CO_NEWLOCALS */
 
-enum { CODE_HEADER = 200, MAX_NAME = 1024, MAX_LINE_TABLE = 1 << 20, MAX_RENDERERS = 4 };
+enum { CODE_HEADER = OBJECT_HEADER + 184, MAX_NAME = 1024, MAX_LINE_TABLE = 1 << 20, MAX_RENDERERS = 4 };
 
 enum { FIRST_ROOT_FRAME = MAX_FRAMES - ROOT_FRAMES };
 
@@ -38,7 +46,7 @@ constexpr uint32_t SITE_MARKER = UINT32_MAX;
 
 constexpr uint32_t UNKNOWN_OFFSET = UINT32_MAX; /* likewise */
 
-enum { LINK_BITS = 8, THREAD_LINK_BITS = 12 };
+enum { LINK_BITS = 8, THREAD_LINK_BITS = 12, BYTECODE_BITS = 12 };
 
 struct function {
     uintptr_t code;
@@ -67,6 +75,7 @@ static struct stack_link thread_links[1 << THREAD_LINK_BITS];
 static struct frame {
     uintptr_t code, instruction;
     uint32_t template_line;
+    int32_t bytecode_index; /* see `instructions_of` */
     bool is_generator;
 } frames[MAX_FRAMES];
 
@@ -116,6 +125,7 @@ void add_frame(const char *frame) {
         reference_at(frame, layout.frame_code),
         word_at(frame, layout.frame_instruction),
         template_line_of(frame),
+        IS_FREE_THREADED ? int_at(frame, layout.frame_bytecode_index) : 0,
         frame[layout.frame_owner] == OWNED_BY_GENERATOR,
     };
 }
@@ -142,7 +152,7 @@ bool log_string(enum event_kind kind, uintptr_t string) {
     char header[UNICODE_STATE + 4];
     if (!peek(string, header, sizeof header)) return false;
     if (word_at(header, OBJECT_TYPE) != (uintptr_t)&PyUnicode_Type) return log_string(kind, 0); /* a subclass */
-    int state = int_at(header, UNICODE_STATE), character_size = state >> 2 & 7;
+    int state = int_at(header, UNICODE_STATE), character_size = state >> UNICODE_KIND_SHIFT & 7;
     size_t length = Py_MIN(word_at(header, OBJECT_SIZE), (uintptr_t)MAX_NAME);
     uintptr_t data = string + (state & UNICODE_ASCII ? layout.ascii_data : layout.unicode_data);
     return log_text(kind, data, length * character_size, character_size);
@@ -219,6 +229,30 @@ static bool read_codes(int count) {
     return true;
 }
 
+static bool is_instruction_of(const struct frame *frame, const struct function *function, uintptr_t instructions) {
+    intptr_t offset = (intptr_t)(frame->instruction - instructions);
+    return offset >= -2 && offset <= function->size;
+}
+
+/* Returns the address of the bytecode that a frame runs. On free-threaded Python, each thread but the first has a copy
+ * of its own. Finding that takes two system calls, so it is cached. */
+static uintptr_t instructions_of(const struct frame *frame, const struct function *function) {
+    static struct bytecode {
+        uintptr_t code, instructions;
+        uint32_t fingerprint;
+    } bytecodes[IS_FREE_THREADED ? 1 << BYTECODE_BITS : 1];
+
+    if (!IS_FREE_THREADED || !frame->bytecode_index) return frame->code + layout.code_instructions;
+    struct bytecode *known = &bytecodes[hash_bits(frame->code + frame->bytecode_index, BYTECODE_BITS)];
+    if (known->code != frame->code || known->fingerprint != function->fingerprint ||
+        !is_instruction_of(frame, function, known->instructions)) {
+        uintptr_t entries = read_word(frame->code + layout.code_bytecodes) + BYTECODE_ENTRIES;
+        uintptr_t instructions = read_word(entries + frame->bytecode_index * sizeof entries);
+        *known = (struct bytecode){frame->code, instructions, function->fingerprint};
+    }
+    return known->instructions;
+}
+
 /* Fills `locations` from `frames`. Returns their number, or -1. */
 static int resolve_frames(void) {
     if (!read_codes(Py_MIN(depth, MAX_FRAMES))) return -1;
@@ -231,8 +265,9 @@ static int resolve_frames(void) {
         }
         const struct frame *frame = frame_at(index);
         const struct function *function = function_at(frame->code);
-        intptr_t offset = (intptr_t)(frame->instruction - frame->code - layout.code_instructions);
-        if (offset < -2 || offset > function->size) return -1;
+        uintptr_t instructions = instructions_of(frame, function);
+        if (!is_instruction_of(frame, function, instructions)) return -1;
+        intptr_t offset = (intptr_t)(frame->instruction - instructions);
         /* Like tracebacks, leave out a frame that has not started and the interpreter's own trampolines. */
         if (!frame->is_generator && offset < function->first_traceable) continue;
         uint32_t line = log_definition(frame->template_line);

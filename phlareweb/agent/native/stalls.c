@@ -26,10 +26,10 @@ struct context_state {
 static struct loop {
     /* Written with the GIL. */
     _Atomic pid_t tid; /* 0: the slot is free */
-    PyThreadState *state;
+    _Atomic(PyThreadState *) state;
     PyObject *object, *is_running, *tasks;
     atomic_bool has_stopped;
-    uintptr_t idle_context; /* the thread's context between callbacks */
+    _Atomic uintptr_t idle_context; /* the thread's context between callbacks */
 
     /* The sampling thread's record of the running callback. */
     struct callback {

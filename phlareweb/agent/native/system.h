@@ -1,17 +1,28 @@
 #pragma once
 
+/* Free-threaded Python gets a build for its own version. All others share one. */
+#include <pyconfig.h>
+#ifndef Py_GIL_DISABLED
 #define Py_LIMITED_API 0x030B0000
+#endif
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
 
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+
+#ifdef Py_GIL_DISABLED
+constexpr bool IS_FREE_THREADED = true;
+#else
+constexpr bool IS_FREE_THREADED = false;
+#endif
 
 constexpr int64_t MICROSECOND = 1000;
 constexpr int64_t MILLISECOND = 1000 * MICROSECOND;

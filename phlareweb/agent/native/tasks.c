@@ -1,7 +1,8 @@
 /* Wall-clock samples of suspended tasks and greenlets, which are in no thread's stack, and their links.
  *
- * Their thread takes the GIL, so that the objects stand still. It only follows existing references: it creates no
- * object, frees none and runs no Python code. It therefore cannot trigger a garbage collection or call a mock.
+ * Their thread takes the GIL, or stops the others, so that the objects stand still. It only follows existing
+ * references: it creates no object, frees none and runs no Python code. It therefore cannot trigger a garbage
+ * collection or call a mock.
  */
 #include "tasks.h"
 
@@ -28,7 +29,10 @@ constexpr int SCRIPT_RATE_FACTOR = 3;
 constexpr int MAX_BUSY_CALLS = 512;
 constexpr int MAX_LINK_DEPTH = 8; /* as in `stack_links.py` */
 
-enum { WEAK_REFERENCE_OBJECT = 16, MAX_THREAD_STATE_SIZE = 2048, TYPE_BASIC_SIZE = 32 };
+constexpr int WEAK_REFERENCE_OBJECT = OBJECT_HEADER;
+constexpr int MAX_THREAD_STATE_SIZE = 2048;
+/* From a task's links to its end. On free-threaded Python, the id of its thread follows them. */
+constexpr int TASK_TAIL_WORDS = IS_FREE_THREADED ? 3 : 2;
 
 enum { WAITS_FOR_TASKS = 1, HAS_BUSY_THREAD = 2 }; /* bits of a sample's `detail`, as in `decoding/events.py` */
 
@@ -314,7 +318,7 @@ static void for_each_in_set(PyObject *set, task_visitor function, uint64_t strid
 }
 
 static uintptr_t task_of_link(uintptr_t link) {
-    return link + 2 * sizeof link - word_at(python.task_type, TYPE_BASIC_SIZE);
+    return link + TASK_TAIL_WORDS * sizeof link - word_at(python.task_type, TYPE_BASIC_SIZE);
 }
 
 /* The list's offset changes between patch releases. It is the word that points to a task which points back. */
@@ -389,6 +393,7 @@ static void run_cycle(PyThreadState *state) {
     if (!(cycle.call_weight_ns || cycle.other_weight_ns) || !(has_loops() || has_suspended_greenlets())) return;
     find_busy_calls(true); /* a task that is running now has often been suspended by the time that the GIL is free */
     PyEval_RestoreThread(state);
+    stop_other_threads();
     /* No task has moved while C code held the GIL, so that time belongs to this cycle's samples and not the next's. */
     int64_t held_ns = read_clock(CLOCK_MONOTONIC) - cycle.at;
     if (held_ns < period_ns || is_budgeted) held_ns = 0;
@@ -405,6 +410,7 @@ static void run_cycle(PyThreadState *state) {
     for_each_in_set(greenlet_set, sample_greenlet, 1);
     cycle.at += held_ns;
     cycle.background_at += held_ns;
+    resume_other_threads();
     PyEval_SaveThread();
 }
 
@@ -491,9 +497,13 @@ static void note_finished_task(PyObject *task, [[maybe_unused]] uint64_t drawn) 
 void end_loop(bool has_returned) {
     struct thread *thread = this_thread();
     if (!thread) return;
-    last_finished.rank = 0;
-    if (has_returned && !thread->has_stopped_loop) for_each_task(note_finished_task, 1);
-    if (last_finished.rank) join_context(last_finished.context);
+    if (has_returned && !thread->has_stopped_loop) {
+        stop_other_threads();
+        last_finished.rank = 0;
+        for_each_task(note_finished_task, 1);
+        if (last_finished.rank) join_context(last_finished.context);
+        resume_other_threads();
+    }
     thread->has_stopped_loop = false;
 }
 
@@ -503,6 +513,7 @@ static PyObject *(*original_cancel)(PyObject *task, PyObject *const *arguments, 
 static PyObject *cancel(PyObject *task, PyObject *const *arguments, Py_ssize_t count, PyObject *keywords) {
     PyObject *result = original_cancel(task, arguments, count, keywords);
     if (result != Py_True || !is_recording || !is_in_profiled_interpreter()) return result;
+    HOLD_HOOK_LOCK;
     struct task_fields fields = {0};
     visit_referents(task, find_task_field, &fields);
     if (fields.context) wake_context(fields.context, false);

@@ -6,7 +6,8 @@ constexpr int MAX_THREADS = 8192;
 
 struct thread {
     pid_t tid; /* 0: the slot is free */
-    bool is_profiler, waits_for_lock;
+    bool is_profiler;
+    atomic_bool waits_for_lock;
     bool is_in_subinterpreter; /* `state` is of another interpreter, which the thread may have left since */
     bool blocks_signal;        /* that of the timers */
     bool has_stopped_loop;     /* its event loop is running, and `stop` has been called */
@@ -61,9 +62,10 @@ struct thread {
 
     /* The lock that the thread is acquiring, and the trail of the strand that released it last; see `paths.c`. */
     struct lock_wait {
-        uintptr_t lock; /* 0: the thread does not wait */
-        int64_t since;
-        uint64_t call, sample;
+        _Atomic uintptr_t lock; /* 0: the thread does not wait */
+        _Atomic int64_t since;
+        _Atomic uint64_t call;
+        uint64_t sample;
         bool is_from_task;
     } lock_wait;
 

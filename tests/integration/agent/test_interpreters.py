@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
 import sysconfig
@@ -12,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.agent.installation import installed
 from tests.integration.agent.programs import awaited_tasks, linked_stacks
-from tests.integration.agent.receiver import ProfileReceiver, environment, run
+from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.agent.hook_contract import check_contract
 from tests.support.agent.interpreters import interpreter
 from tests.support.agent.stack_links import assert_linked
@@ -44,15 +44,6 @@ print(sys._jit.is_enabled())
 """
 
 Profile = Callable[..., subprocess.CompletedProcess[str]]
-
-
-def installed(folder: Path, python: str, **variables: str) -> Path:
-    """Return a folder into which the pip of ``python`` has installed the project."""
-    generated = shutil.ignore_patterns(".*", "*.so", "*.egg-info", "__pycache__", "build", "data", "docs", "tests")
-    source = shutil.copytree(ROOT, folder / "source", ignore=generated)
-    command = [python, "-m", "pip", "install", "--quiet", "--no-compile", "--target", folder / "site", source]
-    subprocess.run(command, env=environment(PYTHONPATH="", **variables), check=True)
-    return folder / "site"
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,7 @@
-"""Random work that is hard for the C extension: ``stress.py SEED STEPS``. Prints its numbers of calls and queries."""
+"""Random work that is hard for the C extension: ``stress.py SEED STEPS [THREADS]``.
+
+Prints its numbers of calls and queries. With THREADS, that many threads take the steps at once, and none forks.
+"""
 
 import asyncio
 import contextlib
@@ -8,10 +11,13 @@ import json
 import os
 import random
 import signal
+import sqlite3
 import sys
 import threading
 import time
 import warnings
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from phlareweb import agent
@@ -153,14 +159,29 @@ def restart(_rng):
     profiler.ensure_started()
 
 
-def main(seed, steps):
+def use_pool(rng):
+    with agent.call("pool"), ThreadPoolExecutor(2) as pool:
+        pool.submit(step, random.Random(rng.random())).result()
+        with contextlib.closing(sqlite3.connect(":memory:")) as connection:
+            connection.execute("SELECT 1")
+    calls.append(None)
+    queries.append(None)
+
+
+def take_steps(rng, steps):
+    for action in rng.choices([step, run_loop, use_pool], [100, 10, 10], k=steps):
+        action(rng)
+
+
+def main(seed, steps, threads=0):
     rng = random.Random(seed)
     sys.setrecursionlimit(10_000)
     sys.setswitchinterval(1e-4)
     warnings.simplefilter("ignore", DeprecationWarning)  # about forking with threads
     template_frames.register_renderer(Node.render.__code__)
     threading.Thread(target=work_forever, daemon=True).start()
-    for action in rng.choices([step, run_loop, fork, restart], [100, 3, 4, 0.5], k=steps):
+    in_threads(*[partial(take_steps, random.Random(rng.random()), steps) for _ in range(threads)])
+    for action in rng.choices([step, run_loop, fork, restart], [100, 3, 4, 0.5], k=0 if threads else steps):
         action(rng)
     print(json.dumps([len(calls), len(queries)]))
 
