@@ -14,7 +14,7 @@ def with_interpreter(command: Sequence[str]) -> list[str]:
 
 
 def _is_plain_script(name: str) -> bool:
-    if not name.endswith(".py"):
+    if not name.endswith((".py", ".pyz")):
         return False
     if (executable := shutil.which(name)) is None:
         return os.path.isfile(name)

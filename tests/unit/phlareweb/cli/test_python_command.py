@@ -26,11 +26,14 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     create(tmp_path / "system/python")
     create(tmp_path / "system/installed.py", "#!/usr/bin/python\n")
     create(tmp_path / "job.py", mode=0o644)
+    create(tmp_path / "tool.pyz", mode=0o644)
     create(tmp_path / "executable.py")
     create(tmp_path / "shebang.py", "#!/usr/bin/env -S uv run\n")
 
 
-@pytest.mark.parametrize("command", ["job.py -m", "./job.py", "./executable.py", "shebang.py", "-m pytest -x"])
+@pytest.mark.parametrize(
+    "command", ["job.py -m", "./job.py", "./executable.py", "shebang.py", "tool.pyz", "-m pytest -x"]
+)
 def test_a_script_or_module_gets_the_first_python_on_the_path(command: str, tmp_path: Path) -> None:
     assert with_interpreter(command.split()) == [f"{tmp_path}/active/python3", *command.split()]
 
