@@ -142,10 +142,9 @@ static bool add_ticks(struct thread *thread, PyThreadState *state) {
 
 static void on_own_tick(struct thread *thread) {
     PyThreadState *state = PyGILState_GetThisThreadState();
-    if (!add_ticks(thread, state)) return;
     defer_foreign_handlers();
-    if (!log_try_lock()) return;
-    if (thread->tid == current_tid()) {
+    if (!log_try_lock()) return; /* the next signal counts this tick too */
+    if (thread->tid == current_tid() && add_ticks(thread, state)) {
         if (state != thread->state) set_thread_state(thread, state);
         log_sample(thread, state || thread == this_thread()); /* a Python thread has no state while it exits */
     }

@@ -19,7 +19,7 @@ _Atomic uint64_t calls_begun, calls_ended;
 pid_t run_thread;
 atomic_bool run_outlasts_calls;
 struct thread *threads;
-int thread_slots;
+atomic_int thread_slots;
 
 static THREAD_LOCAL struct {
     struct thread *thread;

@@ -89,7 +89,7 @@ static inline bool may_be_run(void) {
 }
 
 extern struct thread *threads;
-extern int thread_slots; /* slots in use are below this index */
+extern atomic_int thread_slots; /* slots in use are below this index */
 
 #define FOR_EACH_THREAD(thread)                                                                                        \
     for (struct thread *thread = threads; thread < threads + thread_slots; thread++)                                   \
