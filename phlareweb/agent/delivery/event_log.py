@@ -87,6 +87,11 @@ class EventLog:
                     self._aggregator.feed(bytes(batch))
                 if self._ring.lost_events:
                     self._notice("some samples or calls were dropped: the uploader process could not keep up")
+                if self._ring.has_uncorrected_phase_lock:
+                    self._notice(
+                        "a loop on a fixed schedule is in phase with the kernel's tick, so its CPU time may be on the "
+                        "wrong lines: allow the program a second core, or add a few milliseconds of jitter"
+                    )
 
     def set_plan(self, plan: SamplingPlan | None) -> None:
         """Set the sampling periods of the process. None restores the full rate."""

@@ -10,6 +10,7 @@
 #include "missed.h"
 
 #include <sched.h>
+#include <sys/syscall.h>
 
 constexpr int64_t POLL_NS = 10 * MILLISECOND;
 constexpr int THREADS_PER_POLL = 8; /* more locked threads stretch the interval, which bounds the cost */
@@ -19,6 +20,7 @@ constexpr int TICKS_PER_CHECK = 16;
 constexpr double MIN_UTILIZATION = 0.002;
 /* Long, so that a loop whose phase drifts is not sampled by polls at some phases and by ticks at others. */
 constexpr int64_t HOLD_NS = 60 * SECOND;
+constexpr uint64_t SHORTEST_SLICE_NS = 100 * MICROSECOND;
 constexpr int64_t NOT_DUE = INT64_MAX;
 
 static int64_t poll_due = NOT_DUE, interval_ns; /* the next poll, and the mean time between two */
@@ -38,15 +40,39 @@ static bool has_phase_lock(struct thread *thread, int64_t now) {
     return (has_periodic_ticks || has_no_ticks) && (double)used_ns >= MIN_UTILIZATION * (double)(now - last.at);
 }
 
-/* A poll then often waits for the end of a burst, and is as biased as a tick. */
-static bool has_single_core(void) {
+/* The beginning of the kernel's `struct sched_attr`, which the C libraries do not all declare. */
+struct scheduling {
+    uint32_t size, policy;
+    uint64_t flags;
+    int32_t nice;
+    uint32_t priority;
+    uint64_t slice_ns, deadline_ns, period_ns;
+};
+
+/* Since Linux 6.12, a thread may ask for a short time slice, and then preempts the running thread when it wakes up. An
+ * older kernel accepts the request, but does not report the slice. */
+static bool shorten_own_slice(void) {
+    struct scheduling own = {};
+    if (syscall(SYS_sched_getattr, 0, &own, sizeof own, 0) != 0 || own.policy != SCHED_OTHER) return false;
+    if (own.slice_ns == SHORTEST_SLICE_NS) return true;
+    own.slice_ns = SHORTEST_SLICE_NS;
+    return syscall(SYS_sched_setattr, 0, &own, 0) == 0 && syscall(SYS_sched_getattr, 0, &own, sizeof own, 0) == 0 &&
+           own.slice_ns == SHORTEST_SLICE_NS;
+}
+
+/* On a single core, a poll would otherwise wait for the end of a burst, and be as biased as a tick. */
+static bool can_poll_during_burst(void) {
     cpu_set_t cores;
-    return sched_getaffinity(0, sizeof cores, &cores) == 0 && CPU_COUNT(&cores) == 1;
+    return sched_getaffinity(0, sizeof cores, &cores) != 0 || CPU_COUNT(&cores) > 1 || shorten_own_slice();
 }
 
 void check_phase_locks(int64_t now) {
     FOR_EACH_THREAD(thread) {
-        if (!thread->state || !has_phase_lock(thread, now) || has_single_core()) continue;
+        if (!thread->state || !has_phase_lock(thread, now)) continue;
+        if (!can_poll_during_burst()) {
+            if (log_header) log_header->has_uncorrected_phase_lock = true;
+            continue;
+        }
         if (now >= thread->phase.locked_until) thread->phase.polled_cpu_ns = thread->cpu_ns;
         thread->phase.locked_until = now + HOLD_NS;
         if (poll_due == NOT_DUE) schedule_poll(now, 1);

@@ -1,6 +1,7 @@
 """CPU time of loops on a fixed schedule, which the kernel's ticks always hit at the same point, or never."""
 
 import math
+import os
 import random
 import subprocess
 import sys
@@ -38,7 +39,7 @@ def count_positives(tmp_path_factory):
     """Return a function from threads, each a list of bursts as (start, end) in ms, to the positive tests of each."""
     program = tmp_path_factory.mktemp("detector") / "detector"
     options = [f"-I{ROOT}/phlareweb/agent/native", f"-I{sysconfig.get_path('include')}", f"-DTICK_MS={TICK_MS}"]
-    subprocess.run(["cc", *options, "-o", program, "-xc", "-"], input=DETECTOR, text=True, check=True)
+    subprocess.run(["gcc", "-std=gnu23", *options, "-o", program, "-xc", "-"], input=DETECTOR, text=True, check=True)
 
     def count(threads):
         rng = random.Random(0)
@@ -107,3 +108,14 @@ def test_work_on_a_fixed_schedule_is_attributed_to_its_function(
 
     # If the phase lock is not detected, the score is 0.5 to 0.65 on an idle machine.
     assert score(true, receiver.cpu_seconds) >= 0.75, {name: receiver.cpu_seconds(name) for name in true}
+
+
+@pytest.mark.parametrize("policy", ["--other", "--batch"])
+def test_on_one_core_the_time_is_right_or_marked(receiver: ProfileReceiver, policy: str) -> None:
+    """A thread of the batch policy never preempts another, like any thread before Linux 6.12."""
+    confined = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), "chrt", policy, "0"]
+    done = receiver.profile([*confined, sys.executable, "known_costs.py", "fixed_schedule", "2.5"])
+    true = true_costs(done.stdout)
+    wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
+
+    assert score(true, receiver.cpu_seconds) >= 0.75 or "fixed schedule" in done.stderr
