@@ -17,7 +17,7 @@ _WRITTEN, _READ, _LOST_EVENTS, _READER_PID, _FATAL_SIGNAL, _IS_DELIVERED, _CALL_
 _SLOT = struct.Struct("=QIIQqq")
 _MAX_SLOTS, _MAX_PLANNED_HANDLERS = 25_000, 256
 _SAMPLER_CPU_NS = _FIRST_SLOT + _MAX_SLOTS * _SLOT.size // 8
-_IS_SERVER, _HAS_UNCORRECTED_PHASE_LOCK, _PLAN = range(_SAMPLER_CPU_NS + 1, _SAMPLER_CPU_NS + 4)
+_IS_SERVER, _HAS_PHASE_LOCK_ON_ONE_CORE, _PLAN = range(_SAMPLER_CPU_NS + 1, _SAMPLER_CPU_NS + 4)
 
 
 class CallSlot(NamedTuple):
@@ -47,9 +47,9 @@ class RingReader:
         return self._header[_LOST_EVENTS]
 
     @property
-    def has_uncorrected_phase_lock(self) -> bool:
-        """Whether the CPU samples of a thread are biased, see ``native/phase_lock.c``."""
-        return bool(self._header[_HAS_UNCORRECTED_PHASE_LOCK])
+    def has_phase_lock_on_one_core(self) -> bool:
+        """Whether the CPU samples of a thread may be biased, see ``native/phase_lock.c``."""
+        return bool(self._header[_HAS_PHASE_LOCK_ON_ONE_CORE])
 
     @property
     def fatal_signal(self) -> int:

@@ -87,10 +87,10 @@ class EventLog:
                     self._aggregator.feed(bytes(batch))
                 if self._ring.lost_events:
                     self._notice("some samples or calls were dropped: the uploader process could not keep up")
-                if self._ring.has_uncorrected_phase_lock:
+                if self._ring.has_phase_lock_on_one_core:
                     self._notice(
-                        "a loop on a fixed schedule is in phase with the kernel's tick, so its CPU time may be on the "
-                        "wrong lines: allow the program a second core, or add a few milliseconds of jitter"
+                        "the program has one core, and a fixed schedule or a crowded core keeps its work in phase with "
+                        "the kernel's tick, so short bursts may be on the wrong lines: allow it a second core"
                     )
 
     def set_plan(self, plan: SamplingPlan | None) -> None:

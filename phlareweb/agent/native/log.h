@@ -82,7 +82,7 @@ struct log_header {
     struct call_slot calls[MAX_RUNNING_CALLS];
     _Atomic int64_t sampler_cpu_ns; /* used by the profiler's threads since the log was opened */
     _Atomic uint64_t is_server;     /* the reader sets this once it knows that the program is no script */
-    _Atomic uint64_t has_uncorrected_phase_lock;
+    _Atomic uint64_t has_phase_lock_on_one_core;
     struct sampling_plan plan;
 };
 

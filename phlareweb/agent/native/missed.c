@@ -35,7 +35,12 @@ void start_polling(int64_t now) {
     polling_until = Py_MAX(polling_until, now + POLLING_NS);
 }
 
+void note_biased_samples(void) {
+    if (log_header) log_header->has_phase_lock_on_one_core = true;
+}
+
 void sample_twice_until(int64_t end) {
+    if (has_single_core()) note_biased_samples(); /* the polls compete with the program for that core */
     twice_until = Py_MAX(twice_until, end);
     polling_until = Py_MAX(polling_until, end);
 }

@@ -60,18 +60,14 @@ static bool shorten_own_slice(void) {
            own.slice_ns == SHORTEST_SLICE_NS;
 }
 
-/* On a single core, a poll would otherwise wait for the end of a burst, and be as biased as a tick. */
-static bool can_poll_during_burst(void) {
-    cpu_set_t cores;
-    return sched_getaffinity(0, sizeof cores, &cores) != 0 || CPU_COUNT(&cores) > 1 || shorten_own_slice();
-}
-
 void check_phase_locks(int64_t now) {
     FOR_EACH_THREAD(thread) {
         if (!thread->state || !has_phase_lock(thread, now)) continue;
-        if (!can_poll_during_burst()) {
-            if (log_header) log_header->has_uncorrected_phase_lock = true;
-            continue;
+        /* A poll that waits for the end of a burst is as biased as a tick. If other programs use the core, even a short
+         * slice does not always prevent that. */
+        if (has_single_core()) {
+            note_biased_samples();
+            if (!shorten_own_slice()) continue;
         }
         if (now >= thread->phase.locked_until) thread->phase.polled_cpu_ns = thread->cpu_ns;
         thread->phase.locked_until = now + HOLD_NS;

@@ -2,6 +2,7 @@
 #include "system.h"
 
 #include <fcntl.h>
+#include <sched.h>
 #include <signal.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -42,6 +43,11 @@ int64_t round_randomly(double value) {
 
 int64_t jittered(int64_t mean) {
     return (int64_t)((double)mean * (0.5 + random_fraction()));
+}
+
+bool has_single_core(void) {
+    cpu_set_t cores;
+    return sched_getaffinity(0, sizeof cores, &cores) == 0 && CPU_COUNT(&cores) == 1;
 }
 
 void *map_zeroed(size_t size) {

@@ -59,6 +59,7 @@ extern pid_t process_id;
 
 void system_reset(void); /* once per process, before any other function */
 pid_t current_tid(void);
+bool has_single_core(void);   /* whether the calling thread may use only one */
 double random_fraction(void); /* in [0, 1) */
 int64_t round_randomly(double value);
 int64_t jittered(int64_t mean); /* so that samples do not fall into step with a loop of the program */

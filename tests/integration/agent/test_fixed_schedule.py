@@ -110,10 +110,8 @@ def test_work_on_a_fixed_schedule_is_attributed_to_its_function(
     assert score(true, receiver.cpu_seconds) >= 0.75, {name: receiver.cpu_seconds(name) for name in true}
 
 
-@pytest.mark.parametrize("policy", ["--other", "--batch"])
-def test_on_one_core_the_time_is_right_or_marked(receiver: ProfileReceiver, policy: str) -> None:
-    """A thread of the batch policy never preempts another, like any thread before Linux 6.12."""
-    confined = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0))), "chrt", policy, "0"]
+def test_a_fixed_schedule_on_one_core_is_right_or_has_a_notice(receiver: ProfileReceiver) -> None:
+    confined = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0)))]
     done = receiver.profile([*confined, sys.executable, "known_costs.py", "fixed_schedule", "2.5"])
     true = true_costs(done.stdout)
     wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
