@@ -53,6 +53,8 @@ static int task_list_offset;
 static const char *chain[MAX_DEPTH]; /* the frames of one task, the outermost first */
 static int (*declare_stack)(PyThreadState *, void *start, size_t size); /* NULL before Python 3.14 */
 static atomic_bool has_state;
+/* Of the task without a link that was sampled last, which is usually a loop's main task. Only compared. */
+static PyObject *main_task_context;
 
 static struct {
     int64_t at, background_at;               /* the last cycle, and the last that sampled the tasks outside calls */
@@ -232,6 +234,7 @@ static void sample_task(PyObject *task, uint64_t drawn) {
     while (depth--)
         add_frame(chain[depth]);
     struct stack_link link = peek_link(nullptr, (uintptr_t)fields.context);
+    if (!link.site) main_task_context = fields.context;
     add_link(link.site ? link : (struct stack_link){.site = waiting_site(fields.context)});
     struct event *event =
         log_task(fields.context, Py_TYPE(task) == python.task_type ? fields.name : nullptr, waits_for_tasks, stride);
@@ -487,10 +490,15 @@ static struct {
     uint64_t rank;
 } last_finished;
 
-static void note_finished_task(PyObject *task, [[maybe_unused]] uint64_t drawn) {
-    PyObject *context = is_done(task) ? fields_of(task).context : nullptr;
+static void note_finished_context(PyObject *context) {
     uint64_t rank = context ? activity_rank(context) : 0;
     if (rank > last_finished.rank) last_finished.context = context, last_finished.rank = rank;
+}
+
+static void note_finished_task(PyObject *task, [[maybe_unused]] uint64_t drawn) {
+    PyObject *context = fields_of(task).context;
+    if (context == main_task_context) main_task_context = nullptr;
+    if (is_done(task)) note_finished_context(context);
 }
 
 /* A loop that returns without a call of `stop` has been run until a task was done, as by nest_asyncio. */
@@ -501,10 +509,12 @@ void end_loop(bool has_returned) {
         stop_other_threads();
         last_finished.rank = 0;
         for_each_task(note_finished_task, 1);
+        note_finished_context(main_task_context); /* since Python 3.14, a finished task is no longer listed */
         if (last_finished.rank) join_context(last_finished.context);
         resume_other_threads();
     }
     thread->has_stopped_loop = false;
+    main_task_context = nullptr;
 }
 
 static PyObject *(*original_cancel)(PyObject *task, PyObject *const *arguments, Py_ssize_t count, PyObject *keywords);
