@@ -13,8 +13,8 @@ from typing import Any
 
 from phlareweb.agent.delivery.profiles import Samples, Stack
 from phlareweb.agent.errors import suppress_own
+from phlareweb.agent.extension import IS_FREE_THREADED
 from phlareweb.agent.fallback.calls import WorkLabels, work_labels
-from phlareweb.agent.fallback.frames import IS_FREE_THREADED
 from phlareweb.agent.fallback.links import linked_task_stack
 from phlareweb.agent.greenlets import Greenlets
 from phlareweb.agent.labels import suspended_task_name
