@@ -19,6 +19,7 @@ TICK_MS = 4
 #: For each line of tick times, prints how often the test for periodic ticks is positive.
 DETECTOR = """
 #include "tick_pattern.c"
+#include <stdio.h>
 int64_t tick_ns = TICK_MS * MILLISECOND;
 int main(void) {
     struct tick_pattern pattern = {0};
