@@ -81,6 +81,12 @@ static bool is_task_step(PyObject *callback) {
     return traverse && !PyType_Check(callback) && traverse(callback, find_task, nullptr);
 }
 
+/* The context of a future's done callback usually has no other owner. It ends with the callback, and needs no lease. */
+static bool is_owned_by_future(PyObject *context, PyObject *argument) {
+    return Py_REFCNT(context) == 1 && python.task_type &&
+           PyObject_TypeCheck(argument, (PyTypeObject *)PyType_GetSlot(python.task_type, Py_tp_base));
+}
+
 static bool has_only_context(PyObject *names) {
     if (PyTuple_Size(names) != 1) return false;
     PyObject *name = PyTuple_GetItem(names, 0);
@@ -97,8 +103,7 @@ static PyObject *call_soon(PyObject *self, PyObject *const *arguments, size_t fl
         if (Py_TYPE(context) == python.context_type) {
             share_variables(context);
             bool is_join = count == 3 && is_asyncio_task(arguments[2]);
-            /* The context of a task's done callback usually has no other owner, and ends with the callback. */
-            if (is_task_step(arguments[1]) || (is_join && Py_REFCNT(context) == 1))
+            if (is_task_step(arguments[1]) || (count == 3 && is_owned_by_future(context, arguments[2])))
                 wake_context(context, is_join);
             else
                 lease = (struct lease){(uintptr_t)context, wake_callback(context, is_join)};
