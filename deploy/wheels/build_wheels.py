@@ -3,6 +3,9 @@
 Zig cross-compiles the extension, so any 64-bit Linux machine builds all four without a container or an emulator.
 ``FOLDER/server`` gets the server's wheel, with compiled kernels and static files, and the client's wheel for it. Numba
 cannot cross-compile, so these two are for the architecture and the Python that run this script.
+
+Zig cross-compiles the wheels, because cibuildwheel needs containers and an emulator. ``auditwheel`` and ``abi3audit``
+check them, and ``patchelf`` gives musl its standard name.
 """
 
 import os

@@ -3,6 +3,9 @@
 A token is ``phl_<8 letters and digits>_<43 characters>``. The first part identifies the token in lists and logs. The
 second part is 256 random bits, which cannot be guessed, so the stored digest is a plain SHA-256 of the whole token. A
 slow password hash would add a quarter of a second to a push that takes milliseconds.
+
+Tokens are random, stored as SHA-256 hashes and cached for three seconds. Signed tokens would still need a table for
+revocation.
 """
 
 import base64

@@ -1,6 +1,9 @@
 """Silences. The database has those that apply to webhooks; a tenant's own Alertmanager gets a copy.
 
 All functions raise UnavailableError.
+
+Silences are stored in the database and copied to the tenant's own Alertmanager. An Alertmanager would report a withheld
+alert as resolved, and alerts in an external one have no tenant label to match.
 """
 
 import json

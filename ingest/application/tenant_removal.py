@@ -4,6 +4,10 @@ The other processes keep running, and some write on the tenant's behalf until th
 it finds, waits for them, and looks again. Every step is idempotent, and an interrupted removal is simply repeated.
 
 The functions raise RemovalError, MismatchError, StorageError, redis.RedisError and django.db.DatabaseError.
+
+A tenant is removed in rounds, until a search finds nothing. Rules, checks and compactions write on its behalf from
+other processes. Searching again needs no lock in any of them, and makes the command repeatable. Its tombstone is an
+ordinary deletion, so it also hides what a backup brings back.
 """
 
 import time

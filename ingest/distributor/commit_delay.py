@@ -4,6 +4,9 @@ Most of the CPU time of a small batch is a fixed cost, which every replica pays:
 fsync, and reloading CPU caches that other processes have used meanwhile. Profiles that one thread decodes in a row also
 cost less than profiles that are decoded as they arrive. As with PostgreSQL's ``commit_delay`` and ``commit_siblings``,
 there is no delay unless several pushes are in progress.
+
+Pushes are batched, with one fsync per batch. From four concurrent pushes on, each waits up to 50 ms for others. Sending
+less often to the third replica would make it lag, and queries would have to compare ids.
 """
 
 #: With fewer concurrent pushes than this, there is no delay.

@@ -16,6 +16,9 @@ unavailable, and two series with the same 64-bit hash count as one.
 
 Series are counted centrally because counts per ingester would depend on the ring's layout. HyperLogLog is not used,
 because it cannot report whether a series is already known.
+
+A fixed share per service would reject a tenant's only large service, and evicting series would cut holes into their
+data.
 """
 
 import math

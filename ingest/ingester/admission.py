@@ -17,6 +17,10 @@ everything else                         TOO_OLD
 
 A head that is sealed for its size counts as ending :data:`JITTER_NS` earlier. In-order heads overlap by no more than
 that, unless a clock was wrong (:func:`rewound`). All times are Unix nanoseconds.
+
+As in Mimir, the window starts at the tenant's newest profile, so old recordings can be replayed. A window of 0 rejects
+a few profiles whenever a head is sealed for its age. After a head that was sealed for its size, the last 30 seconds
+still count as in order, because a fleet fills two heads per minute.
 """
 
 from dataclasses import dataclass

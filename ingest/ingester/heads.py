@@ -1,4 +1,7 @@
-"""The common interface of profile heads and metric heads."""
+"""The common interface of profile heads and metric heads.
+
+A head is sealed by size and by age, which bound memory and the WAL respectively.
+"""
 
 from typing import Any, Protocol
 

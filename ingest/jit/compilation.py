@@ -2,6 +2,8 @@
 
 ``manage.py compile_kernels`` holds a lock on the cache while it runs. Other processes then wait for that command,
 instead of spending minutes compiling the same kernels. If the lock is free, a process compiles kernels on demand.
+
+The first start compiles kernels in the order of need. They cannot run as plain Python, whose integers do not overflow.
 """
 
 import fcntl

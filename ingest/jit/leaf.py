@@ -1,4 +1,8 @@
-"""A decorator that disables reference counting in a kernel."""
+"""A decorator that disables reference counting in a kernel.
+
+Kernels that allocate nothing skip reference counting, through a private Numba option. To compile faster, kernels are
+not specialised for constants, and size errors have a fixed message.
+"""
 
 from typing import Any
 

@@ -8,6 +8,9 @@ buckets' values.
 * A custom bucket's key is its upper bound. All buckets are present, and the last bound is infinity.
 
 Counts are floats, as in PromQL, and are exact up to 2 ** 53.
+
+Native histograms are separate from floats, which thus stay cheap. One weighted-sum kernel serves all histogram
+operations.
 """
 
 import math

@@ -3,6 +3,8 @@
 The HTTP gateway and the gRPC server open a budget around every request, and the shared code that reads bodies,
 compressed streams and messages counts its usage against that budget. The limits therefore apply to every endpoint
 automatically. The limits are listed in ``docs/reference/limits.md``.
+
+The budget is a context variable, so a new endpoint cannot forget to pass it.
 """
 
 from contextvars import ContextVar, Token

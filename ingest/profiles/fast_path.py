@@ -3,6 +3,8 @@
 The fast path handles valid profiles whose strings need no repair, and whose samples are not dropped or merged by a
 rule. Sample types and series are the same in all profiles of an agent, so they are cached. All other profiles go
 through :func:`~ingest.profiles.prepare.prepare_message`; both paths produce byte-identical records.
+
+With a dozen kernels, the Python between them would dominate.
 """
 
 from collections.abc import Sequence

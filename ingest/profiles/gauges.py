@@ -10,6 +10,9 @@
 side of a profile. Ingesters, workers and roll-ups can therefore each apply that function to their own rows, given the
 adjacent timestamps, and the result does not depend on where rows are stored. An archive's ``gauges`` view implements
 the same rule in SQL.
+
+Estimated intervals were wrong with replicas and late profiles; fetching all timestamps is too much for a month. Only
+gauges store the session id, so restarts create no CPU series.
 """
 
 from collections.abc import Callable

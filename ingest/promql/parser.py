@@ -1,4 +1,8 @@
-"""Parses PromQL and checks its types, in one pass over the text."""
+"""Parses PromQL and checks its types, in one pass over the text.
+
+The package promql-parser holds the GIL while it compiles each pattern with a second regex engine, takes quadratic time
+in the depth, and gives no error positions.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -2,6 +2,9 @@
 
 Pushes never pass through here, and have threads of their own. This module calls every admitted request a *query*, also
 if it only loads a page or changes a setting.
+
+Mimir's query-scheduler is fair across all queriers, but would be one more process to run. A load balancer already
+spreads a tenant's queries evenly.
 """
 
 import threading

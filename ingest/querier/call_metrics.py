@@ -2,6 +2,8 @@
 
 Like the quantiles of a Prometheus summary, each sample covers a sliding window and cannot be aggregated further. The
 calls of all processes are therefore merged here, with the arithmetic that the pages use.
+
+Call durations are exposed as quantiles, computed as on the pages. Buckets would be dozens of series per route.
 """
 
 from collections import Counter, defaultdict

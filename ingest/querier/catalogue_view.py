@@ -4,6 +4,11 @@ A query checks the ring and lists the blocks *after* the ingesters have replied,
 ingester or in the list. A later query of the same response may skip both steps if its ingesters are those that replied
 before the list was read, and still have the same parts in the same process. Their new replies then contain all that
 the earlier ones could have contained, which is every write that was acknowledged before the response's request.
+
+The queries of a page share the list of blocks while their ingesters have the same parts. No write can have moved to the
+bucket meanwhile. We rejected a time limit, because an ingester may evict a block at any time. We also rejected a second
+list at the end of the page, because any upload would then repeat the whole page. Queries of metrics share no list,
+since their results are cached beyond the response.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

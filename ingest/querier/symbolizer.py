@@ -1,4 +1,7 @@
-"""Symbolizes native frames in query results. Ingesters and block workers return only the addresses of these frames."""
+"""Symbolizes native frames in query results. Ingesters and block workers return only the addresses of these frames.
+
+Native code is symbolized at query time, so new debug information applies without rewriting blocks.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

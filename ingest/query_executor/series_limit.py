@@ -2,6 +2,9 @@
 
 A source checks its result after every batch of rows, and the querier checks the replies as they arrive. A query that is
 too large therefore costs little more than the largest one that is allowed.
+
+Sample labels are limited in queries, not in pushes. A limit on pushes would lose whole profiles for one label, although
+most queries add that label up.
 """
 
 from collections import Counter

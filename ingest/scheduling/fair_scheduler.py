@@ -6,6 +6,9 @@ and within that tenant to the client with the least. Ties take turns.
 Work is never preempted, so there are also reserved slots: a tenant that has nothing running starts at once, however
 long the others' work takes. So does a client that has nothing running, but only when it is its tenant's turn.
 Otherwise a tenant with many clients could keep the reserve busy, and no regular slot would become free for the others.
+
+Fairness needs reserved threads, not only turns, because a running query cannot be preempted. A fixed number of threads
+per tenant would keep a lone tenant from using the server.
 """
 
 import sys

@@ -4,6 +4,8 @@ A query reserves its estimated memory before a step that allocates much, and kee
 ends. If the pool is exhausted, the query waits. The query that has held or awaited a reservation for the longest time
 never waits. So a query that is larger than the pool still succeeds, and queries cannot deadlock, provided that none
 waits for memory while it holds a lock that others need.
+
+The process's resident size would be a poor signal, because the allocator keeps freed memory.
 """
 
 import threading

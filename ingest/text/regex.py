@@ -3,6 +3,8 @@ r"""Compiles users' regular expressions with RE2, within a budget.
 RE2 matches in linear time and releases the GIL meanwhile, but it holds the GIL while it compiles. Its own memory limit
 does not bound that time: 900 characters of ``a{0,1000}`` take 15 s. So the cost is estimated from the text first. Its
 unit is about one instruction of the compiled program, which takes up to a microsecond.
+
+Stored selectors are exempt from that estimate, so that they stay valid.
 """
 
 import re

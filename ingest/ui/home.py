@@ -1,4 +1,8 @@
-"""The home page: the incidents, the other findings, and all services, the worst first."""
+"""The home page: the incidents, the other findings, and all services, the worst first.
+
+The home page filters on the server once it has more services than it lists. Hidden rows would make its size follow the
+number of services.
+"""
 
 from collections.abc import Sequence
 from typing import TypedDict

@@ -1,4 +1,8 @@
-"""Formats a table of lines for ``line_table.html``."""
+"""Formats a table of lines for ``line_table.html``.
+
+A table of lines includes the details of closed rows. They cost about a tenth of the page, whereas loading one row later
+would repeat most of its queries.
+"""
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,6 +1,8 @@
 """The time zone of all pages: UTC, unless the user has switched to the browser's zone.
 
 The choice is a cookie, because both the server and ``time_zone.js`` format times. The API always uses UTC.
+
+Pages use UTC until the user switches, by a cookie; otherwise the first page would mix two zones.
 """
 
 from collections.abc import Callable

@@ -1,5 +1,7 @@
 """The Django app that profiles a project. To use it, add ``"phlareweb.agent"`` to INSTALLED_APPS and set
 PHLARE_AGENT_URL.
+
+The Django agent starts with the first request or task, because a forking master has nothing to profile.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 IPython passes a cell magic its body as a string, and a body that runs from there can neither use top-level ``await``
 nor fail its cell. The first line therefore becomes the line magic ``%phlare``, which profiles the rest of the cell.
+
+``%%phlare`` becomes a line magic, and the uploader builds its table. A real cell magic would lose top-level ``await``
+and the cell's error status. The kernel cannot import the code of the tables, whose package ``ingest`` may be the user's
+too.
 """
 
 from __future__ import annotations

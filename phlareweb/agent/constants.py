@@ -2,6 +2,9 @@
 
 Only code objects and the namespaces of modules and classes are read, never a frame's variables: before Python 3.13,
 that would keep their values alive.
+
+Of a thread's name or a public host, only constants of the code are sent. Patterns of what to remove cannot recognize a
+customer's name or a password.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Tracks the greenlets of gevent and eventlet, whose stacks are in no thread while they wait."""
+"""Tracks the greenlets of gevent and eventlet, whose stacks are in no thread while they wait.
+
+Wake-ups between greenlets are not followed. ``greenlet.settrace`` costs a call per switch, and shows only that the hub
+resumed a greenlet, not why. Guessing the cause would give a timer's wait to whichever greenlet ran last.
+"""
 
 from __future__ import annotations
 

@@ -11,6 +11,9 @@ A wrapper guarantees the following, whatever its hooks do:
 - Afterwards it refers to no argument or result, not even from a traceback.
 
 Its visible effect is one more frame in the stack.
+
+A wrapper is compiled for its function's signature. With ``functools.wraps`` alone, ``inspect.getfullargspec`` shows
+``*args``, which breaks respx. wrapt would be a dependency of the profiled program.
 """
 
 from __future__ import annotations

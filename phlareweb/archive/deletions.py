@@ -2,6 +2,8 @@
 
 This reimplements ``ingest.storage.parts.deletions`` in SQL, because an archive is read without the server's packages.
 A test compares the two.
+
+SQL applies deletions itself, from their copies in the bucket. Waiting for compaction would show a secret for hours.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Each ``up`` holds a lock on its record file. The kernel releases the lock however the process ends, so readers can
 detect and remove stale records. Profiled programs import this module, so it only uses the standard library.
+
+Without a configured URL, the kernel's owner of the port decides whether anything is sent. The registry of servers alone
+would miss a forwarded port, and the default port alone belongs to any user who takes it first.
 """
 
 from __future__ import annotations

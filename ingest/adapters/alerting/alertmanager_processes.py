@@ -1,6 +1,8 @@
 """Supervises one Alertmanager process for each tenant that has a configuration.
 
 Separate processes isolate the tenants' silences, templates and receivers from each other.
+
+No tenant can block another's reload, either.
 """
 
 import secrets

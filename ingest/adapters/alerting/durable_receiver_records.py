@@ -1,4 +1,8 @@
-"""Copies the delivery states of receivers to the database, because Redis loses them when it restarts."""
+"""Copies the delivery states of receivers to the database, because Redis loses them when it restarts.
+
+The state of a receiver is in Redis, with a copy in the database. Deliveries and health checks must not depend on the
+database, and a restart must not turn a failing receiver into an untested one.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,4 +1,8 @@
-"""The Azure Blob Storage backend of django-storages, adapted for storing blocks. Needs the extra ``azure``."""
+"""The Azure Blob Storage backend of django-storages, adapted for storing blocks. Needs the extra ``azure``.
+
+Azure Blob Storage uses django-storages and Microsoft's client, as an optional extra. Azure has no S3 API. The client
+depends on ``cryptography`` and ``requests``, which other installations do not need.
+"""
 
 import copy
 import io

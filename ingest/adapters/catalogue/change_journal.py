@@ -3,6 +3,8 @@
 The journal is a ring of ``SLOTS`` objects, so it needs neither listing nor cleaning. It is only a shortcut. A number
 may have no entry, because its slot was reused, its process died, or it is older than the journal. Anything may then
 have changed. All functions raise BucketError.
+
+Listing from a ULID's timestamp would trust clocks, and miss a block whose upload was delayed.
 """
 
 from collections.abc import Collection

@@ -5,6 +5,10 @@ older schema is converted as it is, and migrated afterwards like any restored da
 
 No id is ever assigned twice, so each sequence continues where it was. A token retains the id of its deleted owner, and
 would otherwise belong to the next new user.
+
+A backup is converted to the other kind of database by replaying its migrations there and copying its rows. That keeps
+every id, and works for backups of earlier releases. ``dumpdata`` would need a running database of the source's kind,
+and rounds times to milliseconds.
 """
 
 import json

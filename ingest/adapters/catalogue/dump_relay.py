@@ -7,6 +7,10 @@ commits, all statements use one connection and leave nothing behind.
 So ``pg_dump`` connects to a private Unix socket, and the relay passes its statements on. libpq still handles TLS and
 authentication. The relay speaks only the part of PostgreSQL's protocol that ``pg_dump`` uses: simple queries and
 ``COPY TO``. See https://www.postgresql.org/docs/current/protocol-message-formats.html.
+
+Behind a pooler, ``pg_dump`` runs inside our own transaction. It empties ``search_path`` before it begins its own, which
+would break the next clients of those connections. It has no option against that, and a second URL would have to be set
+by every operator who has a pooler.
 """
 
 import socket

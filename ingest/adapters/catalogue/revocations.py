@@ -4,6 +4,9 @@ A grant is one scope of a token, one scope of a user in a tenant, or one flag of
 and the database no longer has was revoked, by whatever code. The bucket gets no secrets and no user names.
 
 A password is identified by a digest of its stored hash. That cannot confirm a guess, because the salt is missing.
+
+Revocations are derived by comparing the database with a list of grants in the bucket, so they are also recorded when a
+shell makes them.
 """
 
 import hashlib

@@ -1,4 +1,7 @@
-"""Fails queries while the database is older than the bucket, as after a failover to a replica that was behind."""
+"""Fails queries while the database is older than the bucket, as after a failover to a replica that was behind.
+
+A mark set by ``backup`` would miss snapshots and point-in-time recovery.
+"""
 
 from collections.abc import Callable
 from typing import Final

@@ -1,6 +1,8 @@
 """A pool of subprocesses that parse files, because parsing a large file holds the GIL for seconds.
 
 Subprocesses start on demand and exit after an idle timeout, so an idle web server has no such subprocesses.
+
+Files of 512 KiB or more are parsed in separate processes, because one could hold the GIL for a second.
 """
 
 import os

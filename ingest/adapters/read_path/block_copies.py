@@ -1,4 +1,8 @@
-"""Local copies of the files of blocks in a remote bucket."""
+"""Local copies of the files of blocks in a remote bucket.
+
+Workers download single files of remote blocks. A fleet's whole blocks are mostly span ids, and range requests would add
+a round trip per column.
+"""
 
 import shutil
 import threading

@@ -6,6 +6,8 @@ message.
 
 Within a tenant, slices are served in rounds. The first slice of a new query joins the current round, so the new query
 does not wait for running queries to finish.
+
+Because of these turns, query ranges need no limit.
 """
 
 from collections.abc import Sequence

@@ -5,6 +5,8 @@ Redis list.
 
 Requests are not embedded in the messages, because Celery's transport wraps message bodies in base64 and JSON, and a
 request can be large if it lists individual rows.
+
+The version of the read protocol is in each reply, not only in the ring, because block workers have no ring entry.
 """
 
 import time

@@ -2,6 +2,9 @@
 
 Kombu parses URLs differently: it does not understand ``?db=3``, and drops the password of a Unix socket. It also stays
 connected to a server that has become a replica.
+
+Kombu stores no copies of unacknowledged messages, or a full Redis could not be drained. A full Redis gives 503; 429
+would blame the tenant.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,10 @@
-"""Celery pools in which periodic tasks neither wait for other tasks nor hold them up."""
+"""Celery pools in which periodic tasks neither wait for other tasks nor hold them up.
+
+A general worker always runs on threads, and periodic tasks bypass its pool. They wait for block reads, and share leases
+and caches, which would be lost when Celery recycles a child process. Four things still have their own thread: an
+ingester's uploads and the resending of firing alerts, which must not depend on beat; the check for a database rollback,
+which every worker needs; and each receiver's deliveries, so that one that hangs delays no other.
+"""
 
 from concurrent.futures import Future
 from functools import partial

@@ -2,6 +2,9 @@
 
 The limit is computed from the tables of users, groups and roles whenever tokens are read. It therefore applies however
 the user lost a right, and ends if they regain it.
+
+A token is limited by its owner's current rights, which are looked up with the tokens. Removing scopes when a role is
+removed would miss groups and changes outside the admin. ``push`` is exempt, because production may depend on it.
 """
 
 from collections.abc import Mapping

@@ -2,6 +2,9 @@
 
 Each Redis server (a *shard*) has its own sender thread. A slow or unavailable server therefore delays only the messages
 for its own ingesters, and pushes reach their quorum through the other servers.
+
+The ring records each queue's Redis server, and each server has a sender thread. Redis Cluster ignores zones, and the
+main server is too small to be a fallback.
 """
 
 import threading

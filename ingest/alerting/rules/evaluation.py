@@ -1,4 +1,8 @@
-"""Evaluates a rule group at every timestamp that is due. After downtime, several timestamps are evaluated at once."""
+"""Evaluates a rule group at every timestamp that is due. After downtime, several timestamps are evaluated at once.
+
+Rules on metrics have a shorter delay. With Mimir's uniform minute, metric alerts would trail Prometheus by more than an
+interval. One query evaluates all missed timestamps, from raw profiles where roll-ups are too late.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence

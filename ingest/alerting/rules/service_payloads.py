@@ -2,6 +2,10 @@
 
 Every message has ``text``, in which untrusted values are code spans (:mod:`ingest.text.chat_text`). Those of alerts
 also have Alertmanager's fields.
+
+One table converts webhook messages for other services. We rejected Apprise: each plugin opens its own connections, so
+forbidden networks and a total deadline could not be enforced. For the same reason, Django builds a mail, but
+``smtplib`` sends it.
 """
 
 import html

@@ -1,4 +1,7 @@
-"""The list of MCP tools, with descriptions and schemas that a model can use without other documentation."""
+"""The list of MCP tools, with descriptions and schemas that a model can use without other documentation.
+
+An invalid MCP call returns an ordinary result with the usage, because clients hide protocol errors from the model.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

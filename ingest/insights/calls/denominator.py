@@ -2,6 +2,8 @@
 
 The cost-per-call table can skip individual time steps of individual processes, but a flame graph query cannot. The
 flame graph's selector and time range are therefore narrowed until they match exactly the samples of the counted calls.
+
+The client divides a flame graph by its calls, so stored values stay integers and every endpoint works unchanged.
 """
 
 import re

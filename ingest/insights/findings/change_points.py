@@ -3,6 +3,11 @@
 It is a CUSUM test. Each step gets a score, the log-likelihood ratio of a higher level to the usual one. A rise starts
 at the step from which the scores add up to the most, and counts if that sum is large enough. Real noise has heavier
 tails than any model, so a :class:`RisePattern` limits what a single step or a short burst can contribute.
+
+Every rise is found by one CUSUM test, which adds up evidence and so decides early when the trouble is large. It needs
+no evidence from stacks: users wait for a busy host too. Minutes, not calls, are the observations, because slow and
+failed calls come in bursts. Severity is read from the histogram, because one timeout can multiply a mean. A threshold
+changes only together with the scoreboard.
 """
 
 from typing import Final, NamedTuple

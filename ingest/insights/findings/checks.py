@@ -1,4 +1,8 @@
-"""The table of checks. CONTRIBUTING.md has the recipe for a new one."""
+"""The table of checks. CONTRIBUTING.md has the recipe for a new one.
+
+Each check has its own test for "it also happened on earlier days". They read different data, and a miss costs
+differently: one earlier night excuses a busy queue, but yesterday's slowdown must not excuse today's.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable

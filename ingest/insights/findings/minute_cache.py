@@ -4,6 +4,10 @@ Dividing two hours of uploads by route is expensive, but each upload's total is 
 service's total per minute, and compares it with the sum of the cached rows. Stored values are positive, so a late
 upload raises the total of its minute, and retention lowers it. Everything from the first minute that differs is read
 again. A deletion could offset a late upload, so it invalidates all minutes.
+
+The checks cache their minutes, and verify them in every run against each service's total per minute, which is cheap to
+read. Late uploads, restarts and several workers therefore need no handling. We rejected treating minutes as final after
+a delay, which would miss a profiler's backlog.
 """
 
 import threading

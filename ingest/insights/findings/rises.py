@@ -1,4 +1,8 @@
-"""Checks a service for routes and tasks that got slower, began to fail, or wait longer in their queue."""
+"""Checks a service for routes and tasks that got slower, began to fail, or wait longer in their queue.
+
+A borderline burst is listed, without a message. No test can tell it from the start of an outage with few calls, and a
+row that disappears is better than a missed outage.
+"""
 
 import dataclasses
 import zlib

@@ -2,6 +2,8 @@
 
 A query has a fixed cost in every head and block that it opens. With a query for each of hundreds of services, that cost
 would be most of a check.
+
+One result for the whole tenant would let one service's error or excess stop the check for all others.
 """
 
 import re

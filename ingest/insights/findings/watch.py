@@ -1,4 +1,8 @@
-"""Runs a check for the subjects that are due, so that checks are cheap and fair, and their delay is bounded."""
+"""Runs a check for the subjects that are due, so that checks are cheap and fair, and their delay is bounded.
+
+Checks that can send a message also run for a tenant that seems idle. Missing uploads are their evidence, and the time
+of the last push is unknown without the inbox. The other checks then run once per hour.
+"""
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable

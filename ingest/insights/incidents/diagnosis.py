@@ -1,4 +1,8 @@
-"""Reads what a troubled handler waits for, and how much of its service it occupies."""
+"""Reads what a troubled handler waits for, and how much of its service it occupies.
+
+A slow database is recognized by a table, not by its address. A row lock and a dropped index on one server are two
+incidents, and a local pooler gives different databases the same address.
+"""
 
 import dataclasses
 import re

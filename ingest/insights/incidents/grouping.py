@@ -2,6 +2,9 @@
 
 Each symptom gets at most one cause, so the groups are trees, and a caller that suffers from two culprits does not join
 them. Every link needs evidence. Similar start times are necessary, but never sufficient.
+
+A symptom has at most one cause. Connected components would merge two outages that share a gateway, and start times
+group nothing, because deploys and peaks coincide.
 """
 
 import math

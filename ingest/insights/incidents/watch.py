@@ -1,4 +1,9 @@
-"""The step from a tenant's findings to its incidents, which runs at every tick."""
+"""The step from a tenant's findings to its incidents, which runs at every tick.
+
+An escalation is a further alert with its own ``groupKey``. Alertmanager identifies an alert by its labels, and
+receivers deduplicate by key and status, so an updated alert would page no one. The warning fires on, because resolving
+it would announce a recovery during an outage.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import partial

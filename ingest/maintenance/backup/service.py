@@ -1,6 +1,8 @@
 """Makes a backup. Each run adds a generation.
 
 Expired generations are removed only after the new generation is complete and flushed to disk.
+
+Backups are copies; hard links would share the bucket's damage.
 """
 
 import hashlib

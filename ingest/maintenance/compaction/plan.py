@@ -34,6 +34,10 @@ because they would be split into too many small blocks.
 
 Overlapping blocks with gauges are compacted together whatever their sizes, because gauge weights depend on neighbouring
 profiles.
+
+A busy hour is merged in steps. Each step adds about a tenth to a fleet's CPU time. Merging after every job would keep a
+service in the fewest blocks, but rewrite each profile several more times. A query's time therefore grows with the size
+of the fleet until its hours have settled.
 """
 
 from collections import Counter

@@ -28,6 +28,9 @@ been KEPT. Queries see only KEPT blocks. All code that deletes blocks goes throu
   retention period restores it.
 * PENDING is a block that compaction is uploading. The row is written before the first object, so that an abandoned
   upload is found and deleted, and a catalogue rebuild does not list it beside its sources.
+
+A bucket's lifecycle rules cannot see profile timestamps, and a separate command could have other defaults than the
+workers.
 """
 
 from collections.abc import Iterable, Mapping

@@ -2,6 +2,8 @@
 
 Uploads, compaction and retention continue meanwhile, so each suspected problem is checked again at the end and reported
 only if it persists. Memory use is one id per block, plus one row group.
+
+Blocks are not scrubbed, because that would download the whole bucket repeatedly.
 """
 
 import re

@@ -4,6 +4,9 @@ Their cumulative counters would interleave, and ``rate()`` would take each step 
 would replace each other. The workers of one server may have equal resources, but two readings still reveal them: they
 cover overlapping intervals, yet began at different times, or a counter has fallen. After a restart, the intervals do
 not overlap. The first sender keeps the series.
+
+A sender without an instance id first gets a derived ``instance``, unlike in Prometheus, where rates are then wrong by
+orders of magnitude.
 """
 
 from collections.abc import Iterable, Mapping

@@ -8,6 +8,9 @@ removed. Regular expressions are RE2 and fully anchored, and a dot also matches 
 
 Rules come from the operator, but labels are untrusted. Values that rules produce are truncated to
 :data:`MAX_VALUE_CHARS`, far above the label limits, and RE2 matches in linear time.
+
+Relabelling runs before validation, so rules can repair labels; only repeated names, more than 256 labels or values over
+64 KiB are rejected earlier. If the rules cannot be read, pushes get 503, since a rule might drop them.
 """
 
 import hashlib

@@ -17,6 +17,11 @@ merged query result. Both consist of an 80-byte header, a body of columns
 All numbers are little-endian. A record includes its length, so records can be concatenated (:func:`iter_records`).
 Decoded records can be trusted: every offset and index is checked, any corruption raises :class:`RecordError`, and
 sizes are checked before anything is allocated. ``docs/record.md`` has the full layout.
+
+Each profile of an upload is its own record, because it has its own id, limits and replicas. One record per upload would
+save some of the interpreter's time. LZ4 in place of zstd would save 2 % of the CPU time, for a WAL that is 12 % larger.
+
+Records use zstd, whose frames state their size before decompression.
 """
 
 import itertools

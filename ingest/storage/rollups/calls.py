@@ -1,6 +1,9 @@
 """The roll-up file with hourly totals by service, release and route. Its size does not depend on the number of pods.
 
 Every total is stored twice: by route or task, and for the whole service. A list of all services reads only the latter.
+
+``calls_1h.parquet`` stays beside sums. A day with few rows gets no sums. Without that file, a month of such a tenant's
+calls by route takes about five times the CPU time.
 """
 
 import json

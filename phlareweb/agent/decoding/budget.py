@@ -2,6 +2,11 @@
 
 Most of the profiler's cost grows with the number of stacks, and a busy, steady handler shows the same ones in every
 upload. ``native/budget.c`` applies the plan. Whatever the plan does not mention is sampled at the full rate.
+
+A steady service has a budget for stacks. Counting every call and query is cheap; reading, decoding and encoding stacks
+is not, and tuning those saves only about a tenth. The uploader sets the periods, because only it sees all workers. The
+budget counts stacks, not their CPU time, so that a slow machine does not also get worse profiles. We rejected profiling
+only some processes or minutes, which loses the exact counts.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Reconstructs the critical path of a call from the links between its wall samples, see ``native/paths.c``."""
+"""Reconstructs the critical path of a call from the links between its wall samples, see ``native/paths.c``.
+
+A task that waits only in library code, such as the reader of a connection pool, has a stack that shows only the line
+that connected. So it does not take the waits of the requests that it wakes. The exception is a task that ends by waking
+a caller who has waited for nothing else since that task began. A list of such libraries would miss the next one.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Collects the samples that are sent a second time, as ``CALL_BACKLOG``, when a long call or a run is counted."""
+"""Collects the samples that are sent a second time, as ``CALL_BACKLOG``, when a long call or a run is counted.
+
+Samples of long calls and of runs are sent twice: at once, so that flame graphs are live, and as a backlog when the call
+is counted. Holding them back would hide a call that spins forever, and a program is known to be a run only at its end.
+"""
 
 from __future__ import annotations
 

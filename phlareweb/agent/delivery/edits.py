@@ -1,6 +1,9 @@
 """Tells a working tree with uncommitted code from its commit.
 
 The uploader runs git for this, because the program must not see a child that it did not start.
+
+The uploader asks git for uncommitted edits. Comparing with the index would miss staged edits, and reading the commit's
+tree needs a reader of pack files. The program only reads ``HEAD``, so it starts no child.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The waiting line keeps its time, because running at the same time does not prove a cause. A line's figure is the part
 of the wait in which at least one other thread, task or process was on it, so the figures do not add up.
+
+What ran during an unfollowed wait is listed below it, and gets none of its time. Dividing the wait among other threads
+would blame a heartbeat for a slow subprocess. Subprocesses are found in ``/proc``, which needs no hook in the program.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Builds the memory gauges of profiled processes from the kernel's counts. Runs in the uploader.
 
 Sizes are proportional (PSS): a page that n processes share counts 1/n in each, so the sum over a service is true.
+
+The allocator's free memory is not measured. glibc's ``mallinfo2`` walks all free blocks while it holds the allocator's
+locks, and also counts pages that are no longer resident.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Builds the snapshot of the calls that are running."""
+"""Builds the snapshot of the calls that are running.
+
+Running calls are a table in the shared memory, which outlives the process. An event at the start of each call would
+double the uploader's work per request.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,10 @@ responsible for, and the kernel releases the lock however the uploader ends. A f
 response, so a kill can repeat a request but not lose it. The server stores a repeated profile once.
 
 The invariant: a request is delivered, or counted in the ledger of losses, or left with a notice that says why.
+
+An uploader that retried until the server is back would leave a process behind for each job, and a container or systemd
+would kill it. The sender declares how long a request has waited, because raising ``reject_older_than`` to days would
+also accept wrong clocks.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The processes of one service and release share a budget. Runs in the uploader."""
+"""The processes of one service and release share a budget. Runs in the uploader.
+
+The number of workers comes from the server, and busy time from the calls' wall time, so a request pays nothing for it.
+We rejected inferring the capacity from the highest concurrency seen, which calls every peak a saturation.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,8 @@ The sampler thread gets the GIL either because its holder was preempted after th
 blocked. Only the first case shows where the CPU time went. Taking the second for a sample would blame each wait for the
 work before it, so such time stays ``[not sampled]``. Samples are never scaled up, because those of long bursts would
 then get the time of short ones, which no sample can show.
+
+The fallback leaves short work in threads without a stack. A shorter switch interval would expose the program's races.
 """
 
 from __future__ import annotations

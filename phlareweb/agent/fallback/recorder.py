@@ -1,4 +1,10 @@
-"""Records a process with one Python thread, which sends finished profiles to the uploader."""
+"""Records a process with one Python thread, which sends finished profiles to the uploader.
+
+The fallback builds its own profiles, instead of writing the extension's events. Those events hold addresses of code
+objects and are published with memory barriers, which Python lacks, and the fallback serves builds where neither can be
+trusted. It would still need its own timer, threads and tasks, so only its ledger of calls could go, for a second writer
+of about that size.
+"""
 
 from __future__ import annotations
 

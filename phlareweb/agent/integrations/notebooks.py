@@ -2,6 +2,9 @@
 
 The kernel compiles a cell under a file name such as ``/tmp/ipykernel_4711/1822383236.py``. That file does not exist,
 and its folder differs in each kernel. The frames get ``/notebook/<digest of the text>/In[3]`` instead.
+
+All cells of a notebook are one task. A task per cell would add a series with every edit, and no table would show the
+notebook.
 """
 
 from __future__ import annotations

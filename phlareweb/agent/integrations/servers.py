@@ -1,4 +1,8 @@
-"""Puts the boundary of a request around whatever application a server runs, including its outer middleware."""
+"""Puts the boundary of a request around whatever application a server runs, including its outer middleware.
+
+The master reports a timeout, and waits up to a second until the uploader has read the worker's stack. The worker
+cannot: it may be stuck in C, and gunicorn's exits with status 0.
+"""
 
 from __future__ import annotations
 

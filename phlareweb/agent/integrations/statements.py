@@ -4,6 +4,9 @@ Where the end of a literal depends on a server setting or an unknown dialect, th
 
 A program may paste a value into a statement without escaping it. A quote in that value turns the following values into
 what looks like SQL. So a statement that failed, or whose quotes are in doubt, is cut at its first value.
+
+Statements are normalised by a tokenizer per dialect that cuts the text when in doubt. An SQL parser would be a
+dependency of the profiled program.
 """
 
 from __future__ import annotations

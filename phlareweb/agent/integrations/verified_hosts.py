@@ -3,6 +3,9 @@
 If a URL's password has an unescaped ``@``, ``/``, ``?`` or ``#``, parsers take a part of the credentials for the host.
 The hooks see only the parsed host, which looks like any other. An address is therefore sent only with evidence that it
 is one: its name has been resolved, it is an IP address, or the environment configures it as a host.
+
+A host is named only with evidence that it is one. We rejected checking URLs, because a parser that we do not hook would
+leak a password.
 """
 
 from __future__ import annotations

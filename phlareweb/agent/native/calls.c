@@ -6,6 +6,10 @@
  * switches, even if calls interleave in an event loop, and exact if they do not.
  *
  * A running call has a slot in the log's header, where the uploader finds it even after the process was killed.
+ *
+ * Every call's CPU time is read from its threads' clocks. On requests of a millisecond, those system calls and the
+ * Python hooks cost about three per cent. Measuring only some calls would save a third of that, but the CPU time of
+ * rare routes and of slow calls would become an estimate.
  */
 #include "calls.h"
 

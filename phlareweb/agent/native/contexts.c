@@ -3,6 +3,8 @@
  * A context stores its variables in an immutable trie, which its copies share. Setting a task's link makes a new trie
  * of two objects, and those would add a quarter to the garbage collector's work for a task. A trie with the very same
  * values can take its place without any visible effect.
+ *
+ * A table of links by context would have to grow while signal handlers read it.
  */
 #include "contexts.h"
 

@@ -1,5 +1,13 @@
 /* Tells the uploader how processes end: the stack of a crash, the status that is passed to `exit`, and which processes
- * the program kills itself. */
+ * the program kills itself.
+ *
+ * A program's own kills are observed in the C functions of `os.kill` and `os.killpg`. The kernel does not say who sent
+ * a SIGKILL, and a list of pools would miss the next library. A wrapper in Python would appear in the traceback of
+ * every signal that a process sends to itself.
+ *
+ * The crash handler has `SA_RESETHAND`. A JVM writes its report only if no earlier handler exists. With this flag it
+ * calls ours once and then forgets it, so both the stack and the report are written.
+ */
 #include "exits.h"
 
 #include "stacks.h"

@@ -5,6 +5,10 @@
  *
  * The lists are in the interpreter's state, at offsets that depend on the platform and the patch release. Each list's
  * length is therefore found by experiment, as the only number that follows the creation and release of its objects.
+ *
+ * We rejected following sampled blocks through the lists, because floats and the keys of dicts enter them without any
+ * hook. Disabling them only while the heap grows would blame the wrong line for a full cache. Cheaper hooks would not
+ * remove the cost, most of which is the work of CPython's own allocator.
  */
 #include "free_lists.h"
 

@@ -6,6 +6,11 @@
  *
  * Each write atomically replaces a function by a hook that calls that same function. Other threads may therefore run
  * meanwhile, and a library that is bound to another implementation retains it. No machine code is changed.
+ *
+ * `--native-memory` changes the allocator's dynamic symbols, so the linker binds later libraries to the hooks. We
+ * rejected `LD_PRELOAD`, which heaptrack uses: every child process inherits it, and a profiler that starts from code
+ * cannot set it. We also rejected patching each library after `dlopen`, as memray does: a hook on `dlopen` changes the
+ * caller's library search path, and comes after the library's constructors.
  */
 #include "interposition.h"
 

@@ -4,6 +4,8 @@
  * same, so the program sees no difference, and locks that existed before the start are timed as well.
  * Everything here runs with the GIL. Without one, a shared table of holds would make all threads contend, so locks are
  * only followed for the critical path there.
+ *
+ * Wrappers would change `type()` and miss existing locks.
  */
 #include "locks.h"
 

@@ -1,6 +1,9 @@
 /* Encodes the tables of a pprof profile, to the same bytes as `delivery/pprof.py`. Only the uploader calls this.
  *
  * After an error, which sets a Python exception and `has_failed`, all steps do nothing or write bytes that are dropped.
+ *
+ * Workers share a budget, but not profiles. One profile for all workers would encode each symbol once, but lose the
+ * `process` series. An encoder in C makes the repetition cheaper than its compression.
  */
 #include "pprof.h"
 

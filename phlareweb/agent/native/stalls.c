@@ -6,6 +6,8 @@
  *
  * The loops of a process that has long been idle are polled less often. A call or CPU work ends that at once, but a
  * callback that sleeps is seen late. Such a callback usually recurs, so the first one restores the rate for good.
+ *
+ * Wrapping callbacks is slow and misses uvloop; a heartbeat cannot distinguish a blocked loop from a busy one.
  */
 #include "stalls.h"
 

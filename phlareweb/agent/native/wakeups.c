@@ -2,6 +2,8 @@
  * `reschedule` instead.
  *
  * That is too frequent for a wrapper in Python. This stand-in adds no frame, and has the attributes of the original.
+ *
+ * `call_soon` is observed by a compiled replacement, not by `wrap`, because it runs for every wake-up.
  */
 #include "wakeups.h"
 

@@ -7,6 +7,10 @@ more than a machine's speed does. Waiting for a core or the GIL is not compared.
 A line's callers change by as much as it does, but less clearly, because they also contain what has not changed. Its
 callees each have only a part of the change. So the clearest line is the cause, unless an edit points to one beside it.
 Its stacks are then removed from both runs, and the search is repeated.
+
+Two runs are compared by CPU time and waiting, line by line. On a shared machine, the duration and even the CPU time of
+unchanged code differ by tens of percent, but the shares of its lines do not. The server's permutation test needs many
+observations per side, and a run is one.
 """
 
 from __future__ import annotations

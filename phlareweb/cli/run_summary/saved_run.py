@@ -1,4 +1,9 @@
-"""A whole run as a file: gzipped JSON with a version. Every later release must open every version."""
+"""A whole run as a file: gzipped JSON with a version. Every later release must open every version.
+
+A saved run has results, and not the profiler's messages: times by stack, and the worded tables. Later releases can then
+change how rows are made, and still show what the run showed. It is JSON, because the package has no pprof reader
+without dependencies, and pprof has no place for source text.
+"""
 
 from __future__ import annotations
 

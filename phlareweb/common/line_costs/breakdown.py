@@ -9,6 +9,12 @@ Every table of lines is made from the result of :func:`split_duration`, which ha
 The totals of the duration, the SQL time and the CPU time are measured. The wall samples follow the call's critical
 path, and what they have beyond a line's CPU time and SQL time is its waiting. Work in parallel does not prolong the
 call. It is offset by a negative *overlap*, which has the line and the leaf of that work.
+
+Wall samples only divide an endpoint's waiting time. Scaling all parts to the duration would distort the SQL time and
+the CPU time, which are exact.
+
+Samples are scaled to a duration only within their sampling error. Filling a larger gap would give the wait of an
+unknown library to an innocent line. ``split_duration`` makes it *Not sampled*.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ too high.
 
 The handlers are the outermost functions in which the stacks differ. A router is best recognized by a *dispatch*: one
 line that calls several functions. The steps of a single handler are on different lines.
+
+Requests without a route get shares by handler, and no label. A label from samples would count mostly the slow requests,
+and bias every mean and verdict. An exact one would need tracing in each request.
 """
 
 from __future__ import annotations

@@ -15,6 +15,9 @@ a push that has waited too long for a thread is rejected unread, so the threads 
 still waiting. A read waits for its turn in :mod:`ingest.querier.admission`, and is stopped if its client leaves.
 
 This module can be imported only after Django is set up.
+
+A push is shed by its time in the queue, which needs no estimate of the capacity. Rejecting it on arrival would admit
+several times too many at the start of an overload, and make their senders retry sooner.
 """
 
 import asyncio

@@ -1,6 +1,9 @@
 """Finds the environment variables that are meant for the user's own application, but that our libraries would obey.
 
 docs/reference/configuration.md lists them. When a pin in requirements.txt changes, search the library for ``environ``.
+
+Other applications' variables are removed from the environment. Celery prefers them to any setting, and refusing to
+start would break a shell that the team needs for its own work.
 """
 
 import pkgutil

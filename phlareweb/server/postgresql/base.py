@@ -7,6 +7,8 @@ long wait.
 Two rules let a process recover from a failover by itself. A connection to a read-only server is never reused, so the
 next one finds the new primary. And the server ends the transaction of a client that has vanished, so that its locks
 do not block the other processes.
+
+We ask each PostgreSQL host whether it accepts writes, because libpq trusts a value that PgBouncer caches.
 """
 
 import os

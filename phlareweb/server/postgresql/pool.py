@@ -5,6 +5,10 @@ directly.
 
 psycopg's pool connects on background threads instead, so an unreachable server would show up as a timeout without a
 cause. Threads return their connection before they wait for ingesters.
+
+The connection pool is ours, not Django's ``OPTIONS["pool"]``. psycopg's pool connects on background threads with a
+growing backoff, so during an outage each request would wait for the pool's timeout and get no cause, and requests would
+go on failing after the database is back. It also loses the slot of a thread that ends without returning its connection.
 """
 
 import threading

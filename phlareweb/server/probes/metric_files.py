@@ -3,6 +3,10 @@
 The Prometheus client writes each process's metrics to sparse, memory-mapped files. If the disk has no block for a page
 that is touched for the first time, the kernel kills the process with SIGBUS. Here, blocks are allocated before they are
 touched. This replaces a class of the pinned client that is not part of its documented API.
+
+Metric files get their disk blocks before they are mapped, because writing to a sparse mapping on a full disk raises
+SIGBUS. This replaces ``MmapedDict`` in the pinned Prometheus client, which is not public API. Files in ``/dev/shm``
+would have the same fault there, and a system call per update would slow pushes.
 """
 
 import os

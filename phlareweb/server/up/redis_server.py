@@ -1,4 +1,7 @@
-"""Locates and configures the embedded Redis, which ``up`` runs if no external Redis is configured."""
+"""Locates and configures the embedded Redis, which ``up`` runs if no external Redis is configured.
+
+The embedded Redis has no persistence, which would double its CPU time per push.
+"""
 
 import importlib.util
 import os

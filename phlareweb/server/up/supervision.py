@@ -2,6 +2,9 @@
 
 ``up`` needs Django only for its checks. It then replaces its process with this module, which frees two thirds of its
 memory. The process keeps its id, its children and its lock on the data directory.
+
+After its checks, ``up`` replaces itself with a supervisor that has no Django, which frees about 40 MiB. The process id
+stays the same, so service managers notice nothing. With ``--reload``, it keeps Django.
 """
 
 import json

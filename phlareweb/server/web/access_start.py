@@ -1,4 +1,8 @@
-"""Settles ``settings.ACCESS_ENABLED`` when a web process starts; see :mod:`ingest.access.access_control`."""
+"""Settles ``settings.ACCESS_ENABLED`` when a web process starts; see :mod:`ingest.access.access_control`.
+
+A server that was open does not choose for its operator when it becomes reachable: requiring tokens would reject its
+agents' pushes, and staying open would publish its data. It refuses to start.
+"""
 
 import sys
 from collections.abc import Collection

@@ -1,4 +1,8 @@
-"""Statistics of counts per minute. ``observed`` is the fraction of each minute for which the counts are known."""
+"""Statistics of counts per minute. ``observed`` is the fraction of each minute for which the counts are known.
+
+A rate is compared with its own last half hour, and earlier days can only excuse a fall. A forecast from earlier weeks
+would also notice traffic that fails to begin, but would report every holiday, and need weeks to learn.
+"""
 
 import math
 from typing import Any

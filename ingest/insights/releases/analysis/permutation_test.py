@@ -5,6 +5,9 @@ many times. A difference is significant if few permutations produce an equally l
 the maximum over all ratios corrects for multiple comparisons.
 
 A side's ratio is a ratio of sums, so an observation with little data has little weight.
+
+Comparisons use a permutation test over time intervals, because neighbouring profiles are correlated. A t-test per
+function reported changes between identical releases.
 """
 
 from dataclasses import dataclass

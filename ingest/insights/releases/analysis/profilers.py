@@ -1,6 +1,9 @@
 """Keeps a change of the profiler from counting as a change of the program.
 
 The profiler lists itself among the packages, with its version and options: ``[profiler] 0.11.0 (outgoing, sql)``.
+
+Different profilers raise the smallest change in CPU time, by a bound per counted operation. Subtracting the samples in
+the profiler's frames would miss its C code and what its hooks call.
 """
 
 from collections.abc import Callable
