@@ -85,7 +85,7 @@ PROFILER_TESTS := $(addprefix tests/integration/,agent hooks) \
 	$(addprefix tests/unit/phlareweb/,agent attach cli/run_summary host pytest_budget)
 test-profiler-oldest: JOBS = 4
 test-profiler-oldest: kernels pythons $(VENV)/oldest.stamp
-	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) --ds= $(or $(ARGS),$(PROFILER_TESTS))
+	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) -o DJANGO_SETTINGS_MODULE= $(or $(ARGS),$(PROFILER_TESTS))
 
 $(VENV)/oldest.stamp: tests/requirements-oldest.txt $(VENV)/pythons/3.11/bin/python | $(VENV)/native.stamp
 	$(VENV)/pythons/3.11/bin/python -m venv --clear $(OLDEST)

@@ -7,12 +7,10 @@ import signal
 import socket
 import subprocess
 import sys
-from dataclasses import fields
 from pathlib import Path
 
 import pytest
 
-from ingest.operations.health_status import HealthStatus
 from phlareweb.cli.context import found_url
 from phlareweb.cli.server import ServerUnreachableError
 from phlareweb.host import local_servers
@@ -23,7 +21,7 @@ MAIN = LocalServer("http://127.0.0.1:4040", "/checkout/data", "/checkout")
 ONE = LocalServer("http://127.0.0.1:4041", "/tmp/one", "/checkout")
 OTHER = LocalServer("http://[::1]:4042", "/tmp/other", "/other")
 
-HEALTH = {field.name: None for field in fields(HealthStatus)}
+HEALTH = dict.fromkeys(local_servers._HEALTH_FIELDS)
 
 
 @pytest.fixture(autouse=True)
