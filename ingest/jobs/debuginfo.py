@@ -55,7 +55,7 @@ def fetch(tenant: str, build_id: str) -> None:
         with tempfile.NamedTemporaryFile(prefix="debuginfo-") as file:
             problem = download(config.debuginfod_url, build_id, file, config.debuginfo_max_bytes)
             file.flush()
-            problem = problem or uploads.receive(tenant, build_id, file, Path(file.name))
+            problem = problem or uploads.receive(tenant, build_id, file, Path(file.name), may_replace=True)
         if problem is None:
             uploads.finish(tenant, build_id)
         elif problem.reason in (Reason.NO_ANSWER, Reason.INTERNAL):
