@@ -135,7 +135,7 @@ def cost_report(querier: Querier, query: CostQuery, services: Mapping[str, Servi
     sources = together([types.sources, *(result.sources for result in results)])
     periods = {name: (time.start_ms, time.end_ms) for name, time in services.items() if name in chosen}
     raw_ns = sum(services[name].cpu_ns for name in periods)
-    begins_earlier = all(first_ms < start_ms - MS_PER_HOUR for start_ms, _ in periods.values())
+    begins_earlier = all(first_ms < start_ms for start_ms, _ in periods.values())
     if len(periods) < len(chosen) or (begins_earlier and sum(times_ns) > _EXPIRED_FACTOR * raw_ns):
         # Where only roll-ups remain, only the start of all services together is known, and only to the hour.
         periods = dict.fromkeys(chosen, (max(sel.start_ms, min(first_ms, sel.until_ms - MS_PER_HOUR)), sel.until_ms))

@@ -38,6 +38,8 @@ class ServiceResponse(serializers.Serializer):
 
     name = serializers.CharField()
     cores = AmountResponse()
+    cores_from_ms = serializers.IntegerField(allow_null=True, help_text="Start of the period that `cores` covers.")
+    cores_until_ms = serializers.IntegerField(allow_null=True, help_text="Its end. Both are null without CPU time.")
     cpu_type = serializers.CharField(help_text="Profile type from which the CPU cores are computed.")
     memory = AmountResponse(help_text="Resident bytes of all processes together, or the heap if only that is sent.")
     memory_type = serializers.CharField()
@@ -97,9 +99,12 @@ class OverviewView(ApiView):
 
 
 def _service(usage: ServiceUsage, cores_of_all: float) -> dict[str, Any]:
+    from_ms, until_ms = usage.cores_period or (None, None)
     return {
         "name": usage.name,
         "cores": usage.cores,
+        "cores_from_ms": from_ms,
+        "cores_until_ms": until_ms,
         "cpu_type": usage.cpu_type,
         "memory": usage.memory,
         "memory_type": usage.memory_type,

@@ -53,7 +53,9 @@ class ForgetQuery(serializers.Serializer):
         default=False, help_text="Remove the instance even if it sends heartbeats or may have the last copy of data."
     )
     accepted_loss = serializers.CharField(
-        default="", help_text="The forecast's `loss`. Accepts that loss only, and never removes a running instance."
+        default="",
+        allow_blank=True,
+        help_text="The forecast's `loss`. Accepts that loss only, and never removes a running instance.",
     )
     queue = serializers.ChoiceField(
         choices=[queue_action.value for queue_action in QueueAction],

@@ -66,6 +66,7 @@ class ServiceUsage:
 
     name: str
     cores: Amount = Amount()
+    cores_period: tuple[int, int] | None = None  #: the time in which it ran; None without CPU time
     cpu_type: str = ""  #: id of the profile type that the cores are from
     memory: Amount = Amount()  #: bytes in use by all its processes
     memory_type: str = ""
@@ -119,6 +120,7 @@ def overview(reader: ServiceReader, sel: Selection) -> QueryResult[Overview]:
             row = replace(
                 row,
                 cores=_cores(usage),
+                cores_period=usage.service.run,
                 cpu_type=usage.cpu_type.id,
                 previous_release=_previous_release(usage, row.release),
                 cores_by_step=_optional(usage.line),

@@ -140,15 +140,18 @@ class Readers:
         parameters = {"from": query.first_ms, "until": query.last_ms + 1} | (
             {"service": services[0].value} if services else {}
         )
-        result = self._get("/api/v1/costs", parameters)
+        result, query = self._get("/api/v1/costs", parameters), _from_a_whole_hour(query)
         if any(source["name"].startswith("rollups/") for source in result["sources"]["missing"]):
             assert query.first_ms < self._model.retained_from_ms, result["sources"]
             return
         selection = self._model.select(query, with_expired=True)
-        first_ms = min((row.time_ms for row in selection.within(*_range(query))), default=query.first_ms)
-        from_ms = max(query.first_ms, min(first_ms, query.last_ms + 1 - HOUR_MS))
-        self._compare("costs span", query, {"from_ms": result["from_ms"]}, {"from_ms": from_ms})
-        range_ns = (query.last_ms + 1 - result["from_ms"]) * 10**6
+        times_ms = [row.time_ms for row in selection.within(*_range(query))]
+        from_ms, until_ms = result["from_ms"], result["until_ms"]
+        # The period includes the duration of the last profile, which may end after the range.
+        assert query.first_ms <= from_ms < until_ms, (query, result)
+        outside = sum(not from_ms <= time_ms < until_ms for time_ms in times_ms)
+        self._compare("costs span", query, {"profiles outside": outside}, {"profiles outside": 0})
+        range_ns = (until_ms - from_ms) * 10**6
         found = {
             (one["library"], kind): one[f"{kind}_cores"] * range_ns
             for one in result["libraries"]
@@ -159,9 +162,10 @@ class Readers:
 
     def services(self, query: Query) -> None:
         result = self._get("/api/v1/overview", {"from": query.first_ms, "until": query.last_ms + 1})
-        listed = {one["name"]: one for one in result["services"]}
-        range_ns = (query.last_ms + 1 - result["cores_from_ms"]) * 10**6
+        listed, query = {one["name"]: one for one in result["services"]}, _from_a_whole_hour(query)
         for name in sorted({row.labels["service_name"] for row in self._model.rows.values()}):
+            period_ms = [listed.get(name, {}).get(f"cores_{edge}_ms") or 0 for edge in ("from", "until")]
+            range_ns = (period_ms[1] - period_ms[0]) * 10**6
             memory = Query(IN_USE, (Condition("service_name", "=", name),), query.first_ms, query.last_ms)
             cpu = replace(memory, profile_type=CPU)
             for asked, field, unit in ((cpu, "cores", range_ns), (memory, "memory", 1)):
@@ -265,6 +269,12 @@ class Readers:
 def _parameters(query: Query, **more: object) -> dict[str, object]:
     times = {"from": query.first_ms, "until": query.last_ms + 1}
     return {"profile_type": query.profile_type, "query": query.selector, **times, **more}
+
+
+def _from_a_whole_hour(query: Query) -> Query:
+    """Return the range of the figures by service. Like a service's page, one above 13 hours begins at a whole hour."""
+    is_long = query.last_ms - query.first_ms > 13 * HOUR_MS
+    return replace(query, first_ms=-(-query.first_ms // HOUR_MS) * HOUR_MS) if is_long else query
 
 
 def _range(query: Query) -> tuple[int, int]:

@@ -47,7 +47,8 @@ def mistyped(random: Random, text: str) -> str:
 def _selector(random: Random) -> str:
     matchers = random.choice((",", ", ", " or ")).join(random.sample(_MATCHERS, random.randint(1, 3)))
     name = random.choice(_NAMES)
-    return random.choice((name, name, f"{name}{{{matchers}}}", f'{{"x", {matchers}}}'))
+    named_alternatives = matchers.replace(" or ", ' or "x", ')  # each needs a matcher that rejects the empty value
+    return random.choice((name, name, f"{name}{{{matchers}}}", f'{{"x", {named_alternatives}}}'))
 
 
 def _modifiers(random: Random) -> str:
