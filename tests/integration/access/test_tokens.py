@@ -104,7 +104,9 @@ def test_a_push_only_token_can_upload_debug_information(cluster: Cluster) -> Non
     options = ["--json", "--url", f"http://127.0.0.1:{cluster.port}", "--token", token(cluster, "pipeline", "push")]
     ended = CliRunner().invoke(cli, ["debuginfo", "upload", *options, *map(str, files)])
     assert ended.exit_code == 1, ended.output
-    assert [one["state"] for one in json.loads(ended.output)["files"]] == ["ready", "unusable", "ready"]
+    results = json.loads(ended.output)["files"]
+    assert [result["state"] for result in results] == ["ready", "", "ready"]
+    assert "Replacing them needs the scope admin" in results[1]["problem"]
 
 
 def test_a_site_admin_can_query_both_tenants_together(cluster: Cluster) -> None:
