@@ -7,7 +7,6 @@ which are five times faster to create than frozen dataclasses.
 from collections.abc import Collection, Mapping
 from enum import StrEnum
 from operator import attrgetter
-from types import MappingProxyType
 from typing import NamedTuple
 
 from ingest.profiles.pprof.language import Language
@@ -50,7 +49,7 @@ class ItemResult(NamedTuple):
     raw_bytes: int = 0  #: decompressed size; the received size if it was rejected earlier
     time_ns: int = 0  #: time of the profile; 0 if it was rejected
     language: Language = Language.UNKNOWN
-    dropped: Mapping[str, int] = MappingProxyType({})  #: counts of dropped parts, by reason
+    dropped: Mapping[str, int] = frozendict()  #: counts of dropped parts, by reason
     suspects: tuple[Suspect, ...] = ()  #: warnings about a profile that is valid
 
 

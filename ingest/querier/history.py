@@ -284,7 +284,7 @@ class History:
         pool = ThreadPoolExecutor(_AT_ONCE, "history")
         try:
             reads = [partial(copy_context().run, call_and_charge, partial(read_rollup, rollup)) for _, rollup in stored]
-            each = pool.map(call, reads)
+            each = pool.map(call, reads, buffersize=2 * _AT_ONCE)
             for (tenant, rollup), found in zip(stored, each, strict=True):
                 check_wanted()
                 progress.add(1)

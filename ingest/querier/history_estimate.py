@@ -40,7 +40,8 @@ class HistoryEstimate:
         for cell, totals in self._totals.items():
             time = SampledTime(
                 stored=totals[CPU_TIME.id, None] - totals[CPU_TIME.id, NOT_SAMPLED],
-                surplus=totals[CPU_SURPLUS.id, None] // 2,  # the stack `SURPLUS` repeats the others
+                # The stack `SURPLUS` repeats the sum of the others: with 3 ms and 4 ms, it has 7, and the total is 14.
+                surplus=totals[CPU_SURPLUS.id, None] // 2,
                 between=totals[CPU_TIME.id, BETWEEN_SAMPLES],
             )
             if time.needs_estimate and totals[CPU_TIME.id, None]:

@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
-from types import MappingProxyType
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -132,7 +131,7 @@ def fleet_page(
     given = {"from": default_start, **{key: value for key, value in request.GET.items() if value}}
     context: dict[str, Any] = {
         "nav": name,
-        "given": MappingProxyType(given),
+        "given": frozendict(given),
         "now": datetime.now(UTC),
         **(always or {}),
     }

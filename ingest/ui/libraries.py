@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from types import MappingProxyType
 from typing import Any, Final, TypedDict
 
 from django.conf import settings
@@ -114,7 +113,7 @@ def _build_context(page: FleetPage) -> LibrariesContext:
         "order": query.order,
         "library": {"name": name, "language": language, "address": shown.own(library=page.given.get("library"))},
         "headline": None if first is None else shown.row("libraries", first),
-        "lists": MappingProxyType(lists),
+        "lists": frozendict(lists),
         "cores": shown_cores(report.cores),
         "money": _money(report.cores),
         "service_count": report.service_count,

@@ -8,7 +8,6 @@ States are strings, so that a missing or zero value cannot be mistaken for ACTIV
 
 from dataclasses import dataclass
 from enum import StrEnum
-from types import MappingProxyType
 
 from ring.errors import IllegalTransitionError
 
@@ -27,7 +26,7 @@ UNHEALTHY = "UNHEALTHY"
 
 
 #: The transitions that a running instance may make. Any other is a programming error.
-ALLOWED: MappingProxyType[InstanceState, frozenset[InstanceState]] = MappingProxyType(
+ALLOWED: frozendict[InstanceState, frozenset[InstanceState]] = frozendict(
     {
         InstanceState.PENDING: frozenset({InstanceState.JOINING}),
         InstanceState.JOINING: frozenset({InstanceState.PENDING, InstanceState.ACTIVE}),
@@ -37,7 +36,7 @@ ALLOWED: MappingProxyType[InstanceState, frozenset[InstanceState]] = MappingProx
 )
 
 #: Stored state -> state after a restart: an interrupted join starts over, and an interrupted leave is cancelled.
-RESUMED: MappingProxyType[InstanceState, InstanceState] = MappingProxyType(
+RESUMED: frozendict[InstanceState, InstanceState] = frozendict(
     {
         InstanceState.PENDING: InstanceState.PENDING,
         InstanceState.JOINING: InstanceState.PENDING,

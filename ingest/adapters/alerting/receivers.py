@@ -5,7 +5,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
-from types import MappingProxyType
 from typing import Any, Final
 
 import structlog
@@ -135,7 +134,7 @@ class NotificationSender:
         subject: NotificationSubject,
         message: Any,
         path: str = "",
-        headers: Mapping[str, str] = MappingProxyType({}),
+        headers: Mapping[str, str] = frozendict(),
     ) -> DeliveryResult:
         """Send a message and record the result. Nothing is sent during the receiver's ``Retry-After``."""
         with suppress(UnavailableError):  # an early message is better than a lost one

@@ -11,6 +11,7 @@ no matter how these two steps interleave with the rebuild:
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import batched
 
 from ingest.adapters.catalogue.deletion_records import reopen_all_deletions
 from ingest.adapters.catalogue.orm_catalogue import OrmCatalogue
@@ -151,8 +152,7 @@ def _ulid_of(key: str) -> str:
 def _catalogued_ulids(records: type[BlockRecord] | type[MetricBlockRecord], keys: Sequence[str]) -> set[str]:
     """Return the ULIDs of the blocks among `keys` that have a row."""
     ulids: set[str] = set()
-    for start in range(0, len(keys), _ROWS_AT_ONCE):
-        batch = [_ulid_of(key) for key in keys[start : start + _ROWS_AT_ONCE]]
+    for batch in batched(map(_ulid_of, keys), _ROWS_AT_ONCE, strict=False):
         ulids.update(records.objects.filter(ulid__in=batch).values_list("ulid", flat=True))
     return ulids
 

@@ -1,5 +1,7 @@
 """Finds and deletes the Redis keys of one tenant. The functions raise redis.RedisError."""
 
+from itertools import batched
+
 import redis
 
 from ingest.adapters.redis import keys
@@ -29,5 +31,5 @@ def keys_of_tenant(client: redis.Redis, tenant: str) -> list[bytes]:
 def delete_keys_of_tenant(client: redis.Redis, tenant: str) -> None:
     client.zrem(keys.INBOXES_KEY, tenant)
     found = keys_of_tenant(client, tenant)
-    for first in range(0, len(found), _SCAN_COUNT):
-        client.unlink(*found[first : first + _SCAN_COUNT])
+    for batch in batched(found, _SCAN_COUNT, strict=False):
+        client.unlink(*batch)

@@ -146,8 +146,8 @@ class RedisLimits(TokenBucketStore, SeriesRegistry, HATracker):
     def _count_label_values(self, key: bytes, labels: Sequence[tuple[str, str]]) -> None:
         # A failure must not undo the registration, or the push would be accepted without a limit.
         with suppress(redis.RedisError):
-            for first in range(0, len(labels), MAX_MEMBERS_PER_RUN):
-                texts = map(_encode, itertools.chain.from_iterable(labels[first : first + MAX_MEMBERS_PER_RUN]))
+            for run in itertools.batched(labels, MAX_MEMBERS_PER_RUN, strict=False):
+                texts = map(_encode, itertools.chain.from_iterable(run))
                 self._count_values(keys=[key], args=[2 * self._window_ms, _MAX_COUNTED_LABELS, *texts])
 
     def largest_services(self, tenant: str, limit: int) -> list[ServiceUsage] | None:
@@ -184,8 +184,7 @@ class RedisLimits(TokenBucketStore, SeriesRegistry, HATracker):
         """
         elected: set[Replica] = set()
         try:
-            for first in range(0, len(replicas), MAX_MEMBERS_PER_RUN):
-                run = replicas[first : first + MAX_MEMBERS_PER_RUN]
+            for run in itertools.batched(replicas, MAX_MEMBERS_PER_RUN, strict=False):
                 arguments: list[Any] = [self._failover_ms, *itertools.chain.from_iterable(run)]
                 elected.update(run[int(index)] for index in self._elect(keys=[replica_key(tenant)], args=arguments))
         except redis.RedisError as error:

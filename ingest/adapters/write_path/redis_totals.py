@@ -7,7 +7,7 @@ changed.
 """
 
 from collections.abc import Sequence
-from itertools import chain
+from itertools import batched, chain
 
 import redis
 
@@ -48,8 +48,8 @@ class RedisTotals(DeltaTotals):
         """
         try:
             with self._client.pipeline(transaction=False) as pipeline:
-                for first in range(0, len(names), _AT_ONCE):
-                    pipeline.mget([totals_key(tenant, name) for name in names[first : first + _AT_ONCE]])
+                for batch in batched(names, _AT_ONCE, strict=False):
+                    pipeline.mget([totals_key(tenant, name) for name in batch])
                 found = list(chain.from_iterable(pipeline.execute()))
             run = self._run()
         except redis.RedisError as error:
@@ -61,8 +61,7 @@ class RedisTotals(DeltaTotals):
         done: list[bool] = []
         try:
             run = self._run()
-            for first in range(0, len(changes), _AT_ONCE):
-                some = changes[first : first + _AT_ONCE]
+            for some in batched(changes, _AT_ONCE, strict=False):
                 keys = [totals_key(tenant, name) for name, _, _ in some]
                 values = chain.from_iterable(change[1:] for change in some)
                 done += map(bool, self._swap(keys=keys, args=[TTL_SECONDS, run, *values]))

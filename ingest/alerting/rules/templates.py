@@ -1,7 +1,7 @@
 """Expands Prometheus alert templates such as ``{{ $value | humanizePercentage }}``.
 
 This interpreter is more lenient than Go's: integers can be compared with floats, and ``printf`` accepts numeric strings
-as numbers. We wrote our own interpreter because no Python library implements Go's template language.
+as numbers. It is our own, because the packages for Go's templates are unmaintained, incomplete or bindings to Go.
 """
 
 import inspect

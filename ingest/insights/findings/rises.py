@@ -59,7 +59,10 @@ def recent_start_ms(service: str, now_ms: int) -> int:
 
 
 def check_rises(scope: CheckScope, last: CheckResult[Rises]) -> CheckResult[Rises]:
-    """Return a service's rises as the state. Their findings also depend on those about its releases."""
+    """Find a service's rises: routes and tasks whose duration, failures or queue time have grown.
+
+    They are returned as the check's state. ``rise_findings`` words them, because a release may explain a rise.
+    """
     sources = scope.sources
     check = RiseCheck(
         sources.querier,

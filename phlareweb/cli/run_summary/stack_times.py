@@ -1,4 +1,4 @@
-"""Gives the times of a table of lines back to whole stacks, so that trees and graphs agree with the table."""
+"""Distributes each line's time over its stacks, so that trees and graphs agree with the table."""
 
 from __future__ import annotations
 
@@ -59,7 +59,8 @@ def stack_times(
 
 
 def _shares(stacks: list[tuple[Stack, list[int]]], preferred: int) -> list[tuple[Stack, float]]:
-    for column in (preferred, _WALL + _BUSY - preferred):
+    other = _BUSY if preferred == _WALL else _WALL
+    for column in (preferred, other):
         if (total := sum(values[column] for _, values in stacks)) > 0:
             return [(stack, values[column] / total) for stack, values in stacks if values[column]]
     return []

@@ -138,7 +138,7 @@ def test_a_request_of_gevent_keeps_its_waits_and_owns_the_greenlets_that_it_spaw
         return sum(sample.value for sample in samples if "call_state" not in sample.labels) / 1e9
 
     for function in ("join", "pause"):
-        assert wall_seconds(function) == pytest.approx(seconds[function], rel=0.35), function
+        assert wall_seconds(function) == pytest.approx(seconds[function], rel=0.2), function
     assert wall_seconds("forgotten") == 0
     assert receiver.cpu_seconds("compute", method="GET") > 0.5 * seconds["compute"]
     assert all("join" in sample.functions for sample in receiver.select("cpu", "compute"))

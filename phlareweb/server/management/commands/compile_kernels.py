@@ -62,7 +62,7 @@ class Command(BaseCommand):
         awaited = set(names).intersection(compilation.first_kernel_modules())
         # ``up`` counts the modules that it waits for, as its progress page does.
         counted = compilation.first_kernel_modules() if in_background else names
-        cores = min(len(names), os.cpu_count() or 1)
+        cores = min(len(names), os.process_cpu_count() or 1)
         ready: list[str] = []
         running: dict[Future[None], str] = {}
         spawn = multiprocessing.get_context("spawn")
