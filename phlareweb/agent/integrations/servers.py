@@ -68,6 +68,15 @@ def _hook_attribute(boundary: Boundary, path: str, attribute: str, profiler: Pro
     wrap(getattr(module, class_name), name, before=measure)
 
 
+def _hook_granian(boundary: Boundary, suffix: str, profiler: ProcessProfiler, module: Any) -> None:
+    """Granian 3 has a class for each runtime, such as ``TrioASGIApp``. Granian 2 has one function."""
+    classes = [name for name in vars(getattr(module, "impl", module)) if name.endswith(suffix)]
+    for name in classes:
+        _hook_argument(boundary, f"{name}.__init__", profiler, module.impl)
+    if not classes:
+        _hook_argument(boundary, "_callback_wrapper", profiler, module)
+
+
 def _hook_hypercorn(profiler: ProcessProfiler, module: Any) -> None:
     _hook_argument(asgi_boundary, "ASGIWrapper.__init__", profiler, module)
     _hook_argument(wsgi_boundary, "WSGIWrapper.__init__", profiler, module)
@@ -90,8 +99,8 @@ HOOKS = {
     "cheroot.wsgi": partial(_hook_attribute, wsgi_boundary, "Server.prepare", "wsgi_app"),
     "daphne.server": partial(_hook_attribute, asgi_boundary, "Server.run", "application"),
     "gevent.pywsgi": partial(_hook_attribute, wsgi_boundary, "WSGIServer.start", "application"),
-    "granian.asgi": partial(_hook_argument, asgi_boundary, "_callback_wrapper"),
-    "granian.wsgi": partial(_hook_argument, wsgi_boundary, "_callback_wrapper"),
+    "granian.asgi": partial(_hook_granian, asgi_boundary, "ASGIApp"),
+    "granian.wsgi": partial(_hook_granian, wsgi_boundary, "WSGIApp"),
     "gunicorn.workers.gasgi": partial(_hook_attribute, asgi_boundary, "ASGIWorker.run", "asgi"),
     "gunicorn.workers.ggevent": partial(_hook_attribute, wsgi_boundary, "GeventWorker.run", "wsgi"),
     "gunicorn.workers.gthread": partial(_hook_attribute, wsgi_boundary, "ThreadWorker.run", "wsgi"),

@@ -82,7 +82,8 @@ def summarize(program: ProgramCosts, sources: SourceTexts, size: SummarySize) ->
     tables: list[Table] = []
     for handler in handlers[: size.handlers]:
         calls, groups = program.calls[handler], program.samples_of(handler)
-        is_whole_program = not tables and calls.kind == RUN_KIND[1]
+        # The cells of a notebook are the program, also beside the run of the command that executes them.
+        is_whole_program = (not tables and calls.kind == RUN_KIND[1]) or handler.task == NOTEBOOK_TASK
         of_handler = builder._replace(max_rows=size.rows) if is_whole_program else builder
         tables.append(of_handler.of_calls(handler, calls, groups))
         if handler.route == NO_ROUTE[1] and not (handler.variant or handler.task):

@@ -32,7 +32,6 @@ PROGRAMS = {
     "fail": (1, ""),
     "trace_with_ddtrace": (0, "traces arrived: True"),
 }
-NEEDS_DDTRACE = pytest.mark.skipif(sys.version_info >= (3, 15), reason="ddtrace has no wheel for Python 3.15")
 
 
 def outcome(*command: str) -> tuple[int, str, list[str]]:
@@ -43,9 +42,7 @@ def outcome(*command: str) -> tuple[int, str, list[str]]:
     return done.returncode, done.stdout, [line for line in done.stderr.splitlines() if not line.startswith("phlare: ")]
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=NEEDS_DDTRACE if "ddtrace" in name else ()) for name in PROGRAMS]
-)
+@pytest.mark.parametrize("name", PROGRAMS)
 @pytest.mark.quick
 def test_output_and_exit_status_are_the_same(receiver: ProfileReceiver, name: str) -> None:
     command = (sys.executable, "behaviour.py", name)

@@ -126,13 +126,9 @@ CALLS_AND_FAILURES = {
     "grpc threads": GRPC,
     "grpc asyncio": GRPC,
 }
-NEEDS_DDTRACE = pytest.mark.skipif(sys.version_info >= (3, 15), reason="ddtrace has no wheel for Python 3.15")
 
 
-@pytest.mark.parametrize(
-    "program",
-    [pytest.param(name, marks=NEEDS_DDTRACE if name == "traced_stream" else ()) for name in CALLS_AND_FAILURES],
-)
+@pytest.mark.parametrize("program", CALLS_AND_FAILURES)
 @pytest.mark.quick
 def test_calls_and_failures_are_exact(receiver: ProfileReceiver, program: str) -> None:
     calls, failures = CALLS_AND_FAILURES[program]
