@@ -80,12 +80,14 @@ test-clients: $(VENV)/pythons/3.11/bin/python
 test-deployment containers: $(VENV)/pythons/3.11/bin/python $(VENV)/pythons/3.15/bin/python
 
 # pytest itself runs on the oldest Python, with the client alone. Tests that need a server start it from $(VENV).
+# The cases that name another Python are left to test-profiler.
 OLDEST := $(VENV)/oldest
 PROFILER_TESTS := $(addprefix tests/integration/,agent hooks) \
 	$(addprefix tests/unit/phlareweb/,agent attach cli/run_summary host pytest_budget)
 test-profiler-oldest: JOBS = 4
 test-profiler-oldest: kernels pythons $(VENV)/oldest.stamp
-	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) -o DJANGO_SETTINGS_MODULE= $(or $(ARGS),$(PROFILER_TESTS))
+	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) -o DJANGO_SETTINGS_MODULE= \
+		-k 'not (3.10 or 3.12 or 3.13 or 3.14 or 3.15)' $(or $(ARGS),$(PROFILER_TESTS))
 
 $(VENV)/oldest.stamp: tests/requirements-oldest.txt $(VENV)/pythons/3.11/bin/python | $(VENV)/native.stamp
 	$(VENV)/pythons/3.11/bin/python -m venv --clear $(OLDEST)

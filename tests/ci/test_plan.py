@@ -13,7 +13,7 @@ from tests.ci.runner import run_stages
 from tests.ci.stages import BY_NAME, STAGES
 
 FIXED = [stage.name for stage in STAGES if stage.is_fixed]
-REQUIRED = ["profiler", "cluster", "hosts"]
+REQUIRED = ["profiler", "profiler-oldest", "cluster", "hosts"]
 OPTIONAL = [stage.name for stage in STAGES if stage.may_be_postponed]
 OTHERS = REQUIRED + OPTIONAL
 #: An input of every stage.
@@ -131,7 +131,7 @@ def test_a_pass_expires_after_a_day():
 
 @pytest.mark.parametrize(
     ("path", "stages"),
-    [("ingest/distributor/push.py", ["cluster", "hosts"]), ("phlareweb/agent/native/memory.c", ["profiler"])],
+    [("ingest/distributor/push.py", ["cluster", "hosts"]), ("phlareweb/agent/native/memory.c", ["profiler", "profiler-oldest"])],
 )
 def test_no_budget_postpones_the_stages_of_the_write_path_and_the_profiler(path, stages):
     run(*OTHERS)

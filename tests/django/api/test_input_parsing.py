@@ -136,6 +136,12 @@ def rest(path: str, parameter: str, at: int) -> Place:
     return read
 
 
+def timeline_limit(site: Site, text: str) -> Any:
+    """The view reads one series more, to find out whether there is a rest."""
+    found = rest("timeline", "limit", 4)(site, text)
+    return found - 1 if isinstance(found, int) else found
+
+
 def option(command: click.Command, name: str) -> Place:
     """An option of ``phlare``."""
 
@@ -230,7 +236,7 @@ COUNTS: dict[str, Place] = {
     "phlare top --limit": option(top, "limit"),
     "phlare query --depth": option(query, "depth"),
     "max_nodes": rest("flamegraph", "max_nodes", 2),
-    "limit": rest("timeline", "limit", 4),
+    "limit": timeline_limit,
     "limit of a rule": in_rules("limit"),
     "modulus of relabelling": modulus,
 }

@@ -142,7 +142,7 @@ def test_text_on_colours_has_enough_contrast(theme: str, text: str, background: 
 
 
 def test_only_text_that_is_about_to_be_replaced_is_faded() -> None:
-    rules = [rule for sheet in SHEETS.values() for rule in re.findall(r"([^{};]+)\{[^{}]*?\bopacity: ([\d.]+)", sheet)]
+    rules = [rule for sheet in SHEETS.values() for rule in re.findall(r"([^{};]+)\{[^{}]*?\sopacity: ([\d.]+)", sheet)]
     faded = {selector.strip() for selector, opacity in rules if float(opacity) < 1}
     assert faded == {".busy", ".outside .share, .outside .swatch", "50%"}  # the last belongs to a pulsing dot
 

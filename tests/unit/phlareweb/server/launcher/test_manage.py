@@ -143,6 +143,7 @@ def test_command_inherits_the_running_servers_variables_unless_overridden(monkey
     monkeypatch.setattr(os, "environ", {"PHLARE_BIND": "127.0.0.1"})
     monkeypatch.setattr(local_servers, "running", lambda: [server])
     monkeypatch.setattr("django.core.management.execute_from_command_line", execute)
+    monkeypatch.setattr(manage, "_ON_ANY_VERSION", {"ring"})  # so that it reads no database
 
     manage.run(["manage.py", "ring", "status"])
 
