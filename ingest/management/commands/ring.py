@@ -139,7 +139,7 @@ class Command(BaseCommand):
                     self._all_ready()
                 case "ready":
                     self._ready(store, options["instance"])
-        except (redis.RedisError, OSError) as error:
+        except redis.RedisError as error:
             raise CommandError(f"Redis is unavailable: {error}") from error
         finally:
             client.close()

@@ -3,6 +3,7 @@
 import importlib.util
 import io
 import json
+import os
 import re
 import subprocess
 import tempfile
@@ -226,6 +227,14 @@ def test_without_redis_the_command_fails_with_a_message(settings, tmp_path: Path
     settings.RING = CONFIG
     with pytest.raises(CommandError, match="Redis is unavailable"):
         run("status")
+
+
+def test_a_closed_output_is_not_blamed_on_redis(store: RedisRingStore) -> None:
+    read_end, write_end = os.pipe()
+    os.close(read_end)  # as `head` does after its last line
+
+    with pytest.raises(BrokenPipeError), open(write_end, "wb", buffering=0) as pipe:
+        call_command("ring", "status", stdout=io.TextIOWrapper(pipe, write_through=True))
 
 
 @pytest.mark.parametrize(
