@@ -110,6 +110,8 @@ async def computes():
 
 async def everything():
     await computes()
+    # Inside a handler, the import would block the loop before the other handlers' child tasks have a stack.
+    importlib.import_module("anyio")
     await asyncio.gather(*map(serve, WAITING + WITH_ANYIO))
 
 
