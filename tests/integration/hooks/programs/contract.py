@@ -33,6 +33,8 @@ from phlareweb.agent.process import installed_profiler
 REPLACED = ("gc.enable", "gc.disable", "gc.isenabled")
 #: Importing these would make the process a uWSGI master.
 NOT_IMPORTED = ("pyuwsgi", "uwsgidecorators")
+if sys.version_info < (3, 12):
+    NOT_IMPORTED += ("django.tasks.signals",)  # new in Django 6, which needs Python 3.12
 COMPILED_DEPENDENCIES = {"celery.bin.celery": "wcwidth", "sqlalchemy.ext.asyncio": "greenlet"}
 CLASSES = (TimeLimitError, TimeoutError, ValueError, KeyError, RuntimeError, KeyboardInterrupt, TypeError)
 
