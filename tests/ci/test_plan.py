@@ -131,7 +131,10 @@ def test_a_pass_expires_after_a_day():
 
 @pytest.mark.parametrize(
     ("path", "stages"),
-    [("ingest/distributor/push.py", ["cluster", "hosts"]), ("phlareweb/agent/native/memory.c", ["profiler", "profiler-oldest"])],
+    [
+        ("ingest/distributor/push.py", ["cluster", "hosts"]),
+        ("phlareweb/agent/native/memory.c", ["profiler", "profiler-oldest"]),
+    ],
 )
 def test_no_budget_postpones_the_stages_of_the_write_path_and_the_profiler(path, stages):
     run(*OTHERS)
