@@ -11,8 +11,9 @@ const isChosen = (theme) => theme === 'dark' || theme === 'light';
 const CONTROLS = '[x-on\\:click]:not(a[href], button, input, #changelist-filter-close)';
 /** Accessible names of icon buttons, by icon name. */
 const SYMBOL_NAMES = {
-  dock_to_right: 'Toggle sidebar',
-  close: 'Close sidebar',
+  left_panel_close: 'Toggle sidebar',
+  left_panel_open: 'Toggle sidebar',
+  close: 'Close',
   more_vert: 'More',
   visibility: 'Show password',
 };
@@ -23,9 +24,9 @@ let opened = null;
 // Before the first paint: use the theme that was chosen on the pages, and pass changes back when leaving.
 try {
   const chosen = localStorage.getItem(PAGES);
-  localStorage.setItem(ADMIN, JSON.stringify(isChosen(chosen) ? chosen : 'auto'));
+  localStorage.setItem(ADMIN, isChosen(chosen) ? chosen : 'auto');
   addEventListener('pagehide', () => {
-    const theme = JSON.parse(localStorage.getItem(ADMIN) ?? '""');
+    const theme = localStorage.getItem(ADMIN);
     if (isChosen(theme)) localStorage.setItem(PAGES, theme);
     else localStorage.removeItem(PAGES);
   });
