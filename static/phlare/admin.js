@@ -47,6 +47,10 @@ document.addEventListener('alpine:initialized', () => {
     const name = SYMBOL_NAMES[control.textContent.trim()];
     if (name) control.setAttribute('aria-label', name);
   }
+  // A date and its time share one label, which is attached to neither input.
+  for (const input of document.querySelectorAll('.datetime input[placeholder]')) {
+    input.setAttribute('aria-label', input.placeholder);
+  }
   for (const symbol of document.querySelectorAll('.material-symbols-outlined:not([role])')) {
     // Hide icons next to text from screen readers.
     if (symbol.parentElement.textContent.trim() !== symbol.textContent.trim())
