@@ -1,4 +1,4 @@
-"""Keeps the folders of the profiler private, whoever has created them or changed their modes."""
+"""Keeps the profiler's folders private, including existing ones and those with changed permissions."""
 
 from __future__ import annotations
 

@@ -115,7 +115,7 @@ class EditableAdmin(ModelAdmin):
         return _asking_again(super().changelist_view, request, *args, **options)
 
     def get_deleted_objects(self, objs: Any, request: HttpRequest) -> Any:
-        """Return what a deletion would remove. Abort a confirmed one if its page has shown something else."""
+        """Return the objects to delete. Abort a confirmed deletion if its confirmation page listed other objects."""
         found = super().get_deleted_objects(objs, request)
         rows = sorted(objs, key=lambda row: row.pk)
         versions = [

@@ -95,7 +95,7 @@ def _file_of(module: str) -> str:
 
 @lru_cache(maxsize=256)
 def _dotted_names(file: str) -> frozenset[str]:
-    """Return what could be a public host in a source file, in lower case."""
+    """Return the dotted names in a source file that could be public hostnames, in lower case."""
     with suppress_own(OSError), _open(file, "rb") as opened:
         return frozenset(re.findall(_DOTTED_NAME, opened.read().decode(errors="replace").lower()))
     return frozenset()

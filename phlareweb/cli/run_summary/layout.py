@@ -39,7 +39,7 @@ def report_lines(run: SavedRun) -> list[str]:
 
 
 def comparison_lines(comparison: Comparison) -> list[str]:
-    """Return what has changed, after the reasons why the runs are not comparable, if there are any."""
+    """Return the lines of a comparison: any reasons why the runs are not comparable, then the changes."""
     lines = [f"phlare: {note}" for note in _obstacle_notes(comparison)]
     for table in comparison_tables(comparison):
         lines += [f"phlare: {table.title}", *(line for row in table.rows for line in row.lines())]

@@ -103,7 +103,7 @@ class Ledger:
         return sorted({entry.service for entry in self.entries if times.from_ms <= entry.time_ms < times.until_ms})
 
     def of_region(self, region: str) -> Ledger:
-        """Return what a filter by region leaves."""
+        """Return the ledger filtered by region."""
         entries = [entry for entry in self.entries if entry.region == region]
         memory = {service: [own for own in sizes if own[0] == region] for service, sizes in self.memory.items()}
         return Ledger(entries, [], memory, self.peaks)
