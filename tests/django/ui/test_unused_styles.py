@@ -16,6 +16,7 @@ OF_THE_ADMIN = {
     "#nav-sidebar-apps",
     "#result_list",
     ".dark",
+    ".field-password",
     ".readonly",
     ".text-primary-600",
     ".truncate",
