@@ -70,14 +70,15 @@ def run(command: Sequence[str], folder: Path, **variables: str) -> None:
 
 def python_with(*requirements: str, python: str = sys.executable) -> Path:
     """Return the interpreter of an environment of ``python`` that has these pinned packages and nothing else."""
+    # An environment links to its base interpreter, so a checkout that has another one cannot share it.
+    base = os.path.realpath(python)
 
     def install(folder: Path) -> None:
-        run([python, "-m", "venv", "--without-pip", "."], folder)
+        run([base, "-m", "venv", "--without-pip", "."], folder)
         into = [sys.executable, "-m", "pip", "--python=bin/python", "install", "--quiet"]
         run([*into, "--disable-pip-version-check", *requirements], folder)
 
-    content = "\n".join([sys.version if python == sys.executable else python, *requirements]).encode()
-    return cached_build("python", content, install) / "bin" / "python"
+    return cached_build("python", "\n".join([base, *requirements]).encode(), install) / "bin" / "python"
 
 
 def python_with_pins(requirements: Path) -> Path:
