@@ -151,7 +151,7 @@ def _queue_worker(receiver: ProfileReceiver, service: str, costs: Path) -> Itera
     ):
         if service == "rq":
             queue = rq.Queue(connection=client)
-            with _running(receiver, ["rq", "worker", "--url", broker.url], costs):
+            with _running(receiver, ["rq", "worker", "--url", broker.url, "-w", "rq_workers.Worker"], costs):
                 yield lambda handler: queue.enqueue(f"measured.{handler}")
         else:
             with _running(receiver, ["celery", "-A", "measured", "worker", "-c2"], costs, BROKER=broker.url):

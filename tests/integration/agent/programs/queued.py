@@ -64,12 +64,13 @@ def dramatiq(url):
 def rq(url):
     import redis
     import rq
+    import rq_workers
 
     queue = rq.Queue(connection=redis.Redis.from_url(url))
     with sending("__main__.work"):
         queue.enqueue("__main__.work", "__main__.work")
     time.sleep(WAIT)
-    rq.SimpleWorker([queue], connection=queue.connection).work(burst=True)
+    rq_workers.SimpleWorker([queue], connection=queue.connection).work(burst=True)
 
 
 def requests(_url):
