@@ -58,6 +58,12 @@ class PrecedingCluster(ManualCluster):
         self._checkout = checkout
         self._python = python_with_pins(checkout / "requirements.txt")
 
+    def compile_kernels(self) -> None:
+        """Fill the cache. On a busy machine, that takes longer than a process may take to start."""
+        subprocess.run(
+            [self._python, "manage.py", "compile_kernels"], cwd=self._checkout, env=self.environment, check=True
+        )
+
     def _launch(self, name: str, command: Sequence[str], environment: Mapping[str, str]) -> Any:
         with (self.folder / f"preceding-{name}.log").open("ab") as log:
             return subprocess.Popen(
@@ -163,6 +169,7 @@ def test_no_push_is_lost_and_no_result_is_wrong(checkout: Path, tmp_path: Path, 
                 start(coming, name)
                 wait_until_serving(coming, *ZONES.keys() & {name})
 
+        old.compile_kernels()
         start(old, "web", "worker", *ZONES)
         wait_until_serving(old, *ZONES)
         assert old.get("status/buildinfo")["data"]["version"] == PRECEDING_VERSION
