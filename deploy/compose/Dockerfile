@@ -5,7 +5,7 @@ FROM python:3.15-slim-trixie
 
 # postgresql-client is version 17: it backs up and restores PostgreSQL servers up to that version.
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-        ca-certificates postgresql-client tini tzdata \
+        ca-certificates postgresql-client tini \
     && rm -rf /var/lib/apt/lists/*
 
 # Every pin has a wheel. Requirements come before the code, so that their layer is reused when the code changes.

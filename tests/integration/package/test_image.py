@@ -56,8 +56,6 @@ def buildah(tmp_path: Path) -> Iterator[Buildah]:
     buildah("add", base, HOST_CERTIFICATES, CERTIFICATES)  # the cached base may come from another machine
     buildah("add", "--chown=10001:10001", base, os.path.realpath(kernel_cache.root()), "/var/cache/phlareweb/kernels")
     buildah("config", f"--env=PIP_CERT={CERTIFICATES}", "--env=PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
-    # The real base's Python looks here. The stand-in's looks in the folder that it was copied from.
-    buildah("config", "--env=PYTHONTZPATH=/usr/share/zoneinfo", base)
     buildah("commit", "--rm", base, "base")
     dockerfile = "deploy/compose/Dockerfile"
     options = ("--isolation=chroot", "--pull-never", "--from=localhost/base", f"--ignorefile={dockerfile}.dockerignore")

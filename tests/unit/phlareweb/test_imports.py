@@ -45,3 +45,8 @@ def test_a_command_checks_health_without_the_storage_engine_or_the_profiler(tmp_
     code = SETUP + "; import ingest.management.commands.ring, ingest.application.health_check"
     unneeded = ("numba", "pyarrow", "celery", "phlareweb.agent.process")
     assert loaded_by(code, unneeded, PHLARE_DATA_DIR=str(tmp_path)) == "[]"
+
+
+def test_a_worker_starts_on_a_host_without_time_zones(tmp_path):
+    code = SETUP + "; import phlareweb.celery_main, celery.apps.worker"
+    assert loaded_by(code, ("tzdata",), PHLARE_DATA_DIR=str(tmp_path), PYTHONTZPATH="") == "['tzdata']"
