@@ -83,6 +83,13 @@ static bool is_task_step(PyObject *callback) {
     return traverse && !PyType_Check(callback) && traverse(callback, find_task, nullptr);
 }
 
+/* A loop that instruments its callbacks schedules a function of its own, and passes the step as an argument. */
+static bool has_task_step(PyObject *const *objects, size_t count) {
+    for (size_t index = 0; index < count; index++)
+        if (PyCallable_Check(objects[index]) && is_task_step(objects[index])) return true;
+    return false;
+}
+
 /* The context of a future's done callback usually has no other owner. It ends with the callback, and needs no lease. */
 static bool is_owned_by_future(PyObject *context, PyObject *argument) {
     return Py_REFCNT(context) == 1 && python.task_type &&
@@ -105,7 +112,7 @@ static PyObject *call_soon(PyObject *self, PyObject *const *arguments, size_t fl
         if (Py_TYPE(context) == python.context_type) {
             share_variables(context);
             bool is_join = count == 3 && is_asyncio_task(arguments[2]);
-            if (is_task_step(arguments[1]) || (count == 3 && is_owned_by_future(context, arguments[2])))
+            if (has_task_step(arguments + 1, count - 1) || (count == 3 && is_owned_by_future(context, arguments[2])))
                 wake_context(context, is_join);
             else
                 lease = (struct lease){(uintptr_t)context, wake_callback(context, is_join)};

@@ -32,7 +32,7 @@ def executable(python: str) -> str:
 @pytest.mark.parametrize(
     ("python", "loop", "seed"),
     [
-        ("", "asyncio", 30),
+        ("", "asyncio", 50),  # it has more tasks than one cycle samples
         ("", "uvloop", 31),
         ("3.12", "asyncio", 33),
         ("3.13", "asyncio", 34),
