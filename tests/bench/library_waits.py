@@ -26,7 +26,6 @@ LIBRARIES = {
     "dask": "dask==2027.1.0",
     "curl_cffi": "curl_cffi==0.18.0",
     "socketio": "python-socketio==5.20.1",
-    "curio": "curio==1.6",
 }
 _SERVER_PACKAGE = "aiohttp==3.14.5"
 _CLIENTS, _SERVERS = (Path(__file__).parent / "waiting" / name for name in ("clients.py", "servers.py"))

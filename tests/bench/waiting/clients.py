@@ -181,24 +181,5 @@ def with_socketio():
     start_loop(asyncio.run, main())
 
 
-def with_curio():
-    import curio
-
-    async def request_part(delay):
-        await curio.sleep(delay)
-
-    async def request():
-        with timed("request"):
-            async with curio.TaskGroup() as group:
-                await group.spawn(request_part, LONG)
-                await group.spawn(request_part, SHORT)
-
-    async def main():
-        await request()
-        await pause_task(curio.sleep)
-
-    start_loop(curio.run, main)
-
-
 globals()[f"with_{sys.argv[1]}"]()
 print(json.dumps(seconds))
