@@ -110,7 +110,9 @@ def main() -> None:
     add_memory_options(parser)
     options = parser.parse_args()
     listed = subprocess.run([options.python, "-m", "test", "--list-tests"], capture_output=True, text=True).stdout
-    modules = options.modules or [name for name in MODULES.split() if re.search(rf"\btest_{name}\b", listed)]
+    modules = options.modules or [
+        name for name in MODULES.split() if re.search(rf"(?m)^(test\.)?test_{name}\b", listed)
+    ]
     if "test_threading" not in listed:
         parser.error(f"{options.python} has no test suite. Install it, or choose another interpreter with --python.")
     signal.signal(signal.SIGINT, signal.default_int_handler)  # in a background job, the tests would inherit SIG_IGN
