@@ -25,7 +25,6 @@ import math
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Protocol
 
 import xxhash
@@ -34,6 +33,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, go_quote, label_va
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import Labels, SampleType
+from ingest.scheduling.bounded_cache import bounded_cache
 
 #: Length of a window; the same as Pyroscope's timeout for idle series.
 WINDOW_SECONDS = 600
@@ -107,7 +107,7 @@ class SeriesRegistry(Protocol):
         ...
 
 
-@lru_cache(maxsize=4096)
+@bounded_cache(8 << 20)
 def series_of(sample_types: tuple[SampleType, ...], period_type: SampleType, placement: str) -> GroupSeries:
     """Return the series that a sample group is written to, one per sample type.
 
@@ -250,7 +250,7 @@ def _describe(usage: ServiceUsage) -> str:
     return f"The service {go_quote(usage.service_name)} has {usage.series}{label}."
 
 
-@lru_cache(maxsize=4096)
+@bounded_cache(8 << 20)
 def _type_names(sample_types: tuple[SampleType, ...], period_type: SampleType) -> tuple[bytes, ...]:
     """Return a name for each series of one label set, one per sample type."""
     period = f"{period_type.name}\xff{period_type.unit}"

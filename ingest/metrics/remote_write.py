@@ -11,7 +11,6 @@ protocol, so it has a specialised kernel that needs no table of fields.
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from functools import lru_cache
 from itertools import pairwise
 from typing import Final
 
@@ -20,7 +19,7 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from ingest.metrics.remote_histograms import read_histograms
-from ingest.metrics.sent_samples import MAX_EXEMPLARS, Exemplar, Metadata, SentSamples
+from ingest.metrics.sent_samples import MAX_EXEMPLARS, MAX_METADATA_CHARS, Exemplar, Metadata, SentSamples
 from ingest.metrics.write_kernels import KEY_BYTES, OTHERS, SAMPLES, read_series
 from ingest.profiles.budget import MAX_SERIES, too_many_items
 from ingest.profiles.decompression import decompress
@@ -30,6 +29,7 @@ from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.byte_strings import ByteStrings
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.scheduling.bounded_cache import bounded_cache
 
 _SNAPPY: Final = pa.Codec("snappy")
 #: Snappy's maximum expansion ratio: a 3-byte copy element yields 64 bytes.
@@ -38,6 +38,8 @@ _MAX_GROWTH: Final = 22
 _LENGTH_BYTES: Final = 5
 #: Limit on the expanded size of all labels. A small request can reference a long string a million times.
 _MAX_LABELS_BYTES: Final = 128 << 20
+#: This much of a field of metadata has all characters that are stored, also after a suffix is removed.
+_METADATA_BYTES: Final = 4 * MAX_METADATA_CHARS + len("_bucket")
 #: Indexed by the protocol's metric type.
 _TYPES: Final = ("unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset")
 #: Metric types that consist of several series, and the name suffixes of those series.
@@ -211,12 +213,13 @@ def _distinct_metadata(texts: list[bytes], names: I64, bounds: I64, metadata: Fi
     metrics = np.zeros(len(bounds) - 1, np.int64)
     metrics[np.repeat(np.arange(len(metrics)), np.diff(bounds) // 2)[is_name]] = names[1::2][is_name]
     columns = [column.tolist() for column in (metrics[metadata.message], *about)]
+    starts = [text[:_METADATA_BYTES] for text in texts]  # all metrics may refer to one long text
     for metric, kind, help_text, unit in dict.fromkeys(zip(*columns, strict=True)):
         if kind or help_text or unit:
-            yield _family(texts[metric], kind, texts[help_text], texts[unit])
+            yield _family(starts[metric], kind, starts[help_text], starts[unit])
 
 
-@lru_cache(10_000)
+@bounded_cache(8 << 20)
 def _family(metric: bytes, kind: int, help_text: bytes, unit: bytes) -> Metadata:
     """Return the metadata of the metric family that a series belongs to."""
     name, word = _lossy_text(metric), _word(kind)

@@ -13,6 +13,8 @@ from ingest.profiles.stacks.columns import I64, Labels
 
 #: Maximum number of exemplars read per request, sampled evenly from it.
 MAX_EXEMPLARS: Final = 20
+#: The length to which each field of a metric's metadata is truncated when it is stored.
+MAX_METADATA_CHARS: Final = 500
 #: The bits of Prometheus' stale marker, in a sample's value or a histogram's sum.
 STALE: Final = np.uint64(0x7FF0_0000_0000_0002)
 

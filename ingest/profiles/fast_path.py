@@ -45,6 +45,7 @@ from ingest.profiles.record.record_columns import MAX_BODY_BYTES, Counts, check_
 from ingest.profiles.stacks.columns import I64, Labels, SampleType
 from ingest.profiles.suspects import Suspect, suspect_content, suspect_time
 from ingest.profiles.validate import MAX_SAMPLE_TYPES, check_window
+from ingest.scheduling.bounded_cache import bounded_cache
 
 #: Typed as Any because most arguments are unpacked from tuples whose length the type checker does not know.
 _read_profile: Any = kernels.read_profile
@@ -248,7 +249,7 @@ _series = FastPathDecoder.series
 _known_series = lru_cache(_CACHE_SIZE)(_series)
 
 
-@lru_cache(256)
+@bounded_cache(1 << 20)
 def _can_extend(sender: tuple[str, ...], encoded: bytes, max_name_bytes: int) -> bool:
     """Return whether sample labels with the encoded names can be added to a sender's labels as they are."""
     names = [name.decode() for name in encoded.split(BEFORE_TEXT)[1:] if 0 < len(name) <= max_name_bytes]

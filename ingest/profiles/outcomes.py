@@ -3,8 +3,9 @@
 import re
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
-from functools import lru_cache
 from typing import Final, NamedTuple
+
+from ingest.scheduling.bounded_cache import bounded_cache
 
 #: Errors that are about the data of one statement, such as a duplicate key or a deadlock. The server works.
 _DATA_ERROR: Final = re.compile(r"SQLSTATE (22|23|40|P0|55P03)|MySQL (1048|1062|1213|1406|1451|1452|1644|3572)$")
@@ -150,7 +151,7 @@ class Attempt(NamedTuple):
     is_late: bool  #: it was first counted as a success, and failed while its response was read
 
 
-@lru_cache(maxsize=1024)
+@bounded_cache(1 << 20)
 def class_of(status: str) -> StatusClass:
     """Classify the status of an attempt, or of a call that has not failed."""
     if status.startswith(("ok", "HTTP 1", "HTTP 2", "HTTP 304")):
@@ -160,7 +161,7 @@ def class_of(status: str) -> StatusClass:
     return StatusClass.REJECTED if _REJECTION.match(status) or _DATA_ERROR.match(status) else StatusClass.FAILED
 
 
-@lru_cache(maxsize=1024)
+@bounded_cache(1 << 20)
 def parse_call_outcome(frame: str) -> CallOutcome:
     """Parse a frame of ``CALL_OUTCOMES``."""
     status, _, reason = frame.partition(": ")
@@ -173,7 +174,7 @@ def parse_call_outcome(frame: str) -> CallOutcome:
     return CallOutcome(status, StatusClass.REJECTED if kind is StatusClass.FAILED else kind)
 
 
-@lru_cache(maxsize=4096)
+@bounded_cache(2 << 20)
 def parse_attempt(frame: str) -> Attempt | None:
     """Parse a frame of ``DESTINATION_OUTCOMES``. Returns None for the placeholder beyond the profiler's limit."""
     server, _, status = frame.partition(": ")

@@ -4,8 +4,9 @@ https://opentelemetry.io/docs/specs/otel/compatibility/prometheus_and_openmetric
 """
 
 import re
-from functools import lru_cache
 from typing import Final
+
+from ingest.scheduling.bounded_cache import bounded_cache
 
 #: Maps UCUM units to Prometheus name suffixes.
 _UNITS: Final = {
@@ -20,7 +21,7 @@ _NO_WORD: Final = re.compile("[^a-zA-Z0-9:]+")
 _NO_LABEL: Final = re.compile("[^a-zA-Z0-9_]")
 
 
-@lru_cache(10_000)
+@bounded_cache(8 << 20)
 def metric_name(name: str, unit: str, kind: str) -> str:
     """Return the Prometheus name of a metric.
 

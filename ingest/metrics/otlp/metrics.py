@@ -33,6 +33,7 @@ from ingest.profiles.formats.message_fields import (
 from ingest.profiles.pprof.varint_kernels import BYTES, FIXED64, VARINT
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
+from ingest.scheduling.bounded_cache import bounded_cache
 from phlareweb.common.time_units import NS_PER_MS
 
 F64 = NDArray[np.float64]
@@ -452,20 +453,26 @@ def _number(value: float) -> str:
 
 
 def _labels_of(key: bytes) -> Labels:
-    """Decode a series key to labels. Values of attributes that map to the same label name are joined with ``;``."""
+    """Decode a series key to labels."""
     kind, name, job, instance, more, attributes = key.split(b"\xff", 5)
-    field = _ATTRIBUTES.get(int(kind), _ATTRIBUTES_OF_RESOURCE)
-    labels: dict[str, str] = {}
-    for attribute, value in sorted(_attributes(attributes, field), key=lambda pair: pair[0]):
-        if int(kind) != _RESOURCE or attribute not in _NAMING:
-            called = label_name(attribute)
-            labels[called] = f"{labels[called]};{_text(value)}" if called in labels else _text(value)
+    labels = _attribute_labels(int(kind), attributes)
     if instance.startswith(_DERIVED):
         instance = b"" if labels.get("instance") else instance.removeprefix(_DERIVED)
     extra, _, value = more.decode().partition("=")
     given = {"job": job.decode(), "instance": instance.decode(), extra: value, "__name__": name.decode()}
-    labels |= {called: value for called, value in given.items() if value}
+    labels = labels | {called: value for called, value in given.items() if value}
     return tuple(sorted((called, value) for called, value in labels.items() if value))
+
+
+@bounded_cache(4 << 20)  # the buckets of a histogram share their attributes
+def _attribute_labels(kind: int, attributes: bytes) -> dict[str, str]:
+    """Decode the attributes of a series key. Values that map to the same label name are joined with ``;``."""
+    field = _ATTRIBUTES.get(kind, _ATTRIBUTES_OF_RESOURCE)
+    values: dict[str, list[str]] = {}
+    for attribute, value in sorted(_attributes(attributes, field), key=lambda pair: pair[0]):
+        if kind != _RESOURCE or attribute not in _NAMING:
+            values.setdefault(label_name(attribute), []).append(_text(value))
+    return {called: ";".join(texts) for called, texts in values.items()}
 
 
 def _attributes(data: bytes, wanted: int) -> Iterator[tuple[str, Any]]:

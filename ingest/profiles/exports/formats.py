@@ -98,7 +98,7 @@ EXPORTERS: dict[ExportFormat, Exporter] = {
         "text/html; charset=utf-8",
         "html",
         ExportInput.DRAWN,
-        lambda profile, caption, _nodes: flame_page(build_flamegraph(profile, 0), caption).encode(),
+        lambda profile, caption, _nodes: _encoded(flame_page(build_flamegraph(profile, 0), caption)),
     ),
     ExportFormat.DOT: Exporter(
         "text/vnd.graphviz; charset=utf-8",

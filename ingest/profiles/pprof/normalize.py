@@ -22,7 +22,7 @@ These deviations from Pyroscope lose no data:
 import secrets
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -37,6 +37,7 @@ from ingest.profiles.pprof.go import with_whole_stacks
 from ingest.profiles.pprof.tree_kernels import build_tree, emit_symbols
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, U32, U64, SampleType, Symbols, no_traces
+from ingest.scheduling.bounded_cache import bounded_cache
 
 #: Default unit of a sample type. A profile type with an empty part could not be queried.
 _NO_UNIT = "count"
@@ -292,7 +293,7 @@ def with_head(digests: Sequence[Sequence[int]], of_types: str, period: int, dura
     return [[(a + hi) % (1 << 64), (b + lo) % (1 << 64)] for a, b in digests]
 
 
-@lru_cache(maxsize=256)
+@bounded_cache(1 << 20)
 def describe_types(sample_types: tuple[SampleType, ...], period_type: SampleType) -> str:
     """Return the description of the profile's types that :func:`with_head` includes in its hash.
 

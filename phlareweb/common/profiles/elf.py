@@ -14,6 +14,7 @@ MAGIC: Final = b"\x7fELF"
 _LOAD, _NOTE, _NOTE_SECTION, _BUILD_ID = 1, 4, 7, 3
 #: A note section is typically a few hundred bytes long.
 _MAX_NOTES_BYTES: Final = 1 << 16
+_MAX_ALL_NOTES_BYTES: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +77,17 @@ def _read(file: IO[bytes]) -> ElfHead | None:
     for row in _rows(file, sections_at, section_size, sections, order + layout.section):
         if row[1] == _NOTE_SECTION:
             notes.append((row[4], row[5]))
-    ids = (_build_id(_at(file, offset, min(size, _MAX_NOTES_BYTES)), order) for offset, size in notes)
+    ids = (_build_id(content, order) for content in _contents(file, notes))
     return ElfHead(next(filter(None, ids), ""), tuple(segments))
+
+
+def _contents(file: IO[bytes], notes: list[tuple[int, int]]) -> Iterator[bytes]:
+    """Yield the notes at these offsets and sizes. Headers may overlap, so a limit applies to their sum too."""
+    remaining_bytes = _MAX_ALL_NOTES_BYTES
+    for offset, size in notes:
+        content = _at(file, offset, min(size, _MAX_NOTES_BYTES, remaining_bytes))
+        remaining_bytes -= len(content)
+        yield content
 
 
 def _at(file: IO[bytes], offset: int, size: int) -> bytes:

@@ -24,7 +24,8 @@ _VARIABLE = "ALLOCATION_PROBE"
 #: How to empty a cache, by the name of its class.
 _EMPTYING: dict[str, Callable[[Any], object]] = {
     "_lru_cache_wrapper": lambda cache: cache.cache_info().maxsize is None or cache.cache_clear(),
-    "SeriesCache": lambda cache: cache.__init__(),  # MAX_SERIES entries
+    "_CachedResults": lambda cache: cache.clear(),  # bounded_cache
+    "SeriesCache": lambda cache: cache.__init__(),  # MAX_CACHED_BYTES
     "SeriesLimiter": lambda cache: cache._forget(),  # MAX_CACHED series
     "OpenBlocks": lambda cache: cache.__init__(cache._blocks.max_bytes),  # MAX_READ_MEMORY_BYTES
 }

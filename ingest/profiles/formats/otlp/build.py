@@ -32,6 +32,8 @@ BUILD_ID_KEYS = (
 _SYMBOLIZED = MAPPING_HAS_FUNCTIONS | MAPPING_HAS_FILENAMES | MAPPING_HAS_LINE_NUMBERS
 
 _SPAN_ID_BYTES, _TRACE_ID_BYTES = 8, 16
+#: A table of this many entries is scanned in the time that sorting takes per index.
+_MARKED_ENTRIES = 256
 
 LabelOf = Callable[[int], tuple[str, str] | None]  #: converts a dictionary attribute to a label
 
@@ -54,9 +56,9 @@ def location_count(stacks: OtlpStacks, stack: I64) -> int:
 
 def build_tables(dictionary: Dictionary, stacks: OtlpStacks, samples: OtlpSamples, label_of: LabelOf) -> Tables:
     """Build the pprof tables for these single-valued samples."""
-    location_offsets, picked = _items(stacks.offsets, samples.stack)
+    location_offsets, picked = select_lists(stacks.offsets, samples.stack)
     locations, sample_location = _distinct(stacks.locations[picked], len(dictionary.locations))
-    line_offsets, picked_lines = _items(dictionary.line_offsets, locations)
+    line_offsets, picked_lines = select_lists(dictionary.line_offsets, locations)
     lines = dictionary.lines[picked_lines]
     functions, line_function = _distinct(lines[:, 0], len(dictionary.functions))
     mapping_of = dictionary.locations[locations, 0]
@@ -181,9 +183,12 @@ def _flags(mappings: int, bare: U32) -> U32:
 def _distinct(indexes: I64, bound: int) -> tuple[I64, U32]:
     """Return the sorted distinct values of ``indexes``, and the position of each input value in that array.
 
-    Every index must be 0 or below ``bound``. Marking the indexes in a table is faster than sorting them, even if there
-    are only a few indexes and the table has thousands of entries.
+    Every index must be 0 or below ``bound``. Marking the indexes in a table is faster than sorting them, unless the
+    table is far larger, as for one of thousands of services.
     """
+    if bound > _MARKED_ENTRIES * (len(indexes) + _MARKED_ENTRIES):
+        distinct, inverse = np.unique(indexes, return_inverse=True)
+        return distinct.astype(np.int64), inverse.astype(np.uint32)
     is_used = np.zeros(max(bound, 1), np.bool_)
     is_used[indexes] = True
     distinct = is_used.nonzero()[0]
@@ -192,7 +197,7 @@ def _distinct(indexes: I64, bound: int) -> tuple[I64, U32]:
     return distinct, positions[indexes]
 
 
-def _items(offsets: I64, rows: I64) -> tuple[I64, I64]:
+def select_lists(offsets: I64, rows: I64) -> tuple[I64, I64]:
     """Select ``rows`` from the lists delimited by ``offsets``. Return the new offsets and the indexes of the items."""
     sizes = offsets[rows + 1] - offsets[rows]
     bounds = np.zeros(len(rows) + 1, np.int64)

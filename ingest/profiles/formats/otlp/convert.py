@@ -14,14 +14,15 @@ with an invalid index is rejected, whereas Pyroscope repairs it. Requests are li
 can expand twentyfold.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 
 import numpy as np
 
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.otlp.attributes import is_label_name, read_attributes, value_text
-from ingest.profiles.formats.otlp.build import build_tables, location_count
+from ingest.profiles.formats.otlp.build import build_tables, location_count, select_lists
 from ingest.profiles.formats.otlp.decode import PROBLEMS, DecodedRequest, OtlpProfile, OtlpSamples, decode_request
 from ingest.profiles.formats.otlp.naming import OtlpProfileType, name_profile
 from ingest.profiles.formats.otlp.references import sound_stacks
@@ -42,8 +43,9 @@ _RESOURCE_ATTRIBUTES, _SCOPE_ATTRIBUTES = 1, 3
 #: Maximum ratio of output size to request size. Profiles share the request's dictionary, but each converted profile
 #: gets a copy of the entries that it uses. Real requests have a ratio of 1 to 3.
 MAX_GROWTH = 16
-#: Output up to this total size is accepted regardless of the ratio.
-_GROWTH_FLOOR_BYTES = 16 << 20
+#: Output up to this total size is accepted regardless of the ratio, which is higher if a collector sends thousands of
+#: services that run the same code.
+_GROWTH_FLOOR_BYTES = 128 << 20
 
 _MAX_VALUE = (1 << 63) - 1
 
@@ -79,7 +81,7 @@ def convert_otlp(data: bytes, max_profile_bytes: int) -> ConvertedRequest | Reje
         if isinstance(converted, Rejection):
             rejected.append((number, converted))
             continue
-        empty += not converted
+        empty += profile.samples.start == profile.samples.stop
         for part in converted:
             budget_bytes -= len(part.pprof)
             if budget_bytes < 0:
@@ -99,12 +101,13 @@ class _Converter:
         self._stacks = sound_stacks(decoded.dictionary)
         self._labels: dict[int, tuple[str, str] | None] = {}
         self._shared: dict[tuple[int, int], dict[str, str] | Rejection] = {}
-        self._services, self._service_of = self._find_services()
+        self._service_indexes, self._service_of = self._find_services()
+        self._services = list(self._service_indexes)
 
-    def _find_services(self) -> tuple[list[str], I64]:
+    def _find_services(self) -> tuple[dict[str, int], I64]:
         """Find the service names among the dictionary's attributes.
 
-        Returns the service names, and each attribute's index into that list. The index is 0 if the attribute is not a
+        Returns the index of each service name, and the index for each attribute. That is 0 if the attribute is not a
         service name.
         """
         keys = self._dictionary.attribute_keys
@@ -115,10 +118,10 @@ class _Converter:
         for attribute in np.flatnonzero(is_service).tolist():
             _, name = self._label_of(attribute) or ("", "")
             service_of[attribute] = services.setdefault(name, len(services))
-        return list(services), service_of
+        return services, service_of
 
-    def convert(self, profile: OtlpProfile) -> list[ConvertedProfile] | Rejection:
-        """Return one message per service of a profile, or an empty list if it has no samples."""
+    def convert(self, profile: OtlpProfile) -> Iterable[ConvertedProfile] | Rejection:
+        """Return one message per service of a profile, or none if it has no samples. They are built on demand."""
         samples = self._samples(profile.samples)
         if samples is None or isinstance(samples, Rejection):
             return samples or []
@@ -139,9 +142,9 @@ class _Converter:
             if largest > _MAX_VALUE // naming.period:
                 return _reject_malformed("a sample value multiplied by the period does not fit in 64 bits")
             samples.value[:] *= naming.period
-        return [
+        return (
             self._message(profile, naming, labels, service, part) for service, part in self._by_service(samples, labels)
-        ]
+        )
 
     def _samples(self, rows: slice) -> OtlpSamples | Rejection | None:
         """Return the samples at ``rows``. Returns a rejection if a sample is invalid, and None if there are
@@ -199,17 +202,22 @@ class _Converter:
         unnamed = f"{DEFAULT_SERVICE_NAME}:{executable}" if executable else DEFAULT_SERVICE_NAME
         default = labels.get(SERVICE_NAME) or unnamed
         named = self._service_of[samples.attributes]
-        if default in self._services:
-            named[named == self._services.index(default)] = 0
+        named[named == self._service_indexes.get(default, 0)] = 0
         if not named.any():
             yield default, samples
             return
         sample = np.repeat(np.arange(len(samples.stack)), np.diff(samples.attribute_offsets))
         of_sample = np.zeros(len(samples.stack), np.int64)
         of_sample[sample[named != 0]] = named[named != 0]
-        for index in np.unique(of_sample).tolist():
-            rows = np.flatnonzero(of_sample == index)
-            yield self._services[index] or default, _select_samples(samples, rows, sample, named == 0)
+        offsets = np.zeros(len(of_sample) + 1, np.int64)
+        np.cumsum(np.bincount(sample[named == 0], minlength=len(of_sample)), out=offsets[1:])
+        unnamed_samples = OtlpSamples(
+            samples.stack, samples.link, samples.value, samples.attributes[named == 0], offsets
+        )
+        order = np.argsort(of_sample, kind="stable")
+        indexes, firsts = np.unique(of_sample[order], return_index=True)
+        for index, (first, end) in zip(indexes.tolist(), pairwise([*firsts.tolist(), len(order)]), strict=True):
+            yield self._services[index] or default, _select_samples(unnamed_samples, order[first:end])
 
     def _message(
         self, profile: OtlpProfile, naming: OtlpProfileType, labels: dict[str, str], service: str, samples: OtlpSamples
@@ -249,11 +257,8 @@ class _Converter:
         return (name, value) if is_label_name(name) and value else None
 
 
-def _select_samples(samples: OtlpSamples, rows: I64, sample: I64, is_label: np.ndarray) -> OtlpSamples:
-    """Return the samples at ``rows``, with only the attributes that ``is_label`` selects."""
-    selected = np.flatnonzero(is_label & np.isin(sample, rows))
-    offsets = np.zeros(len(rows) + 1, np.int64)
-    np.cumsum(np.bincount(np.searchsorted(rows, sample[selected]), minlength=len(rows)), out=offsets[1:])
+def _select_samples(samples: OtlpSamples, rows: I64) -> OtlpSamples:
+    offsets, selected = select_lists(samples.attribute_offsets, rows)
     return OtlpSamples(
         samples.stack[rows], samples.link[rows], samples.value[rows], samples.attributes[selected], offsets
     )

@@ -44,6 +44,11 @@ def test_small_flame_graph_matches_the_expected_output() -> None:
     assert flame_svg(graph_of(STACKS), CAPTION) == (GOLDEN / "small.svg").read_text("utf-8")
 
 
+def test_a_page_is_rejected_by_the_size_of_its_escaped_names() -> None:
+    stacks = [(plain(f"{number}{'<' * 1_000_000}"), 1) for number in range(45)]
+    assert flame_page(graph_of(stacks), CAPTION).reason == "query_limit"
+
+
 def test_a_frame_has_its_place_its_width_and_its_tooltip() -> None:
     found = drawn(flame_svg(graph_of([(plain("main", "b"), 1), (plain("main", "a"), 2), (plain("main"), 1)]), CAPTION))
     assert [(title.split("\n")[0], x, width) for title, x, width in found] == [
