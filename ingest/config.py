@@ -109,6 +109,15 @@ class IngestConfig:
     query_memory_bytes: int = 512 << 20
     """Estimated memory that the large queries of one process may use together. Further ones wait."""
 
+    request_memory_bytes: int = 1 << 30
+    """Measured memory of one request in a web process. A request that uses more is stopped."""
+
+    push_cpu_seconds: float = 30.0
+    """CPU time of one push or upload in a web process. A request that uses more is stopped."""
+
+    query_cpu_seconds: float = 120.0
+    """CPU time of any other request in a web process."""
+
     slow_query_seconds: float = 5.0
     """A query that runs for longer than this is logged. Its time in the queue does not count."""
 

@@ -97,10 +97,14 @@ def _load_gateway(settings: WebServer) -> Callable[..., object]:
     from phlareweb.wsgi import application
 
     # isort: split
+    from ingest.api.cost_limits import COST_LIMITS, push_capacity
     from ingest.wiring.queries import ADMISSION
     from phlareweb.server.gateway.application import Gateway
+    from phlareweb.server.gateway.memory_limit import limit_memory
 
-    return Gateway(application, settings, ADMISSION)
+    threads = push_capacity(settings.threads).max_running + ADMISSION.capacity.max_running
+    limit_memory(COST_LIMITS.watchdog.max_growth_bytes, 2 * threads)  # gRPC has as many as HTTP
+    return Gateway(application, settings, ADMISSION, COST_LIMITS)
 
 
 def _reset_worker_signals(parent: int) -> None:

@@ -38,7 +38,8 @@ spec:
           # Delays SIGTERM, because requests still arrive while the endpoint is removed from the load balancer.
           lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-          resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 2560Mi}}
+          # 1.5Gi for requests, 2Gi for the processes that read large files, and the rest for code, caches and bodies.
+          resources: {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 5Gi}}
 ---
 apiVersion: v1
 kind: Service

@@ -42,7 +42,8 @@ spec:
           readinessProbe: {httpGet: {path: /ready, port: http}, periodSeconds: 5, timeoutSeconds: 5}
           volumeMounts: [{name: data, mountPath: /var/lib/phlareweb}]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-          resources: {requests: {cpu: "1", memory: 2Gi}, limits: {memory: 4Gi}}
+          # 5Gi for each of two web processes at their budgets, and the rest for the ingesters, the worker and Redis.
+          resources: {requests: {cpu: "1", memory: 2Gi}, limits: {memory: 12Gi}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -3,6 +3,7 @@
 import structlog
 from django.conf import settings
 
+from ingest.api.cost_limits import COST_LIMITS
 from ingest.api.grpc.server import GrpcServer, WhyClosed
 from ingest.api.services import RPCS
 from ingest.wiring.queries import ADMISSION
@@ -16,7 +17,7 @@ _GRACE_MARGIN_SECONDS = 1.0
 def serve(why_closed: WhyClosed | None) -> None:
     """Serve gRPC on the configured port. If the port is unavailable, log an error and continue with HTTP only."""
     web = settings.WEB_SERVER
-    server = GrpcServer(RPCS, web.threads, ADMISSION, web.read_timeout_seconds, why_closed)
+    server = GrpcServer(RPCS, web.threads, ADMISSION, COST_LIMITS, web.read_timeout_seconds, why_closed)
     try:
         server.start(
             settings.GRPC_BIND, settings.GRPC_PORT, settings.LIMITS.ingestion_body_limit_bytes, web.idle_seconds

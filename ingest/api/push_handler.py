@@ -7,12 +7,14 @@ from typing import NamedTuple
 
 import structlog
 
+from ingest.api.cost_limits import reject_allocation, reject_stopped
 from ingest.api.metrics import observe_discarded, observe_push, observe_rejected, observe_samples
 from ingest.distributor.types import Outcome, PushResult, RawSeries
 from ingest.inbox.types import METRICS_PUSH
 from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.scheduling.watch import RequestStoppedError
 from ingest.wiring import processes
 from ingest.wiring.inbox import get_inbox_buffer
 
@@ -52,7 +54,13 @@ def store(origin: PushOrigin, series: Sequence[RawSeries]) -> PushResult:
     """Store a push. Blocks until every profile is stored on a quorum of ingesters or rejected, or until the
     deadline.
     """
-    result = processes.get_distributor().push(origin.tenant, series, _new_push_id(), origin.waited_ns)
+    push_id = _new_push_id()
+    try:
+        result = processes.get_distributor().push(origin.tenant, series, push_id, origin.waited_ns)
+    except RequestStoppedError as error:
+        result = PushResult(push_id, request_rejection=reject_stopped(error))
+    except MemoryError as error:
+        result = PushResult(push_id, request_rejection=reject_allocation(error))
     observe_push(origin.tenant, result)
     if result.request_rejection is not None:
         raw = [len(profile) for raw_series in series for profile in raw_series.profiles]
@@ -69,7 +77,13 @@ def store_samples(
     read: Callable[[bytes], SentSamples | Rejection],
 ) -> PushResult:
     """Parse ``message`` with ``read`` and store its metrics. Blocks like :func:`store`."""
-    result = processes.get_distributor().samples.push(origin.tenant, message, _new_push_id(), read)
+    push_id = _new_push_id()
+    try:
+        result = processes.get_distributor().samples.push(origin.tenant, message, push_id, read)
+    except RequestStoppedError as error:
+        result = PushResult(push_id, request_rejection=reject_stopped(error))
+    except MemoryError as error:
+        result = PushResult(push_id, request_rejection=reject_allocation(error))
     if result.request_rejection is not None:
         reject_unread(origin, result.request_rejection)
         return result

@@ -27,10 +27,11 @@ _MIN_ROWS: Final = 64
 #: Size limit of a process's cache across all tenants. A series takes about 600 bytes. The cache is cleared when it
 #: exceeds the limit.
 MAX_KNOWN_BYTES: Final = 128 << 20
-#: The columns of a series: ``_IS_GOOD`` says whether it is valid, and ``_TOKEN`` is its ring token. ``_REPLICA`` is the
+#: The columns of a series: ``_STATE`` says whether it is valid, and ``_TOKEN`` is its ring token. ``_REPLICA`` is the
 #: number of the HA replica that sends it, or ``_NO_REPLICA``. The last column is the generation in which the series
 #: registry counted it (:meth:`ingest.distributor.series.SeriesLimiter.era`).
-_IS_GOOD, _TOKEN, _REPLICA, _GENERATION = range(4)
+_STATE, _TOKEN, _REPLICA, _GENERATION = range(4)
+_UNREAD, _VALID, _REJECTED = range(3)
 _NO_REPLICA: Final = -1
 
 
@@ -87,8 +88,9 @@ class TenantMetricCache:
         self._identify = identify
         self._lock = threading.Lock()
         self._keys = Numbering(hash_seed)
-        self._identities: list[bytes] = []  # empty if rejected
-        self._identities_bytes = 0
+        self._identities: list[bytes] = []  # empty if unread or rejected
+        self._read_series = 0  # those that are not _UNREAD
+        self._texts_bytes = 0  # of identities and rejections
         self._columns = np.zeros((4, _MIN_ROWS), np.int64)
         self._rejections: dict[int, Rejection] = {}
         self._replicas: dict[Replica, int] = {}
@@ -96,19 +98,28 @@ class TenantMetricCache:
     @property
     def memory_bytes(self) -> int:
         """Approximate memory in use."""
-        return self._keys.memory_bytes + self._identities_bytes + _SERIES_BYTES * len(self._identities)
+        return self._keys.memory_bytes + self._texts_bytes + _SERIES_BYTES * len(self._identities)
 
     def numbers(self, keys: Sequence[bytes]) -> I64:
-        """Return the series number of each key, adding new series."""
+        """Return the series number of each key, adding new series.
+
+        The labels are read outside the lock, and only those of ``keys``. So a request with expensive labels delays no
+        other request, and can be stopped without leaving work for the next.
+        """
+        strings = ByteStrings.of(keys)
         with self._lock:
-            numbers = self._keys.numbers(ByteStrings.of(keys))
-            while len(self._identities) < len(self._keys):
-                self._add(len(self._identities))
-            return numbers
+            numbers = self._keys.numbers(strings)
+            if self._read_series == len(self._keys):
+                return numbers
+            self._grow()
+            new_rows = np.flatnonzero(self._columns[_STATE][numbers] == _UNREAD)
+        for number, row in dict(zip(numbers[new_rows].tolist(), new_rows.tolist(), strict=True)).items():
+            self._add(number, self._identify(keys[row]))
+        return numbers
 
     def is_good(self, numbers: I64) -> Flags:
         """Return a mask of the valid series."""
-        is_good: Flags = self._columns[_IS_GOOD][numbers] > 0
+        is_good: Flags = self._columns[_STATE][numbers] == _VALID
         return is_good
 
     def rejection(self, number: int) -> Rejection:
@@ -151,21 +162,28 @@ class TenantMetricCache:
         with self._lock:
             self._columns[_GENERATION][numbers] = generation
 
-    def _add(self, number: int) -> None:
-        found = self._identify(self._keys[number])
-        if number == self._columns.shape[1]:
+    def _grow(self) -> None:
+        """Add a row for each new key. The caller holds the lock."""
+        self._identities += [b""] * (len(self._keys) - len(self._identities))
+        while len(self._identities) > self._columns.shape[1]:
             self._columns = np.concatenate((self._columns, np.zeros_like(self._columns)), axis=1)
-        if isinstance(found, Rejection):
-            self._rejections[number] = found
-            identity, replica = b"", _NO_REPLICA
-        else:
-            identity = found.identity
-            replica = (
-                _NO_REPLICA if found.replica is None else self._replicas.setdefault(found.replica, len(self._replicas))
-            )
-        self._columns[:, number] = bool(identity), metric_token(self._tenant, identity), replica, 0
-        self._identities_bytes += len(identity)
-        self._identities.append(identity)  # last, so that a failed addition is retried
+
+    def _add(self, number: int, found: IdentifiedSeries | Rejection) -> None:
+        identity = b"" if isinstance(found, Rejection) else found.identity
+        token = metric_token(self._tenant, identity)
+        with self._lock:
+            if self._columns[_STATE, number] != _UNREAD:  # another request has read it meanwhile
+                return
+            state, replica = _VALID, _NO_REPLICA
+            if isinstance(found, Rejection):
+                state, self._rejections[number] = _REJECTED, found
+                self._texts_bytes += len(found.message)
+            elif found.replica is not None:
+                replica = self._replicas.setdefault(found.replica, len(self._replicas))
+            self._read_series += 1
+            self._identities[number] = identity
+            self._texts_bytes += len(identity)
+            self._columns[:, number] = state, token, replica, 0
 
 
 class MetricSeriesCache:
@@ -183,17 +201,24 @@ class MetricSeriesCache:
     ) -> TenantMetricCache:
         """Return a tenant's cache for series keys of the given format.
 
-        The cache is reset when the tenant's limits change. If a request makes the cache grow, the additional memory is
-        accounted for at the next request.
+        The cache is reset when the tenant's limits change. Call :meth:`count_growth` after adding series to it.
         """
         since, known, counted_bytes = self._known.get((tenant, form), (None, None, 0))
         if known is None or since is not limits:
             known = TenantMetricCache(tenant, identify, self._hash_seed)
+            self._known[tenant, form] = limits, known, counted_bytes
+        return known
+
+    def count_growth(self, tenant: str, form: Hashable) -> None:
+        """Count the memory of a tenant's cache, and clear the caches if they exceed their limit."""
+        if (entry := self._known.get((tenant, form))) is None:
+            return
+        limits, known, counted_bytes = entry
         size_bytes = known.memory_bytes
         self._held_bytes += size_bytes - counted_bytes
         if self._held_bytes > self._max_bytes:
-            self._known, self._held_bytes = {}, size_bytes
+            self._known, self._held_bytes = {}, 0
             if size_bytes > self._max_bytes // 2:  # this cache caused the overflow, so reset it too
-                return self.series(tenant, form, limits, identify)
+                return
+            self._held_bytes = size_bytes
         self._known[tenant, form] = limits, known, size_bytes
-        return known

@@ -7,7 +7,7 @@ per replica set. An invalid profile does not affect the other profiles.
 Small pushes are prepared in batches. The first request thread that gets the lock prepares the queued pushes and submits
 them together; the other threads wait for their own result. This avoids a GIL hand-over at every step. Under load, a
 :class:`~ingest.distributor.commit_delay.CommitDelay` makes the batches larger. A large push is prepared by its own
-request thread, so that it does not delay other pushes.
+request thread, so that it does not delay other pushes. So is a small push that turns out to be expensive.
 """
 
 import threading
@@ -44,6 +44,9 @@ from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.identity import GroupIds, id_text
 from ingest.profiles.stacks.columns import Labels
+from ingest.scheduling.safe_points import uninterrupted
+from ingest.scheduling.watch import CostBudget, RequestStoppedError
+from ingest.scheduling.watchdog import run_within, shield_request
 from ring.core.quorum import QuorumOutcome
 
 #: Retry-After of a failed push: long enough for a restarted ingester to rejoin.
@@ -55,6 +58,10 @@ MAX_BATCHED_INFLATED_BYTES = 2 << 20
 MAX_BATCHED_ITEMS = 64
 #: Pushes that one thread prepares before it submits them.
 MAX_JOBS_PER_BATCH = 32
+#: What one push may use while the pushes of all tenants wait for it.
+BATCH_BUDGET = CostBudget(cpu_seconds=0.1, memory_bytes=64 << 20)
+#: After a push has exceeded that budget, its tenant's pushes are not prepared in batches for this long.
+UNBATCHED_SECONDS = 60.0
 
 _PROFILES, _RAW_BYTES, _OUTCOME = attrgetter("profiles"), attrgetter("raw_bytes"), attrgetter("outcome")
 _PLACEMENT, _ID, _SAMPLES = attrgetter("placement"), attrgetter("profile_id"), attrgetter("samples")
@@ -101,7 +108,7 @@ class _Job:
         self.tenant = tenant
         self.series = series
         self.budget = budget  #: the budget of this push's request; the preparing thread may belong to another request
-        self.is_deferred = False  #: the push decompressed to more than its declared size, so its own thread prepares it
+        self.is_deferred = False  #: the push is larger or slower than a batch allows, so its own thread prepares it
         self.known: list[CachedSeries] = []  #: cache entry of each series
         self.read_ns = 0  #: when it was prepared
         self.wait = PushWait(1)  # the preparation counts as one unresolved write
@@ -151,6 +158,7 @@ class Distributor:
         """
         self._jobs: deque[_Job] = deque()  # waiting to be prepared
         self._batched: set[_Job] = set()  # waiting to be prepared, or for acks
+        self._unbatched_until: dict[str, float] = {}  # monotonic seconds by tenant; guarded by _prepares
         self._delay = CommitDelay()
         self._prepares = threading.Lock()
         self._memory = SeriesCache()
@@ -210,12 +218,14 @@ class Distributor:
         is_small = sent_bytes <= TAKES_TURNS_BYTES and claimed_bytes <= MAX_BATCHED_INFLATED_BYTES
         is_batched = is_small and items <= MAX_BATCHED_ITEMS
         if is_batched:
-            self._wait_in_batch(job, until_seconds)
+            uninterrupted(self._wait_in_batch, job, until_seconds)  # this thread also works for other pushes
         if not is_batched or (job.is_deferred and not job.wait.open):
             job.is_deferred = False
             self._prepare(job, is_batched=False)
+            shield_request()
             self._submit([job])
             self._wait(job, until_seconds)
+        shield_request()
         if job.new_items and not job.wait.open:
             self._admit_series(job)
             self._submit([job])
@@ -280,12 +290,24 @@ class Distributor:
         try:
             while self._jobs and len(prepared) < MAX_JOBS_PER_BATCH:
                 prepared.append(self._jobs.popleft())
-                self._prepare(prepared[-1], is_batched=True)
+                self._prepare_in_batch(prepared[-1])
         finally:
             self._prepares.release()
         if (oldest := self._oldest_job()) is not None:
             oldest.wait.wake()  # its thread takes over the queue
         return prepared
+
+    def _prepare_in_batch(self, job: _Job) -> None:
+        if job.tenant in self._unbatched_until and time.monotonic() < self._unbatched_until[job.tenant]:
+            job.defer()
+            return
+        try:
+            run_within(BATCH_BUDGET, lambda: self._prepare(job, is_batched=True))
+        except RequestStoppedError:
+            now_seconds = time.monotonic()
+            others = {tenant: until for tenant, until in self._unbatched_until.items() if until > now_seconds}
+            self._unbatched_until = others | {job.tenant: now_seconds + UNBATCHED_SECONDS}
+            job.defer()
 
     def _oldest_job(self) -> _Job | None:
         try:
@@ -589,9 +611,11 @@ def _without_ids(result: ItemResult) -> ItemResult:
     return result._replace(profile_ids=(), samples=0, series_count=0) if result.profile_ids else result
 
 
-#: Maximum number of cached series across all tenants, at about 4 kB each. The cache is cleared when it exceeds the
-#: limit. A profiled Python process needs about ten entries.
-MAX_SERIES = 16_384
+#: Size limit of the cached series across all tenants. The cache is cleared when it exceeds the limit. A profiled Python
+#: process needs about ten entries.
+MAX_CACHED_BYTES = 80 << 20
+#: An entry takes this much, plus this much for each label, plus a few copies of the labels' text.
+_ENTRY_BYTES, _LABEL_BYTES, _LABEL_COPIES = 3_000, 100, 3
 
 
 @dataclass(slots=True)
@@ -612,6 +636,7 @@ class SeriesCache:
 
     def __init__(self) -> None:
         self._known: dict[tuple[str, Labels], CachedSeries] = {}
+        self._held_bytes = 0
 
     def series(self, tenant: str, sent: Labels, limits: Limits) -> CachedSeries:
         """Return the cache entry for the labels as they were sent, creating it if necessary."""
@@ -619,10 +644,12 @@ class SeriesCache:
         known = self._known.get(key)
         if known is None or known.limits is not limits:
             known = _new_entry(tenant, sent, limits)
-            if len(self._known) >= MAX_SERIES:
-                self._known = {}
-            if not isinstance(known.labels, Rejection):  # invalid labels have no size limit
+            size_bytes = _ENTRY_BYTES + _LABEL_BYTES * len(sent) + _LABEL_COPIES * known.label_bytes
+            if size_bytes <= MAX_CACHED_BYTES and not isinstance(known.labels, Rejection):
+                if self._held_bytes + size_bytes > MAX_CACHED_BYTES:
+                    self._known, self._held_bytes = {}, 0
                 self._known[key] = known
+                self._held_bytes += size_bytes
         return known
 
 

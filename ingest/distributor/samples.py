@@ -27,7 +27,7 @@ from ingest.distributor.series import SeriesLimiter, series_of_metric
 from ingest.distributor.types import ItemResult, Outcome, PushResult
 from ingest.metrics.histograms import SUM, Histograms
 from ingest.metrics.remote_write import read_version_1
-from ingest.metrics.sent_samples import STALE, Metadata, SentHistograms, SentSamples
+from ingest.metrics.sent_samples import MAX_METADATA_CHARS, STALE, Metadata, SentHistograms, SentSamples
 from ingest.profiles.budget import MAX_SERIES, too_many_items
 from ingest.profiles.formats.message_fields import MalformedMessageError
 from ingest.profiles.labels.labels import LABEL_NAME, validate_metric_labels
@@ -35,18 +35,18 @@ from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.stacks.columns import I64, Labels
 from ingest.promql.series import TooManySamplesError
+from ingest.scheduling.watchdog import shield_request
 from ingest.storage.metrics.exemplars import exemplar_labels
 from ingest.storage.metrics.samples import METADATA, Flags, identity_of
 from ingest.storage.metrics.union import F64
 from phlareweb.common.time_units import NS_PER_MINUTE, NS_PER_MS
 
-#: Size of the per-process cache of stored metric metadata, at about 700 bytes per entry.
+#: Size of the per-process cache of stored metric metadata, which holds a hash of about 60 bytes per entry.
 MAX_DESCRIBED: Final = 50_000
 #: The latest timestamp (in the year 2262) that fits into int64 nanoseconds, as blocks and the catalogue require.
 _LAST_MS: Final = (2**63 - 1) // NS_PER_MS
-#: Interval at which a metric's metadata is stored as a sample, and the length limit of each of its fields.
+#: Interval at which a metric's metadata is stored as a sample.
 _METADATA_MS: Final = 600_000
-_METADATA_CHARS: Final = 500
 #: Maximum number of exemplars that one process stores per tenant and minute. An exemplar takes about a kilobyte of
 #: memory until it is written to a block.
 MAX_EXEMPLARS_PER_MINUTE: Final = 300
@@ -98,7 +98,7 @@ class SampleDistributor:
         self._series = series
         self._elections = elections
         self._memory = MetricSeriesCache(hash_seed)
-        self._described: set[tuple[str, Metadata]] = set()  # metadata stored in the current interval
+        self._described: set[int] = set()  # hashes of the tenants and metadata stored in the current interval
         self._described_ms = 0
         self._exemplar_counts: Counter[str] = Counter()  # exemplars per tenant in the current minute
         self._minute = 0
@@ -141,8 +141,13 @@ class SampleDistributor:
     ) -> PushResult:
         rejected = _RejectedSamples(request.refused)
         identify = partial(_identify, request.labels_of, limits, elections is not None)
-        known = self._memory.series(tenant, (request.labels_of, elections is not None), limits, identify)
-        numbers = known.numbers(request.keys)
+        form = request.labels_of, elections is not None
+        known = self._memory.series(tenant, form, limits, identify)
+        try:
+            numbers = known.numbers(request.keys)
+        finally:
+            self._memory.count_growth(tenant, form)  # also if the request is stopped
+        shield_request()
         try:
             floats, passed_floats = self._select_samples(
                 tenant, _numbered(request, request, numbers), known, limits, rejected, elections
@@ -266,15 +271,17 @@ class SampleDistributor:
         now_ms = self._now_ns() // NS_PER_MS // _METADATA_MS * _METADATA_MS
         if now_ms != self._described_ms or len(self._described) > MAX_DESCRIBED:
             self._described_ms, self._described = now_ms, set()
-        news = [entry for entry in metadata if (tenant, entry) not in self._described]
+        news = [entry for entry in metadata if hash((tenant, entry)) not in self._described]
         if not news:
             return
-        texts = [[(key, value[:_METADATA_CHARS]) for key, value in entry._asdict().items() if value] for entry in news]
+        texts = [
+            [(key, value[:MAX_METADATA_CHARS]) for key, value in entry._asdict().items() if value] for entry in news
+        ]
         series = [identity_of(tuple(sorted([(LABEL_NAME, METADATA), *pairs]))) for pairs in texts]
         known, described = _own(tenant, series, np.full(len(series), now_ms), np.ones(len(series)), False)
         admitted = self._apply_series_limit(tenant, described, known, limits, _RejectedSamples())
         if not isinstance(self._writer.write(tenant, [admitted], known), Rejection):
-            self._described.update((tenant, entry) for entry in news)
+            self._described.update(hash((tenant, entry)) for entry in news)
 
     def _apply_series_limit[V: (F64, Histograms)](
         self,

@@ -84,6 +84,7 @@ class Reason(StrEnum):
     BAD_GZIP = "bad_gzip"
     BODY_TOO_LARGE = "body_too_large"
     DECOMPRESSED_TOO_LARGE = "decompressed_too_large"
+    COST_LIMIT = "cost_limit"
     LABEL_GROUPS_LIMIT = "label_groups_limit"
     EMPTY_PROFILE = "empty_profile"
     NO_PROFILES = "no_profiles"
@@ -133,6 +134,7 @@ CONNECT_CODE: dict[Reason, ConnectCode] = {
     Reason.BAD_GZIP: ConnectCode.INVALID_ARGUMENT,
     Reason.BODY_TOO_LARGE: ConnectCode.RESOURCE_EXHAUSTED,
     Reason.DECOMPRESSED_TOO_LARGE: ConnectCode.INVALID_ARGUMENT,
+    Reason.COST_LIMIT: ConnectCode.INVALID_ARGUMENT,
     Reason.LABEL_GROUPS_LIMIT: ConnectCode.INVALID_ARGUMENT,
     Reason.EMPTY_PROFILE: ConnectCode.INVALID_ARGUMENT,
     Reason.NO_PROFILES: ConnectCode.INVALID_ARGUMENT,

@@ -1,1 +1,1 @@
-"""How queries share a process: fair scheduling, cancellation, and the accounting of CPU time and memory."""
+"""How requests share a process: fair scheduling, cancellation, and the accounting and limits of CPU time and memory."""

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar, Token
 
 from ingest.scheduling.memory_pool import UNRESERVED_BYTES, MemoryPool
+from ingest.scheduling.watchdog import run_for_request
 
 #: Memory that a query needs per byte of its replies, to decode and merge them and to encode its response.
 MEMORY_PER_REPLY_BYTE = 8
@@ -85,7 +86,7 @@ def call_and_charge[T](work: Callable[[], T]) -> T:
     """Call ``work`` on a helper thread that has a copy of the query's context, and charge its CPU time to the query."""
     started_seconds = time.thread_time()
     try:
-        return work()
+        return run_for_request(work)
     finally:
         charge_cpu(time.thread_time() - started_seconds)
 

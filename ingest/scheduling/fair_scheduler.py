@@ -13,7 +13,7 @@ per tenant would keep a lone tenant from using the server.
 
 import sys
 import threading
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -77,8 +77,9 @@ class FairScheduler:
         self._queues: dict[str, _TenantQueue] = {}  #: in the order of their turns; none is empty
         self._queued = 0
         self._running = 0
-        self._running_by_tenant: Counter[str] = Counter()
-        self._running_by_client: Counter[tuple[str, str]] = Counter()
+        # Every push changes these, and a Counter takes several times as long for that.
+        self._running_by_tenant: dict[str, int] = {}
+        self._running_by_client: dict[tuple[str, str], int] = {}
 
     def submit(self, ticket: Ticket) -> None:
         """Start the ticket, or queue it.
@@ -125,23 +126,24 @@ class FairScheduler:
         return started
 
     def _next_in_turn(self) -> Ticket:
-        tenant = min(self._queues, key=self._running_by_tenant.__getitem__)
+        tenant = min(self._queues, key=lambda name: self._running_by_tenant.get(name, 0))
         by_client = self._queues[tenant].by_client
-        client = min(by_client, key=lambda name: self._running_by_client[tenant, name])
+        client = min(by_client, key=lambda name: self._running_by_client.get((tenant, name), 0))
         return by_client[client][0]
 
     def _has_slot_for(self, ticket: Ticket) -> bool:
         return self.capacity.has_slot(
             self._running,
-            is_tenant_idle=not self._running_by_tenant[ticket.tenant],
-            is_client_idle=not self._running_by_client[ticket.tenant, ticket.client],
+            is_tenant_idle=ticket.tenant not in self._running_by_tenant,
+            is_client_idle=(ticket.tenant, ticket.client) not in self._running_by_client,
         )
 
     def _start(self, ticket: Ticket) -> Ticket:
         ticket.state = TicketState.RUNNING
         self._running += 1
-        self._running_by_tenant[ticket.tenant] += 1
-        self._running_by_client[ticket.tenant, ticket.client] += 1
+        tenant, client = ticket.tenant, (ticket.tenant, ticket.client)
+        self._running_by_tenant[tenant] = self._running_by_tenant.get(tenant, 0) + 1
+        self._running_by_client[client] = self._running_by_client.get(client, 0) + 1
         return ticket
 
     def _end_turn(self, ticket: Ticket) -> None:
@@ -181,7 +183,7 @@ class FairScheduler:
         self._queued -= 1
 
 
-def _decrement[Key](counts: Counter[Key], key: Key) -> None:
+def _decrement[Key](counts: dict[Key, int], key: Key) -> None:
     """Subtract one, and delete a count of zero, because there is no bound on the tenants and clients over time."""
     counts[key] -= 1
     if not counts[key]:

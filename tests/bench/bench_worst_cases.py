@@ -26,7 +26,7 @@ from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.sender import Sender
 
 MIB = 1 << 20
-#: The benchmark stops at a request that exceeds one of these. The memory is the limit of the Kubernetes manifests.
+#: The benchmark stops at a request that exceeds one of these. The memory is well above the budget of a request.
 MAX_SECONDS, MAX_MEMORY_BYTES = 120, 2560 * MIB
 #: A request that uses more CPU time is also tested for cancellation.
 SLOW_CPU_SECONDS = 1.5

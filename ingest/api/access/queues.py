@@ -1,4 +1,4 @@
-"""Chooses the queue of a read request before it has a thread, and therefore without any I/O.
+"""Chooses the queue of a request before it has a thread, and therefore without any I/O.
 
 The choice grants no access: the view still authenticates the request. It follows the credentials, so that a client
 cannot fill another tenant's queue. Tokens are checked in memory. A session or a password needs the database, so it
@@ -42,6 +42,11 @@ def origin_of(environ: dict[str, Any], route: str, is_of_tenant: bool) -> QueryO
     return QueryOrigin(_queue_of(environ, is_of_tenant), route, source_address(environ), user_agent)
 
 
+def queue_of_push(environ: dict[str, Any]) -> str:
+    """Return the tenant in whose queue a push waits, or one of the queues that belong to no tenant."""
+    return _queue_of(environ, is_of_tenant=True, is_push=True)
+
+
 def remember_user(environ: Mapping[str, Any], principal: Principal) -> None:
     """Note who has authenticated a request, so that later ones with the same credentials get that user's queue."""
     _users.put(_digest(environ), principal, 1)
@@ -53,8 +58,8 @@ def forget_user(environ: Mapping[str, Any]) -> None:
         _users.put(digest, None, 1)
 
 
-def _queue_of(environ: dict[str, Any], is_of_tenant: bool) -> str:
-    if not credentials_needed(environ):
+def _queue_of(environ: dict[str, Any], is_of_tenant: bool, is_push: bool = False) -> str:
+    if not credentials_needed(environ, is_push):
         return next(iter(_named_tenants(environ)), SERVER_QUEUE) if is_of_tenant else SERVER_QUEUE
     token = token_of(_Request(environ))
     principal = principal_of_loaded_token(token) or _users.get(_digest(environ))

@@ -9,8 +9,8 @@ Messages are received on an event loop with a read timeout, so a stalled client 
 decompresses messages itself, because the gRPC library would decompress them without a size limit.
 
 The server uses ``grpc.aio``, because the synchronous server occupies a thread while it waits for a message. When all
-threads are busy, pushes are queued rather than rejected, because exporters drop rejected data. All other calls are
-admitted together with the process's HTTP queries, and have their own threads.
+threads are busy, pushes are queued by tenant rather than rejected, because exporters drop rejected data. All other
+calls are admitted together with the process's HTTP queries, and have their own threads.
 
 Messages compressed with deflate are rejected, because that format cannot be recognised from its content.
 """
@@ -20,6 +20,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -30,7 +31,8 @@ from django.db import close_old_connections
 from google.protobuf.message import Message
 
 from ingest.access.types import Scope
-from ingest.api.access.queues import origin_of
+from ingest.api.access.queues import origin_of, queue_of_push
+from ingest.api.cost_limits import CostLimits, push_capacity, reject_stopped
 from ingest.api.grpc import status
 from ingest.api.grpc.framing import decompress_message
 from ingest.api.grpc.health import HEALTH_PATH, check_health
@@ -43,6 +45,8 @@ from ingest.profiles.budget import RequestBudget, check_response
 from ingest.profiles.reasons import HTTP_STATUS, ConnectCode, Reason, Rejection
 from ingest.querier.admission import CANCELLED_MESSAGE, Query, QueryAdmission, QueryOutcome
 from ingest.querier.types import UnavailableError
+from ingest.scheduling.fair_scheduler import FairScheduler, Ticket, TicketState
+from ingest.scheduling.watch import RequestStoppedError, Watch
 
 #: Maximum concurrent calls per connection. Clients queue further calls themselves.
 _MAX_STREAMS = 128
@@ -80,6 +84,7 @@ class GrpcServer:
         rpcs: Sequence[Rpc[Any]],
         threads: int,
         admission: QueryAdmission,
+        limits: CostLimits,
         read_timeout_seconds: float,
         why_closed: WhyClosed | None = None,
     ) -> None:
@@ -87,7 +92,9 @@ class GrpcServer:
         self._read_timeout_seconds = read_timeout_seconds
         self._why_closed = why_closed
         self._admission = admission
-        self._push_threads = ThreadPoolExecutor(threads, thread_name_prefix="grpc-push")
+        self._limits = limits
+        self._push_turns = FairScheduler(push_capacity(threads))
+        self._push_threads = ThreadPoolExecutor(self._push_turns.capacity.max_running, thread_name_prefix="grpc-push")
         self._read_threads = ThreadPoolExecutor(admission.capacity.max_running, thread_name_prefix="grpc-query")
         self._pending_bytes = {True: 0, False: 0}  #: by whether the calls are pushes
         self._loop = asyncio.new_event_loop()
@@ -185,10 +192,38 @@ class GrpcServer:
         self._pending_bytes[is_push] += len(message)
         try:
             if is_push:
-                return await self._loop.run_in_executor(self._push_threads, self._perform, rpc, incoming)
+                return await self._push(rpc, incoming)
             return await self._read(rpc, incoming)
         finally:
             self._pending_bytes[is_push] -= len(message)
+
+    async def _push[RequestT: Message](self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
+        """Wait for a push's turn and its result. The library cancels this task if the client leaves or times out."""
+        tenant = queue_of_push(incoming.request.META)
+        watch = Watch(self._limits.push, tenant)
+        result: Future[tuple[bytes, _Metadata]] = Future()
+
+        def finish(ticket: Ticket) -> None:
+            try:
+                if result.set_running_or_notify_cancel():
+                    result.set_result(self._perform(rpc, incoming, watch))
+            except Exception as error:
+                result.set_exception(error)
+            finally:
+                self._push_turns.finish(ticket)
+
+        def start(ticket: Ticket) -> None:
+            if ticket.state is TicketState.RUNNING:
+                with suppress(RuntimeError):  # raised after the shutdown
+                    self._push_threads.submit(finish, ticket)
+
+        self._push_turns.submit(ticket := Ticket(tenant, "", start))
+        try:
+            return await asyncio.wrap_future(result)
+        except asyncio.CancelledError:
+            self._push_turns.withdraw(ticket)
+            watch.abandon()
+            raise
 
     async def _read[RequestT: Message](self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
         """Wait for a query's turn and its result. The library cancels this task if the client leaves or times out."""
@@ -223,7 +258,7 @@ class GrpcServer:
         """Run a query that has left its queue, or raise the ConnectError that says why it must not run."""
         if query.may_run:
             try:
-                return self._admission.run(query, partial(self._perform, rpc, incoming))
+                return self._admission.run(query, partial(self._perform, rpc, incoming, Watch(self._limits.query)))
             except UnavailableError:
                 if query.is_wanted():
                     raise
@@ -231,15 +266,19 @@ class GrpcServer:
             raise rejection_error(self._admission.rejection())
         raise ConnectError(ConnectCode.CANCELED, CANCELLED_MESSAGE)
 
-    def _perform[RequestT: Message](self, rpc: Rpc[RequestT], incoming: IncomingCall) -> tuple[bytes, _Metadata]:
+    def _perform[RequestT: Message](
+        self, rpc: Rpc[RequestT], incoming: IncomingCall, watch: Watch
+    ) -> tuple[bytes, _Metadata]:
         if self._why_closed is not None and (why := self._why_closed()) is not None:
             raise rejection_error(why)
         # Close stale database connections before and after the call, as Django does for a request.
         close_old_connections()
         try:
             with RequestBudget(incoming.body_bytes):
-                reply = perform(rpc, incoming)
-                response = reply.body.proto()
+                reply = self._limits.watchdog.run(watch, partial(perform, rpc, incoming))
+                response = self._limits.watchdog.run(watch, reply.body.proto)
+        except RequestStoppedError as error:
+            raise rejection_error(reject_stopped(error)) from None
         finally:
             close_old_connections()
         if (rejection := check_response(len(response))) is not None:

@@ -11,6 +11,7 @@ from django.core.exceptions import RequestDataTooBig, TooManyFieldsSent, TooMany
 from django.http import Http404, HttpRequest, HttpResponse
 from rest_framework import exceptions
 
+from ingest.api.cost_limits import reject_allocation
 from ingest.api.http.json_responses import json_response
 from ingest.profiles.budget import too_many_items
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason, Rejection, http_status
@@ -51,6 +52,8 @@ def handle(error: Exception, request: HttpRequest | None) -> HttpResponse:
     match error:
         case RequestRejectedError() | QueryRejectedError():
             return rejection_response(error.rejection)
+        case MemoryError():
+            return rejection_response(reject_allocation(error))
         case UnavailableError():
             return _error(503, ConnectCode.UNAVAILABLE, Reason.INGESTER_UNAVAILABLE, str(error))
         case exceptions.ValidationError():

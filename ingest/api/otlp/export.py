@@ -7,6 +7,7 @@ stored are deduplicated.
 """
 
 from ingest.api.connect.pusher import push_error
+from ingest.api.cost_limits import reject_stopped
 from ingest.api.proto import otlp_metrics_pb2, otlp_pb2
 from ingest.api.push_handler import PushOrigin, reject_unread, store, store_samples
 from ingest.api.rpc.errors import MAX_MESSAGE_CHARS, ConnectError, rejection_error
@@ -17,6 +18,7 @@ from ingest.profiles.formats.otlp.convert import ConvertedRequest, convert_otlp
 from ingest.profiles.formats.otlp.decode import MAX_REQUEST_BYTES
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.scheduling.watch import RequestStoppedError
 from ingest.wiring import processes
 
 #: Maximum number of profiles listed in a message. The rest are only counted.
@@ -32,7 +34,10 @@ def export(origin: PushOrigin, data: bytes) -> otlp_pb2.ExportProfilesServiceRes
     """Store the profiles of an encoded request. Raises ConnectError on a server failure or if everything is
     rejected.
     """
-    converted = convert_otlp(data, processes.get_limits(origin.tenant).max_profile_size_bytes)
+    try:
+        converted = convert_otlp(data, processes.get_limits(origin.tenant).max_profile_size_bytes)
+    except RequestStoppedError as error:
+        converted = reject_stopped(error)
     if isinstance(converted, Rejection):
         reject_unread(origin, converted)
         if converted.reason is Reason.NO_PROFILES:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from google.protobuf.message import Message
 
 from ingest.api.access.tenancy import Request, Scope, no_tenant, only_one, tenants_of
+from ingest.api.cost_limits import reject_allocation, reject_stopped
 from ingest.api.rpc.codec import Body, Codec, decode
 from ingest.api.rpc.errors import ConnectError, rejection_error
 from ingest.api.sources import check_complete
@@ -17,6 +18,7 @@ from ingest.profiles.reasons import ConnectCode, Reason, Rejection
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.querier.types import QueryRejectedError, SourceReport, UnavailableError
 from ingest.scheduling.cancellation import reading_while
+from ingest.scheduling.watch import RequestStoppedError
 from ingest.wiring import processes
 
 logger = logging.getLogger(__name__)
@@ -91,6 +93,13 @@ def perform[RequestT: Message](rpc: Rpc[RequestT], incoming: IncomingCall) -> Rp
     A query is cancelled when its deadline passes. For a push, the deadline is checked only once, before the work
     begins.
     """
+    try:
+        return _perform(rpc, incoming)
+    except RequestStoppedError as error:
+        raise rejection_error(reject_stopped(error)) from None
+
+
+def _perform[RequestT: Message](rpc: Rpc[RequestT], incoming: IncomingCall) -> RpcResponse:
     request = incoming.request
     tenants = tenants_of(request, rpc.scope) if rpc.needs_tenant else no_tenant(request)
     if isinstance(tenants, Rejection):
@@ -113,7 +122,7 @@ def perform[RequestT: Message](rpc: Rpc[RequestT], incoming: IncomingCall) -> Rp
     if time.perf_counter() >= incoming.deadline:
         raise ConnectError(ConnectCode.DEADLINE_EXCEEDED, "The request timed out before it was read.")
     if rpc.scope is Scope.PUSH:
-        return rpc.handler(call, message)  # pushes are never cancelled midway
+        return rpc.handler(call, message)  # a push that has begun to write is never cancelled
     added_headers = rpc.check(message, incoming.codec, body)
     with reading_while(lambda: time.perf_counter() < incoming.deadline):
         reply = rpc.handler(call, message)
@@ -130,6 +139,8 @@ def as_connect_error(error: Exception, path: str) -> ConnectError:
     match error:
         case ConnectError():
             return error
+        case MemoryError():
+            return rejection_error(reject_allocation(error))
         case QueryRejectedError():
             return rejection_error(error.rejection)
         case UnavailableError():

@@ -10,9 +10,10 @@ endpoint allows, and calls the application again. A view must therefore have no 
 
 This way the gateway needs no table of routes and their limits.
 
-Pushes, probes and reads each have their own threads, and reads have their own buffers for bodies. During an overload,
-a push that has waited too long for a thread is rejected unread, so the threads store only pushes whose clients are
-still waiting. A read waits for its turn in :mod:`ingest.querier.admission`, and is stopped if its client leaves.
+Pushes, probes and reads each have their own threads, and reads have their own buffers for bodies. The tenants take
+turns at the threads of pushes. During an overload, a push that has waited too long for a thread is rejected unread. A
+read waits for its turn in :mod:`ingest.querier.admission`. Both run under :mod:`ingest.scheduling.watchdog`, and are
+stopped if their client leaves.
 
 This module can be imported only after Django is set up.
 
@@ -21,6 +22,7 @@ several times too many at the start of an overload, and make their senders retry
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -29,12 +31,15 @@ from typing import Any, Final
 
 from granian.rsgi import Scope
 
-from ingest.api.access.queues import origin_of
+from ingest.api.access.queues import origin_of, queue_of_push
+from ingest.api.cost_limits import CostLimits, push_capacity
 from ingest.api.metrics import observe_unread_request
 from ingest.api.request_classes import RequestClass, Route, route_of
 from ingest.profiles.reasons import CONNECT_CODE, ConnectCode, Reason
 from ingest.querier.admission import CANCELLED_MESSAGE, Query, QueryAdmission, QueryOutcome
+from ingest.scheduling.fair_scheduler import FairScheduler, Ticket
 from ingest.scheduling.thread_pool import ThreadPool
+from ingest.scheduling.watch import Watch
 from phlareweb.server.config.web_server import WebServer
 from phlareweb.server.gateway.disconnects import DisconnectWatch, OpenRequest
 from phlareweb.server.gateway.environ import build_environ
@@ -72,10 +77,14 @@ _BODY_ERRORS: Final = {
 class Gateway:
     """The RSGI application of a web process."""
 
-    def __init__(self, application: WsgiApplication, settings: WebServer, admission: QueryAdmission) -> None:
+    def __init__(
+        self, application: WsgiApplication, settings: WebServer, admission: QueryAdmission, limits: CostLimits
+    ) -> None:
         self._application = application
         self._admission = admission
-        self._push_threads = ThreadPool(settings.threads, "push")
+        self._limits = limits
+        self._push_turns = FairScheduler(push_capacity(settings.threads))
+        self._push_threads = ThreadPool(self._push_turns.capacity.max_running, "push")
         self._probe_threads = ThreadPool(_PROBE_THREADS, "probe")
         self._read_threads = ThreadPool(admission.capacity.max_running, "query")
         self._push_bodies = BodyReceiver(settings.read_timeout_seconds, time.monotonic)
@@ -92,13 +101,26 @@ class Gateway:
         environ, route = build_environ(scope), route_of(scope.path)
         match route.request_class:
             case RequestClass.PUSH:
-                await self._serve(environ, protocol, self._push_bodies, self._run_push)
+                await self._serve_push(environ, protocol)
             case RequestClass.UPLOAD:
-                await self._serve(environ, protocol, self._push_bodies, partial(_run_on, self._push_threads))
+                tenant = queue_of_push(environ)
+                run = partial(self._run_push, tenant, Watch(self._limits.push, tenant), math.inf)
+                await self._serve(environ, protocol, self._push_bodies, run)
             case RequestClass.PROBE:
                 await self._serve(environ, protocol, self._read_bodies, partial(_run_on, self._probe_threads))
             case RequestClass.READ:
                 await self._serve_read(environ, protocol, route)
+
+    async def _serve_push(self, environ: dict[str, Any], protocol: Any) -> None:
+        tenant = queue_of_push(environ)
+        watch = Watch(self._limits.push, tenant)
+        request = OpenRequest(protocol, watch.abandon)
+        self._disconnects.add(request)
+        try:
+            run = partial(self._run_push, tenant, watch, MAX_QUEUE_SECONDS)
+            await self._serve(environ, protocol, self._push_bodies, run)
+        finally:
+            self._disconnects.remove(request)
 
     async def _serve_read(self, environ: dict[str, Any], protocol: Any, route: Route) -> None:
         query = self._admission.open(origin_of(environ, route.pattern, route.is_of_tenant))
@@ -134,19 +156,32 @@ class Gateway:
         body.release()
         return call_with_body(self._application, environ, body.file, body.size_bytes)
 
-    async def _run_push(self, call: Call) -> WholeResponse | BodyRequest:
-        """Raises BodyError if the push had to wait too long."""
+    async def _run_push(
+        self, tenant: str, watch: Watch, max_queue_seconds: float, call: Call
+    ) -> WholeResponse | BodyRequest:
+        """Raises BodyError if the push had to wait too long, or its client has left meanwhile."""
         queued_seconds = time.monotonic()
-        await Handover(self._push_threads.start)
-        if time.monotonic() - queued_seconds > MAX_QUEUE_SECONDS:
-            raise BodyError(HTTPStatus.SERVICE_UNAVAILABLE, "The server is overloaded; nothing was stored. Try again.")
-        return call()
+        ticket: Ticket
+
+        def enqueue(resume: Callable[[], None]) -> None:
+            nonlocal ticket
+            ticket = Ticket(tenant, "", lambda _: self._push_threads.start(resume))
+            self._push_turns.submit(ticket)
+
+        await Handover(enqueue)
+        try:
+            if time.monotonic() - queued_seconds > max_queue_seconds or watch.cause is not None:
+                message = "The server is overloaded; nothing was stored. Try again."
+                raise BodyError(HTTPStatus.SERVICE_UNAVAILABLE, message)
+            return self._limits.watchdog.run(watch, call)
+        finally:
+            self._push_turns.finish(ticket)
 
     async def _run_read(self, query: Query, call: Call) -> WholeResponse | BodyRequest:
         await Handover(partial(self._admission.submit, query))  # until the query may run, or never will
         if query.may_run:
             await Handover(self._read_threads.start)
-            result = self._admission.run(query, call)
+            result = self._admission.run(query, partial(self._limits.watchdog.run, Watch(self._limits.query), call))
             # A cancelled read fails as unavailable, which clients would retry.
             has_failed = isinstance(result, WholeResponse) and result.status == HTTPStatus.SERVICE_UNAVAILABLE
             if query.is_wanted() or not has_failed:

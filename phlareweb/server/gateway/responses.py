@@ -6,8 +6,10 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 from django.core.signals import request_finished
 
+from ingest.api.cost_limits import reject_stopped
 from ingest.profiles.budget import RequestBudget, check_response
 from ingest.profiles.reasons import CONNECT_CODE, HTTP_STATUS, ConnectCode, Reason
+from ingest.scheduling.watch import RequestStoppedError
 
 WsgiApplication = Callable[[dict[str, Any], Callable[..., object]], Iterable[bytes]]
 
@@ -71,12 +73,17 @@ def call_with_body(application: WsgiApplication, environ: dict[str, Any], body: 
 
 def _call(application: WsgiApplication, environ: dict[str, Any]) -> WholeResponse:
     head: list[Any] = []
-    parts = application(environ, lambda *arguments: head.extend(arguments))
     try:
-        content = b"".join(parts)
-    finally:
-        if hasattr(parts, "close"):
-            parts.close()
+        parts = application(environ, lambda *arguments: head.extend(arguments))
+        try:
+            content = b"".join(parts)
+        finally:
+            if hasattr(parts, "close"):
+                parts.close()
+    except RequestStoppedError as error:
+        stopped = reject_stopped(error)
+        request_finished.send(sender=RequestStoppedError)  # releases this thread's database connection
+        return error_response(CONNECT_CODE[stopped.reason], stopped.reason, stopped.message, path=environ["PATH_INFO"])
     if (rejection := check_response(len(content))) is not None:
         return error_response(CONNECT_CODE[rejection.reason], rejection.reason, rejection.message)
     return WholeResponse(int(head[0][:3]), head[1], content)

@@ -13,6 +13,7 @@ from django.conf import settings
 from django.test import override_settings
 
 from ingest.access.types import Scope
+from ingest.api.cost_limits import COST_LIMITS
 from ingest.api.grpc import server as grpc_server
 from ingest.api.grpc.server import GrpcServer
 from ingest.api.proto import health_pb2, querier_pb2, rpc_status_pb2
@@ -60,7 +61,7 @@ class Served:
 def start_server(rpcs: tuple[Rpc, ...], port: int, threads: int) -> GrpcServer:
     capacity = Capacity(threads, client_reserve=0, tenant_reserve=0)
     admission = QueryAdmission(capacity, MemoryPool(1 << 30), lambda _query, _seconds: None, time.monotonic)
-    server = GrpcServer(rpcs, threads, admission, read_timeout_seconds=30)
+    server = GrpcServer(rpcs, threads, admission, COST_LIMITS, read_timeout_seconds=30)
     server.start("127.0.0.1", port, MAX_MESSAGE_BYTES, 60.0)
     return server
 

@@ -11,6 +11,7 @@ import pytest
 from django.conf import settings
 
 from ingest.api import request_classes
+from ingest.api.cost_limits import COST_LIMITS
 from ingest.api.datadog.view import UNWANTED
 from ingest.api.grpc import server as grpc_server
 from ingest.api.rpc.method import RpcResponse
@@ -50,7 +51,7 @@ class GatewayClient:
             start_response("200 OK", [])
             return [describe_thread(admission).encode()]
 
-        self._gateway = Gateway(application, settings.WEB_SERVER, admission)
+        self._gateway = Gateway(application, settings.WEB_SERVER, admission, COST_LIMITS)
 
     def thread_of(self, path: str, method: str = "GET") -> str:
         responses = SimpleQueue()
@@ -88,7 +89,9 @@ def test_every_grpc_method_runs_on_the_threads_of_its_class(admission: QueryAdmi
     def handler(_call, _request) -> RpcResponse:
         return RpcResponse(SimpleNamespace(proto=lambda: describe_thread(admission).encode()))
 
-    server = grpc_server.GrpcServer([dataclasses.replace(rpc, handler=handler) for rpc in RPCS], 2, admission, 30)
+    server = grpc_server.GrpcServer(
+        [dataclasses.replace(rpc, handler=handler) for rpc in RPCS], 2, admission, COST_LIMITS, 30
+    )
     port = free_port()
     server.start("127.0.0.1", port, 1 << 20, 60.0)
     try:

@@ -17,8 +17,11 @@ from ingest.adapters.write_path.redis_memory import PUSHES_BELOW, RedisMemory
 from ingest.distributor.series import GroupSeries
 from ingest.distributor.types import ItemResult, Outcome, PushResult, RawSeries
 from ingest.operations.types import ActionOutcome, ActionResult
+from ingest.profiles.labels.labels import byte_length
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
+from ingest.scheduling.watch import CostBudget, Watch
+from ingest.scheduling.watchdog import Watchdog
 from phlareweb.common.time_units import NS_PER_HOUR
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.profiles.pprof_model import Profile, Sample
@@ -143,6 +146,18 @@ def redis_is_full(scene: Scene) -> Responses:
     memory.saw_full()
     assert memory.share > PUSHES_BELOW
     scene.closed = memory.rejection()
+    return scene.push(NAMED, GOOD)
+
+
+def over_budget(scene: Scene) -> Responses:
+    """Push to a distributor that uses CPU time without end."""
+
+    def never_end() -> None:
+        while True:
+            byte_length("a safe point")
+
+    watchdog, budget = Watchdog(1 << 40), CostBudget(0.01, 1 << 40, "PHLARE_PUSH_CPU_SECONDS")
+    scene.distributor._admission = lambda: watchdog.run(Watch(budget), never_end)
     return scene.push(NAMED, GOOD)
 
 
@@ -295,6 +310,10 @@ ROWS = (
     Row(
         Reason.DECOMPRESSED_TOO_LARGE, "invalid_argument", 3, {"connect": 400, "rest": 400}, 2, "rejected",
         with_header("Content-Encoding", "gzip", BOMB), "a body that expands to 300 MiB",
+    ),
+    Row(
+        Reason.COST_LIMIT, "invalid_argument", 3, everywhere(400), 3, "rejected", over_budget,
+        "a push that would never end",
     ),
     Row(
         Reason.LABEL_GROUPS_LIMIT, "invalid_argument", 3, everywhere(400), 3, "rejected",

@@ -16,6 +16,7 @@ from ingest.metrics.remote_write import read_version_2
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
+from ingest.scheduling.watch import CostBudget, RequestStoppedError, StopCause
 from ingest.storage.metrics.record import decode_samples, encode_samples
 from ingest.storage.metrics.samples import merged
 from tests.support.writing.buckets import Clock, MemoryRegistry
@@ -131,7 +132,27 @@ def test_label_cache_is_bounded_and_invalidated_when_limits_change(ingesters: Sc
 
     for keys in ([b"a"], [b"a"], [b"%0500d" % number for number in range(200)], [b"a"]):
         memory.series("team-a", "form", DEFAULT_LIMITS, identify).numbers(keys)
+        memory.count_growth("team-a", "form")
     assert (decoded.count(b"a"), len(decoded)) == (2, 202)
+
+
+def test_a_request_that_is_stopped_while_reading_labels_leaves_no_work_for_the_next() -> None:
+    decoded = []
+
+    def identify(key: bytes) -> IdentifiedSeries:
+        decoded.append(key)
+        if key == b"endless":
+            raise RequestStoppedError(StopCause.CPU_TIME, CostBudget(1, 1))
+        return IdentifiedSeries(key)
+
+    known = MetricSeriesCache(hash_seed=1).series("team-a", "form", DEFAULT_LIMITS, identify)
+    with pytest.raises(RequestStoppedError):
+        known.numbers([b"a", b"endless", b"b"])
+    numbers = known.numbers([b"b", b"a", b"c", b"b"])
+
+    assert known.identities(numbers) == [b"b", b"a", b"c", b"b"]
+    assert known.is_good(numbers).all()
+    assert decoded == [b"a", b"endless", b"b", b"c"]
 
 
 def test_series_is_looked_up_once_per_window_and_every_time_while_the_registry_is_down(

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from ingest.distributor import push
 from ingest.distributor.push import SeriesCache
 from ingest.profiles.limits import DEFAULT_LIMITS
@@ -18,9 +20,10 @@ def test_series_is_computed_once_and_again_when_limits_change() -> None:
     assert isinstance(memory.series("alice", SERIES, strict).labels, Rejection)
 
 
-def test_series_cache_is_bounded(monkeypatch) -> None:
-    monkeypatch.setattr(push, "MAX_SERIES", 3)
+@pytest.mark.parametrize(("value_chars", "max_entries"), [(1, 3), (2_000, 1)])
+def test_series_cache_is_bounded_in_bytes(monkeypatch, value_chars: int, max_entries: int) -> None:
+    monkeypatch.setattr(push, "MAX_CACHED_BYTES", 12_000)
     memory = SeriesCache()
     for number in range(10):
-        memory.series("alice", (*SERIES, ("number", str(number))), DEFAULT_LIMITS)
-        assert len(memory._known) <= 3
+        memory.series("alice", (*SERIES, ("number", str(number) * value_chars)), DEFAULT_LIMITS)
+        assert 0 < len(memory._known) <= max_entries
