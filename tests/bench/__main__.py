@@ -41,6 +41,7 @@ MODULES = (
     "end_to_end",
     "overload",
     "worst_cases",
+    "scaled_pushes",
     "readers",
     "redises",
     "backup",
