@@ -2,7 +2,8 @@
 
 1. A profile is valid from its timestamp until the next profile of its process. This interval is its *hold*.
 2. The last profile before an outage gets a hold as long as that of the preceding profile. A hold is never much shorter
-   than the profile's own duration.
+   than the profile's own duration. For an agent without a session id, a missed upload is an outage too, because the
+   next profile may be that of another process with the same labels.
 3. To get the value over a range, the values of all selected processes are summed and integrated over time. The integral
    is divided by the time during which at least one of these processes has a valid profile.
 
@@ -34,6 +35,9 @@ MAX_GAP_NS: Final = 75 * NS_PER_MINUTE
 #: gap. Shorter gaps are treated as lost pushes or a changed interval.
 MIN_OUTAGE_NS: Final = 2 * NS_PER_MINUTE
 _OUTAGE_FACTOR: Final = 4
+#: An agent has missed an upload if a gap is longer than this value, and than this factor times both adjacent gaps.
+#: A shorter gap may be a regular one between two additional uploads.
+_MIN_MISSED_NS, _MISSED_FACTOR = 20 * NS_PER_SECOND, 1.5
 #: How long a profile is valid if it has neither an adjacent profile nor a duration.
 DEFAULT_HOLD_NS: Final = NS_PER_MINUTE
 #: Durations outside this range are ignored, because some profilers report how long the snapshot took, and other
@@ -56,7 +60,7 @@ LOOK_BACK_NS: Final = 2 * MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
 LOOK_AHEAD_NS: Final = MAX_GAP_NS + MAX_GAP_NS // _OUTAGE_FACTOR
 
 
-def validity_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0) -> I64:
+def validity_ends(process: U64, time_ns: I64, duration_ns: I64, has_session: NDArray[np.bool_], now_ns: int = 0) -> I64:
     """Return the exclusive end of the interval in which each gauge profile is valid.
 
     The arrays have one entry per row, in any order. Rows with the same process and timestamp are one profile. If
@@ -67,11 +71,16 @@ def validity_ends(process: U64, time_ns: I64, duration_ns: I64, now_ns: int = 0)
     gap = np.zeros(len(distinct_ns), np.int64)
     gap[:-1] = np.where(distinct_process[1:] == distinct_process[:-1], np.diff(distinct_ns), 0)
     gap[(gap < 0) | (gap > MAX_GAP_NS)] = 0
+    longer = np.maximum(np.roll(gap, 1), np.roll(gap, -1))
+    is_missed = (
+        (gap > np.maximum(_MIN_MISSED_NS, _MISSED_FACTOR * longer)) & (longer > 0) & (longer <= _MAX_DURATION_NS)
+    )
     adjacent = np.where(gap > 0, gap, MAX_GAP_NS)
     usual = np.minimum(np.roll(adjacent, 1), np.roll(adjacent, -1))
     gap[(gap > MIN_OUTAGE_NS) & (gap > _OUTAGE_FACTOR * usual)] = 0
-    hold = np.where(gap > 0, gap, np.roll(gap, 1))[index]
     has_duration = (duration_ns >= _MIN_DURATION_NS) & (duration_ns <= _MAX_DURATION_NS)
+    # Only a profile with a duration is known to come from an agent, which uploads at a fixed interval.
+    hold = np.where(has_duration & ~has_session, _holds(np.where(is_missed, 0, gap))[index], _holds(gap)[index])
     hold = np.where(has_duration & (hold < _OVERLAP * duration_ns), duration_ns, hold)
     hold[hold == 0] = DEFAULT_HOLD_NS
     return _ends(time_ns, hold, _is_newest(distinct_process)[index], _DELIVERY_NS, now_ns)
@@ -163,6 +172,11 @@ def with_unmarked_samples(process: U64, time_ns: I64, series: I64, labels_of: Ca
                 corrected[rows] = process[others[0]]
                 break
     return corrected
+
+
+def _holds(gap: I64) -> I64:
+    """Return each profile's gap or, where that is 0, the preceding one."""
+    return np.where(gap > 0, gap, np.roll(gap, 1))
 
 
 def _is_newest(process: U64) -> NDArray[np.bool_]:

@@ -40,7 +40,7 @@ from ingest.scheduling.cancellation import check_wanted
 from ingest.storage.parts.grouping import group_rows
 from ingest.storage.parts.part import Rows, RowSource
 from ingest.storage.parts.series_table import group_rows_by
-from ingest.storage.parts.weighting import processes
+from ingest.storage.parts.weighting import have_sessions, processes
 from phlareweb.common.time_units import NS_PER_MS
 
 #: Maximum number of (row, step) pairs that are computed at once. Each pair takes about 64 bytes.
@@ -80,14 +80,17 @@ def timed_rows(
         process = with_unmarked_samples(process, rows.time_ns, rows.series.astype(np.int64), part.series.labels)
     duration_ns = part.durations(rows.row_index)
     neighbour_ns = i64_column(selection.neighbour_time_ns)
-    end_ns = (validity_ends if weighting.is_gauge else duration_ends)(
+    with_neighbours = (
         np.concatenate((process, u64_column(selection.neighbour_process))),
         np.concatenate((rows.time_ns, neighbour_ns)),
         np.concatenate((duration_ns, np.zeros(len(neighbour_ns), np.int64))),
-        weighting.now_ns,
-    )[: len(rows)]
+    )
     start_ns, unit_ns = rows.time_ns, np.ones(len(rows), np.int64)
-    if not weighting.is_gauge:
+    if weighting.is_gauge:
+        has_session = np.concatenate((have_sessions(part, rows.series), np.zeros(len(neighbour_ns), np.bool_)))
+        end_ns = validity_ends(*with_neighbours, has_session, weighting.now_ns)[: len(rows)]
+    else:
+        end_ns = duration_ends(*with_neighbours, weighting.now_ns)[: len(rows)]
         # A step includes its last millisecond, but a profile that starts in that millisecond has not accumulated any
         # value yet.
         delay_ns = np.where(duration_ns > 0, np.minimum(NS_PER_MS, 2**63 - 1 - np.maximum(end_ns, 0)), 0)

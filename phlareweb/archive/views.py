@@ -166,16 +166,23 @@ distances AS (
 gaps AS (SELECT *, CASE WHEN distance <= 4500e9 THEN distance END AS gap FROM distances),
 bridged AS (
     SELECT *, CASE WHEN gap > 120e9 AND gap > 4 * least(lag(gap) OVER own, lead(gap) OVER own) THEN NULL ELSE gap END
-        AS bridge
+        AS bridge,
+        greatest(lag(gap) OVER own, lead(gap) OVER own) AS longer
     FROM gaps WINDOW own AS (PARTITION BY tenant, process ORDER BY time_ns)
 ),
-holds AS (
-    SELECT tenant, process, time_ns,
-           coalesce(bridge, lag(bridge) OVER (PARTITION BY tenant, process ORDER BY time_ns), 0) AS hold
+punctual AS (
+    SELECT *, CASE WHEN gap > 20e9 AND gap > 1.5 * longer AND longer <= 120e9 THEN NULL ELSE bridge END AS regular
     FROM bridged
+),
+holds AS (
+    SELECT tenant, process, time_ns, coalesce(bridge, lag(bridge) OVER own, 0) AS hold,
+           CASE WHEN list_contains(list_transform(process, lambda pair: pair.key), '__session_id__') THEN hold
+               ELSE coalesce(regular, lag(regular) OVER own, 0) END AS agent_hold
+    FROM punctual WINDOW own AS (PARTITION BY tenant, process ORDER BY time_ns)
 )
 SELECT measured.*, CASE
-    WHEN duration_ns BETWEEN 1e9 AND 120e9 AND hold < 0.8 * duration_ns THEN duration_ns
+    WHEN duration_ns BETWEEN 1e9 AND 120e9
+        THEN CASE WHEN agent_hold < 0.8 * duration_ns THEN duration_ns ELSE agent_hold END
     WHEN hold = 0 THEN 60000000000
     ELSE hold
 END AS hold_ns

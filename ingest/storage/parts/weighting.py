@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from ingest.profiles.coverage import ranges
 from ingest.profiles.gauges import process_of
-from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS
+from ingest.profiles.labels.labels import LABEL_SAMPLE_LABELS, LABEL_SESSION_ID
 from ingest.profiles.stacks.columns import I64, U32, U64, Symbols
 from ingest.storage.parts.grouping import Integers, distinct
 from ingest.storage.parts.node_sums import NodeSums
@@ -33,6 +33,12 @@ def processes(part: RowSource, row_series: Integers) -> U64:
     for at in np.flatnonzero(part.series.column(LABEL_SAMPLE_LABELS, series).codes >= 0).tolist():
         found[at] = process_of(part.series.labels(int(series[at])))
     return found[of_row]
+
+
+def have_sessions(part: RowSource, row_series: Integers) -> NDArray[np.bool_]:
+    """Return whether each of these series has a session id."""
+    series, of_row = distinct(row_series)
+    return (part.series.column(LABEL_SESSION_ID, series).codes >= 0)[of_row]
 
 
 def unit_of(weights: NDArray[np.float64], total: I64) -> float:

@@ -21,7 +21,7 @@ from ingest.profiles.gauges import distinct_timestamps, validity_ends, with_unma
 from ingest.profiles.labels.profile_type import is_gauge_id
 from ingest.profiles.stacks.columns import I64, U64
 from ingest.storage.block.reader import Block
-from ingest.storage.parts.weighting import processes, scaled_values, unit_of
+from ingest.storage.parts.weighting import have_sessions, processes, scaled_values, unit_of
 from ingest.storage.rollups import schema
 from ingest.storage.rollups.groups import ProfileBatch, RollupGroup, sections_of
 from phlareweb.common.time_units import NS_PER_HOUR
@@ -51,6 +51,7 @@ class GaugeCells:
                 with_unmarked_samples(processes(block, series), rows.time_ns, series, block.series.labels),
                 rows.time_ns,
                 block.durations(rows.row_index),
+                have_sessions(block, series),
                 block.min_time_ns // NS_PER_HOUR * NS_PER_HOUR,
             )
             weights = (end_ns - start_ns).astype(np.float64)
@@ -106,13 +107,15 @@ class GaugeCells:
         return Coverage.of(start_ns[own], end_ns[own]).to_pairs()
 
 
-def _validity_by_hour(process: U64, time_ns: I64, duration_ns: I64, first_hour_ns: int) -> tuple[I64, I64]:
+def _validity_by_hour(
+    process: U64, time_ns: I64, duration_ns: I64, has_session: NDArray[np.bool_], first_hour_ns: int
+) -> tuple[I64, I64]:
     """Return the start and end of the interval in which each row is valid (its *hold*), clipped to the row's hour.
 
     The previous block is not available here. If a process's first profile comes at most one hold after
     ``first_hour_ns``, the process is therefore assumed to have been running since before the block began.
     """
-    end_ns = validity_ends(process, time_ns, duration_ns)
+    end_ns = validity_ends(process, time_ns, duration_ns, has_session)
     distinct_process, distinct_ns, index = distinct_timestamps(process, time_ns)
     own_end_ns = distinct_ns.copy()
     np.maximum.at(own_end_ns, index, end_ns)

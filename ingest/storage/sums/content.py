@@ -26,7 +26,7 @@ from ingest.storage.parts.labelled_series import LabelledSeries
 from ingest.storage.parts.part import Rows
 from ingest.storage.parts.sample_groups import offsets_of
 from ingest.storage.parts.sample_kernels import cell_totals
-from ingest.storage.parts.weighting import processes
+from ingest.storage.parts.weighting import have_sessions, processes
 from ingest.storage.rollups.groups import LabelCombinations, read_batches
 from ingest.storage.sums.labels import retained_labels
 from ingest.storage.sums.manifest import STEP_NS
@@ -166,16 +166,20 @@ def _gauge_rows(blocks: Iterable[Block]) -> tuple[list[Labels], Collection[list[
             process = with_unmarked_samples(process, rows.time_ns, rows.series.astype(np.int64), block.series.labels)
             hashes = process.view(np.int64), row_hashes(block, rows).view(np.int64)
             number = np.array(own)[np.searchsorted(series, rows.series)]
-            columns = *hashes, number, rows.time_ns, block.durations(rows.row_index), rows.total
+            has_session = have_sessions(block, rows.series).astype(np.int64)
+            columns = *hashes, number, rows.time_ns, block.durations(rows.row_index), has_session, rows.total
             by_type.setdefault(kind, []).append(np.array(columns))
     return list(numbers), by_type.values()
 
 
 def _integrals(columns: I64, series_of: I64, hours: Sequence[int]) -> I64:
     """Return the series, start, length and value of the rows for one profile type."""
-    process, identity, number, time_ns, duration_ns, total = columns
+    process, identity, number, time_ns, duration_ns, has_session, total = columns
     check_distinct(identity.view(np.uint64))
-    end_ns, first = validity_ends(process.view(np.uint64), time_ns, duration_ns), time_ns // NS_PER_HOUR
+    end_ns, first = (
+        validity_ends(process.view(np.uint64), time_ns, duration_ns, has_session > 0),
+        time_ns // NS_PER_HOUR,
+    )
     row, hour = ranges(first, (end_ns - 1) // NS_PER_HOUR - first + 1)
     row, hour = (column[np.isin(hour, hours)] for column in (row, hour))
     start_ns, end_ns = np.maximum(time_ns[row], hour * NS_PER_HOUR), np.minimum(end_ns[row], (hour + 1) * NS_PER_HOUR)

@@ -53,7 +53,7 @@ class Row:
     """The samples of one profile that have the same type and labels."""
 
     profile_type: str
-    process: Hashable
+    process: tuple[tuple[str, str], ...]
     labels: Mapping[str, str]
     time_ms: int
     duration_ms: int
@@ -97,7 +97,10 @@ class Selection:
         durations: dict[Hashable, dict[int, int]] = defaultdict(dict)
         for row in of_type:
             durations[row.process][row.time_ms] = row.duration_ms
-        self._holds = {process: holds(durations[process]) for process in {row.process for row in self.rows}}
+        self._holds = {
+            process: holds(durations[process], "__session_id__" in dict(process))
+            for process in {row.process for row in self.rows}
+        }
 
     def within(self, start_ms: int, end_ms: int) -> list[Row]:
         return [row for row in self.rows if start_ms <= row.time_ms < end_ms]
@@ -148,7 +151,7 @@ class Selection:
         return 2 * sum(largest.values()) / (self.covered_ms(start_ms, end_ms) or 1)
 
 
-def holds(durations: Mapping[int, int]) -> dict[int, int]:
+def holds(durations: Mapping[int, int], has_session: bool) -> dict[int, int]:
     """Return how long each gauge profile of a process is valid, given the declared duration at each timestamp.
 
     Follows the rules of "Memory in use" in docs/reference/explore.md.
@@ -156,16 +159,24 @@ def holds(durations: Mapping[int, int]) -> dict[int, int]:
     times = sorted(durations)
     gaps = {n: b - a for n, (a, b) in enumerate(pairwise(times)) if b - a <= 75 * MINUTE_MS}
 
-    def is_regular(n: int) -> bool:
+    def is_regular(n: int, may_return: bool) -> bool:
         if n not in gaps:
             return False
         neighbours = [gaps[other] for other in (n - 1, n + 1) if other in gaps]
+        if (
+            may_return
+            and neighbours
+            and max(neighbours) <= 2 * MINUTE_MS
+            and gaps[n] > max(20_000, 1.5 * max(neighbours))
+        ):
+            return False
         return gaps[n] <= 2 * MINUTE_MS or not neighbours or gaps[n] <= 4 * min(neighbours)
 
     found = {}
     for n, time_ms in enumerate(times):
-        hold_ms = next((gaps[other] for other in (n, n - 1) if is_regular(other)), 0)
         declared_ms = durations[time_ms] if durations[time_ms] <= 2 * MINUTE_MS else 0
+        may_return = declared_ms >= 1000 and not has_session
+        hold_ms = next((gaps[other] for other in (n, n - 1) if is_regular(other, may_return)), 0)
         found[time_ms] = (declared_ms if hold_ms < 0.8 * declared_ms else hold_ms) or MINUTE_MS
     return found
 

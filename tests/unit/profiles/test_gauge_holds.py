@@ -18,10 +18,10 @@ MAIN = ("main", "a.go", 1)
 SESSION = ("__session_id__", "0123456789abcdef")
 
 
-def holds(seconds: list[int], duration: int = 0, now: int = 0) -> list[int]:
-    time_ns = np.array(seconds) * 10**9
+def holds(seconds: list[int], duration: int = 0, now: int = 0, has_session: bool = False) -> list[int]:
+    time_ns, count = np.array(seconds) * 10**9, len(seconds)
     ends = validity_ends(
-        np.zeros(len(seconds), np.uint64), time_ns, np.full(len(seconds), duration * 10**9), now * 10**9
+        np.zeros(count, np.uint64), time_ns, np.full(count, duration * 10**9), np.full(count, has_session), now * 10**9
     )
     return ((ends - time_ns) // 10**9).tolist()
 
@@ -43,6 +43,25 @@ def holds(seconds: list[int], duration: int = 0, now: int = 0) -> list[int]:
 )
 def test_gauge_value_lasts_until_the_next_profile(seconds: list[int], duration: int, expected: list[int]) -> None:
     assert holds(seconds, duration) == expected
+
+
+@pytest.mark.parametrize("interval", [10, 15, 60])
+@pytest.mark.parametrize("missed", [2, 3, 7])
+@pytest.mark.parametrize("last_gap", [1, 4, 10])
+def test_a_process_that_returns_with_equal_labels_counts_as_one_with_other_labels(
+    interval: int, missed: int, last_gap: int
+) -> None:
+    first = [0, interval, 2 * interval, 2 * interval + last_gap]
+    second = [first[-1] + (missed + 1 + number) * interval for number in range(3)]
+    assert holds(first + second, 1) == holds(first, 1) + holds(second, 1)
+
+
+def test_a_session_id_shows_that_a_missed_upload_was_only_lost() -> None:
+    assert holds([0, 15, 105, 120], 15, has_session=True) == [15, 90, 15, 15]
+
+
+def test_additional_uploads_do_not_make_the_regular_gap_between_them_a_missed_one() -> None:
+    assert holds([0, 1, 10, 11], 1) == [1, 9, 1, 1]
 
 
 @pytest.mark.parametrize(("now", "expected"), [(20, 15), (40, 25), (59, 44), (60, 15)])

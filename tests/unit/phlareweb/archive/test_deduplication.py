@@ -170,7 +170,8 @@ def test_gauge_hold_durations_match_those_of_the_server(tmp_path: Path) -> None:
     rng = random.Random(1)
     groups: list[Group] = []
     for pod in range(4):
-        labels = (("__name__", "goroutine"), ("pod", str(pod)), ("service_name", "checkout"))
+        session = [("__session_id__", "1")] * (pod // 2)
+        labels = (("__name__", "goroutine"), *session, ("pod", str(pod)), ("service_name", "checkout"))
         marker = [("__sample_labels__", "route")] * (pod % 2)  # the others are of an earlier version
         of_route = tuple(sorted((*labels, ("route", "/a"), *marker)))
         time_ns = MORNING_NS + pod
@@ -183,7 +184,7 @@ def test_gauge_hold_durations_match_those_of_the_server(tmp_path: Path) -> None:
     upload(tmp_path / "team-a", groups, 1)
     process = np.array([dict(one.labels)["pod"] for one in groups], np.uint64)
     time, duration = np.array([(one.time_ns, one.duration_ns) for one in groups]).T
-    expected = zip(time.tolist(), (validity_ends(process, time, duration) - time).tolist(), strict=True)
+    expected = zip(time.tolist(), (validity_ends(process, time, duration, process >= 2) - time).tolist(), strict=True)
     with phlareweb.open(tmp_path) as stored:
         assert sorted(stored.sql("SELECT time_ns, hold_ns FROM gauges").fetchall()) == sorted(expected)
 
