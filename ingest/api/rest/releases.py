@@ -50,5 +50,5 @@ class ReleasesView(ApiView):
         found: QueryResult[tuple[Release, ...]] = QueryResult((), SourceReport(), 0)
         if label:
             selection = Selection(tenants, query["matchers"], query["profile_type"], *query["range_ms"])
-            found = processes.get_releases().of(selection, label)
+            found = processes.get_releases().of(selection, label, with_quick_rollbacks=True)
         return self.result_response(found, label=label, releases=[asdict(release) for release in found.value])

@@ -3,7 +3,6 @@
 The home page and the Services page both call :func:`current_releases`, so that they agree.
 """
 
-from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -12,7 +11,7 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Final
 
-from ingest.insights.releases.detection import Release, releases_in
+from ingest.insights.releases.detection import MISSED_INTERVALS, Release, releases_in, resumption_ms, upload_interval_ms
 from ingest.insights.releases.status import status_in
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.service import Querier
@@ -23,8 +22,6 @@ from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_MINUTE
 LOOK_BACK_MS: Final = 3 * MS_PER_HOUR
 #: A release that reappears counts as restarted if it was absent for both this time and this many push intervals.
 _ABSENT_MS, _ABSENT_INTERVALS = 5 * MS_PER_MINUTE, 3
-#: A release has missed an upload once it is silent for this many of its intervals.
-_MISSED_INTERVALS: Final = 1.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,19 +98,10 @@ def _quick_rollback(seen: Mapping[str, Sequence[int]], step_ms: int) -> CurrentR
     """
     newest, latest = (max(seen, key=lambda value: (seen[value][end], value)) for end in (0, -1))
     new_times, old_times = seen[newest], seen[latest]
-    interval_ms = median_low(
-        [later - at for times in (new_times, old_times) for at, later in pairwise(times)] or [step_ms]
-    )
-    if old_times[-1] - new_times[-1] < _MISSED_INTERVALS * interval_ms:
+    interval_ms = upload_interval_ms(old_times, new_times, step_ms)
+    if old_times[-1] - new_times[-1] < MISSED_INTERVALS * interval_ms:
         return None
-    # At each change, the two releases may upload side by side for one interval.
-    resumed = bisect_right(old_times, (new_times[0] + new_times[-1]) // 2)
-    if not 0 < resumed < len(old_times):
+    if (resumed_ms := resumption_ms(old_times, new_times, interval_ms)) is None:
         return None
-    paused_ms, resumed_ms = old_times[resumed - 1], old_times[resumed]
-    has_paused = resumed_ms - paused_ms > _MISSED_INTERVALS * interval_ms
-    has_taken_turns = paused_ms <= new_times[0] + interval_ms and resumed_ms >= new_times[-1] - interval_ms
     is_alone = all(times[-1] <= resumed_ms + interval_ms for value, times in seen.items() if value != latest)
-    if has_paused and has_taken_turns and is_alone:
-        return CurrentRelease(latest, Rollback(newest, resumed_ms - step_ms))
-    return None
+    return CurrentRelease(latest, Rollback(newest, resumed_ms - step_ms)) if is_alone else None

@@ -1,14 +1,17 @@
 """Detects releases: new values of a version label that follow an earlier value."""
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import islice, pairwise, takewhile
 from operator import attrgetter
+from statistics import median_low
 from typing import Final, NamedTuple
 
 from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
+from ingest.profiles.labels.selector import Matcher
 from ingest.querier.history import History, HistoryQuery, Span
 from ingest.querier.service import Querier
 from ingest.querier.tenants import together
@@ -23,6 +26,10 @@ _MIN_STEP_MS: Final = 1000
 _FINE_STEP_MS: Final = 15_000
 #: Each gap in the roll-ups costs one query. With more gaps than this, a single query reads the whole range.
 _MAX_GAPS: Final = 4
+#: A release has missed an upload once it is silent for this many of its intervals.
+MISSED_INTERVALS: Final = 1.5
+#: Each brief release costs one more query, with steps of at least this length, and at most this many steps.
+_MAX_BRIEF_RELEASES, _BRIEF_STEP_MS, _BRIEF_STEPS = 8, 5000, 2000
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +72,11 @@ def releases_in(seen: Seen, quiet_ms: int) -> tuple[Release, ...]:
         for service, of_service in runs.items()
         for run, before in _begun(sorted(of_service), quiet_ms)
     ]
-    return tuple(sorted(releases, key=attrgetter("first_seen_ms", "service_name", "value")))
+    return _in_order(releases)
+
+
+def _in_order(releases: Collection[Release]) -> tuple[Release, ...]:
+    return tuple(sorted(set(releases), key=attrgetter("first_seen_ms", "service_name", "value")))
 
 
 def _runs(value: str, times: Sequence[int], quiet_ms: int) -> Iterator[_Run]:
@@ -100,6 +111,42 @@ def _begun(runs: Sequence[_Run], quiet_ms: int) -> Iterator[tuple[_Run, str]]:
             yield run, newest.value
 
 
+def upload_interval_ms(old_times: Sequence[int], new_times: Sequence[int], step_ms: int) -> int:
+    """Return the usual time between the steps in which one of two releases has profiles."""
+    return median_low([later - at for times in (new_times, old_times) for at, later in pairwise(times)] or [step_ms])
+
+
+def resumption_ms(old_times: Sequence[int], new_times: Sequence[int], interval_ms: int) -> int | None:
+    """Return when a release resumed that had paused just while a newer one ran. None if they did not take turns."""
+    resumed = bisect_right(old_times, (new_times[0] + new_times[-1]) // 2)
+    if not 0 < resumed < len(old_times):
+        return None
+    paused_ms, resumed_ms = old_times[resumed - 1], old_times[resumed]
+    has_paused = resumed_ms - paused_ms > MISSED_INTERVALS * interval_ms
+    # At each change, the two releases may upload side by side for one interval.
+    has_taken_turns = paused_ms <= new_times[0] + interval_ms and resumed_ms >= new_times[-1] - interval_ms
+    return resumed_ms if has_paused and has_taken_turns else None
+
+
+def _brief_runs(seen: Seen, quiet_ms: int) -> list[tuple[str, _Run]]:
+    """Return the service and run of each value that may have replaced another too briefly to split its run.
+
+    The newest come first.
+    """
+    runs: dict[str, list[_Run]] = defaultdict(list)
+    for (service, value), times in seen.items():
+        runs[service] += _runs(value, sorted(times), quiet_ms)
+    brief = [
+        (service, run)
+        for service, of_service in runs.items()
+        for run in of_service
+        if run.quiet_since_ms < 0
+        and run.end_ms - run.start_ms <= quiet_ms
+        and any(other != run and other.start_ms <= run.start_ms <= run.end_ms <= other.end_ms for other in of_service)
+    ]
+    return sorted(brief, key=lambda item: item[1], reverse=True)
+
+
 class Releases:
     """Finds the releases of services. Thread-safe."""
 
@@ -107,9 +154,10 @@ class Releases:
         self._querier = querier
         self._history = history
 
-    def of(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]]:
+    def of(self, sel: Selection, label: str, with_quick_rollbacks: bool = False) -> QueryResult[tuple[Release, ...]]:
         """Return the releases in a range, identified by the values of ``label``.
 
+        ``with_quick_rollbacks`` adds the releases that were withdrawn within a few steps, and the returns from them.
         Raises QueryRejectedError and UnavailableError.
         """
         if sel.end_ms - sel.start_ms > _BY_HOUR_MS and (summed := self._from_sums(sel, label)) is not None:
@@ -117,7 +165,17 @@ class Releases:
         step_ms = max(_MIN_STEP_MS, (sel.until_ms - sel.start_ms) // _STEPS)
         seen: dict[tuple[str, str], set[int]] = defaultdict(set)
         result = self._collect_steps(sel, label, step_ms, seen)
-        return QueryResult(releases_in(seen, _QUIET_STEPS * step_ms), result.sources, result.profiles)
+        quiet_ms, sources = _QUIET_STEPS * step_ms, [result.sources]
+        releases = list(releases_in(seen, quiet_ms))
+        for service, run in _brief_runs(seen, quiet_ms)[:_MAX_BRIEF_RELEASES] if with_quick_rollbacks else ():
+            around = _within(sel, Span(run.start_ms - quiet_ms, run.end_ms + step_ms + quiet_ms))
+            turns = self._turns(around, label, service, run.value)
+            sources.append(turns.sources)
+            if turns.value:
+                coarse = service, run.value, run.start_ms
+                releases = [one for one in releases if (one.service_name, one.value, one.first_seen_ms) != coarse]
+                releases += turns.value
+        return QueryResult(_in_order(releases), together(sources), result.profiles)
 
     def successions(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]]:
         """Return the releases in a short range that began when their predecessor ended, however briefly it ran."""
@@ -132,6 +190,21 @@ class Releases:
             if service == other and old.start_ms < new.start_ms and old.end_ms <= new.start_ms
         )
         return QueryResult(releases, result.sources, result.profiles)
+
+    def _turns(self, sel: Selection, label: str, service: str, value: str) -> QueryResult[tuple[Release, ...]]:
+        """Return the release ``value`` and the return to its predecessor, or nothing unless they took turns."""
+        step_ms = max(_BRIEF_STEP_MS, (sel.end_ms - sel.start_ms) // _BRIEF_STEPS)
+        seen: dict[tuple[str, str], set[int]] = defaultdict(set)
+        of_service = replace(sel, matchers=(*sel.matchers, Matcher(LABEL_SERVICE_NAME, "=", service)))
+        result = self._collect_steps(of_service, label, step_ms, seen)
+        turns: tuple[Release, ...] = ()
+        if new_times := sorted(seen.pop((service, value), ())):
+            for (_, before), times in sorted(seen.items()):
+                old_times = sorted(times)
+                resumed_ms = resumption_ms(old_times, new_times, upload_interval_ms(old_times, new_times, step_ms))
+                if resumed_ms is not None:
+                    turns = Release(service, value, new_times[0], before), Release(service, before, resumed_ms, value)
+        return QueryResult(turns, result.sources, result.profiles)
 
     def _from_sums(self, sel: Selection, label: str) -> QueryResult[tuple[Release, ...]] | None:
         """Find releases in the roll-ups, and use raw profiles for periods without roll-ups.

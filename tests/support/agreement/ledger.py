@@ -66,6 +66,7 @@ class Figure(StrEnum):
     RELEASE = "release at the end"
     WITHDRAWN = "release that was rolled back"
     RELEASES = "releases that began"
+    DEPLOYMENTS = "releases that began or returned"
     SERVICES = "all services of the range"
 
 
@@ -146,6 +147,8 @@ class Ledger:
                 return " ".join(self.services(times))
             case Figure.RELEASES:
                 return " ".join(list(dict.fromkeys(in_order))[1:])
+            case Figure.DEPLOYMENTS:
+                return " ".join(in_order[1:])
             case Figure.WITHDRAWN:
                 return in_order[-2] if in_order[-1] in in_order[:-1] else ""
         return total(figure)
@@ -211,9 +214,7 @@ def _serve(
     ledger.peaks[service] = 3 * resident
     for number, (first, end) in enumerate(pairwise(minutes)):
         queries = calls * rng.randint(1, 9)
-        # A process that returned with equal labels within two minutes would count as having lost a push.
-        first_pod = len(REGIONS) * releases[:number].count(releases[number])
-        for process in (_process(ledger, service, releases[number], first_pod + pod, 60) for pod in range(pods)):
+        for process in (_process(ledger, service, releases[number], pod, 60) for pod in range(pods)):
             for second in range(60 * first, 60 * end, 60):
                 weights = [rng.randint(1, 9) for _ in _STACKS]
                 _, outer, listing, inner = seconds = [cpu_seconds * weight / sum(weights) for weight in weights]

@@ -378,9 +378,7 @@ def compare(probe: Probe) -> Readings:
 @view("/api/v1/releases")
 def releases(probe: Probe) -> Readings:
     listed = probe.api("releases", **probe.cpu)["releases"]
-    # A return is listed too, unless the release was absent for less than a few steps of the range.
-    begun = (release["value"] for release in listed if release["value"] != listed[0]["before"])
-    yield Reading(Figure.RELEASES, " ".join(begun))
+    yield Reading(Figure.DEPLOYMENTS, " ".join(release["value"] for release in listed))
 
 
 @view("/api/v1/endpoints")

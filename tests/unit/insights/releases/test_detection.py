@@ -1,5 +1,7 @@
 """A release begins only where a label value replaces another value."""
 
+from dataclasses import replace
+
 import pytest
 
 from ingest.insights.releases.detection import Release, Releases, releases_in
@@ -122,3 +124,30 @@ def test_releases_of_a_long_range_come_from_profiles_without_usable_rollups(sour
 def test_a_release_is_found_although_its_predecessor_ran_only_at_the_start_of_the_range() -> None:
     seen = {("shop", "1.0"): [0, 30], ("shop", "1.1"): range(60, 3600, 30)}
     assert releases_in(seen, quiet_ms=180) == (Release("shop", "1.1", 60, "1.0"),)
+
+
+def releases_of_uploads(hours: int, uploads: list[tuple[int, str]]) -> list[tuple[str, str, int]]:
+    """``uploads`` and the result have the seconds since half an hour ago."""
+    sources, origin_ms = MemorySources(), NOW_MS - HOUR_MS // 2
+    groups = [
+        replace(profile(number, version), time_ns=(origin_ms + 1000 * second) * 10**6)
+        for number, (second, version) in enumerate(uploads)
+    ]
+    for owner in ("a", "b"):
+        sources.add(owner, *groups)
+    found = Releases(sources.querier(), Sums(())).of(selection(hours), "version", with_quick_rollbacks=True)
+    return [(one.value, one.before, round((one.first_seen_ms - origin_ms) / 1000)) for one in found.value]
+
+
+@pytest.mark.parametrize("hours", [1, 6, 24])
+@pytest.mark.parametrize(("first", "seconds"), [(40, 40), (600, 40), (600, 120), (300, 170)])
+def test_a_quick_rollback_is_listed_whatever_the_range(hours: int, first: int, seconds: int) -> None:
+    uploads = [(second, "2" if first <= second < first + seconds else "1") for second in range(0, 900, 10)]
+    found = releases_of_uploads(hours, uploads)
+    assert [(value, before) for value, before, _ in found] == [("2", "1"), ("1", "2")]
+    assert [second for _, _, second in found] == pytest.approx([first, first + seconds], abs=5)
+
+
+def test_a_brief_canary_is_followed_by_no_rollback() -> None:
+    uploads = [*((second, "1") for second in range(0, 900, 10)), *((second, "2") for second in range(603, 650, 10))]
+    assert [(value, before) for value, before, _ in releases_of_uploads(1, uploads)] == [("2", "1")]
