@@ -17,11 +17,16 @@ from phlareweb.cli.output import print_json, printable
 from phlareweb.cli.run_summary.saved_run import SavedRun, SavedRunError, decode_run, encode_run, is_saved_run
 from phlareweb.cli.run_summary.tables import Summary
 from phlareweb.cli.server import WHILE_BUSY, RejectedError, Server, ServerResponse
+from phlareweb.cli.spooled_runs import send_spool
 from phlareweb.cli.typed_options import COUNT
 from phlareweb.common.text.units import counted
 
 _OUT_OF_WINDOW = "not_in_ingestion_window"
 _FILED_TODAY = "Use `--time now` to store the profile with the current time."
+_STILL_SPOOLED = (
+    "The run would count twice, because its profiles may still be in the profiler's spool, and could not be sent now. "
+    "Try again when the server is ready and the program has ended."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +91,7 @@ def push(
     server = context.server()
     results = []
     for path in _with_progress(files, context.as_json):
-        results.append(push_file(server, path, parameters))
+        results.append(push_file(context, server, path, parameters))
         if not context.as_json:
             _show(results[-1])
     if context.as_json:
@@ -95,7 +100,7 @@ def push(
         raise SystemExit(1)
 
 
-def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> FileResult:
+def push_file(context: Context, server: Server, path: Path, parameters: list[tuple[str, str]]) -> FileResult:
     """Push one file, with retries. Raises ``ServerUnreachableError`` if the server does not respond."""
     try:
         body = sys.stdin.buffer.read() if path == Path("-") else path.read_bytes()
@@ -103,9 +108,12 @@ def push_file(server: Server, path: Path, parameters: list[tuple[str, str]]) -> 
         return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error.strerror))
     if is_saved_run(body):
         try:
-            body = encode_run(_without_source_text(decode_run(body)))
+            run = decode_run(body)
         except SavedRunError as error:
             return FileResult(str(path), 0, 0, 0, reason="unreadable", message=str(error))
+        if not send_spool(context, server.url, run.start_ns):
+            return FileResult(str(path), 0, 0, 0, reason="spooled", message=_STILL_SPOOLED)
+        body = encode_run(_without_source_text(run))
     headers = {"Idempotency-Key": uuid.uuid4().hex}  # makes the retries safe for a file without a timestamp
     return verdict(str(path), server.request("POST", "/api/v1/upload", parameters, body, headers, WHILE_BUSY))
 

@@ -123,6 +123,10 @@ class Spool:
         self._discard([name for name in names if name < first_valid and _NAME.fullmatch(name)], EXPIRED)
         return sorted(name for name in names if name.endswith(suffix) and name >= first_valid and _NAME.fullmatch(name))
 
+    def waiting_since(self, since_ns: int) -> list[str]:
+        """Like :meth:`waiting`, but only the requests that were queued since a Unix time."""
+        return [name for name in self.waiting() if name >= f"{since_ns:020d}"]
+
     def claim(self, name: str) -> SpooledRequest | None:
         """Lock a request. Return None if another uploader has it or has sent it, or after a notice."""
         path = self.folder / name

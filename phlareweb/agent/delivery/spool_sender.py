@@ -55,6 +55,11 @@ class SpoolSender:
         if self._thread is not None:
             self._thread.join(seconds)
 
+    def send_since(self, since_ns: int) -> bool:
+        """Send the requests that were queued since a Unix time, in this thread. Return whether none of them is left."""
+        self._send_all(deque(self._spool.waiting_since(since_ns)))
+        return not self._spool.waiting_since(since_ns)
+
     def report_losses(self) -> None:
         """Send the destination's losses, until an attempt fails."""
         ledger = self._spool.ledger

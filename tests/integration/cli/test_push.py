@@ -1,6 +1,8 @@
 """``phlare push`` and ``phlare limits`` against a real cluster."""
 
+import fcntl
 import json
+import socket
 import sys
 import time
 from dataclasses import replace
@@ -12,7 +14,9 @@ from typing import Any
 import pytest
 
 from ingest.demo.library import load_recordings
-from phlareweb.cli.run_summary.saved_run import encode_run
+from phlareweb.agent.delivery.protocol import Destination
+from phlareweb.agent.delivery.spool import destination_key
+from phlareweb.cli.run_summary.saved_run import encode_run, read_run
 from tests.support.agent.run_reports import finished_run, saved_run_of
 from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import Cluster, wait_for
@@ -113,6 +117,40 @@ def test_a_saved_run_that_the_server_has_counts_once(phlare: Run, tmp_path: Path
 
     assert [push(phlare, file, "copied-run")["stored"] for _ in range(2)] == [2, 0]
     assert phlare("top", '{service_name="copied-run", version="1.0"}').returncode == 0
+
+
+def test_a_saved_run_that_waits_in_the_spool_counts_once(phlare: Run, cluster: Cluster, tmp_path: Path) -> None:
+    file, state = tmp_path / "job.run", tmp_path / "state"
+    spool = state / "phlareweb" / "spool"
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        command = (
+            "run",
+            "--service",
+            "spooled-run",
+            "--save",
+            str(file),
+            "--",
+            sys.executable,
+            "-c",
+            "sum(range(10**7))",
+        )
+        assert phlare(*command, PHLARE_URL=url, XDG_STATE_HOME=str(state)).returncode == 0
+    key = destination_key(Destination(f"http://127.0.0.1:{cluster.port}", "", "", 0))
+    requests = [path.rename(path.with_suffix(f".{key}")) for path in spool.iterdir()]  # as if the server were back
+
+    def pushed() -> dict[str, Any]:
+        return json.loads(phlare("push", str(file), "--json", XDG_STATE_HOME=str(state)).stdout)["files"][0]
+
+    with min(requests).open("rb") as held:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        assert pushed()["reason"] == "spooled"
+    result = wait_for(lambda: not (result := pushed())["reason"] and result, 60, "the uploader has exited")
+
+    assert (result["stored"], list(spool.iterdir())) == (0, [])
+    assert "has this run already" in "".join(result["notes"])
+    assert 0 < total(phlare, "spooled-run") <= read_run(file).cpu_ns
 
 
 def test_push_reads_standard_input(phlare: Run) -> None:
