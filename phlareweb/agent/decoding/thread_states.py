@@ -6,10 +6,10 @@ from phlareweb.agent.decoding.events import TASK, SamplerEvent
 from phlareweb.agent.delivery.profiles import Stack
 from phlareweb.agent.delivery.timeline import Activity
 
-_RUNNABLE, _GIL, _LOCK, _SLEEP, _OTHER = "[runnable]", "[GIL]", "[lock]", "[sleep]", "[other]"
+RUNNABLE, _GIL, _LOCK, _SLEEP, OTHER = "[runnable]", "[GIL]", "[lock]", "[sleep]", "[other]"
 #: By the values of ``enum thread_activity`` in native/interpreter.h.
-_OF_THREAD = (_OTHER, _RUNNABLE, _GIL, _LOCK, _OTHER, _SLEEP)
-_ACTIVITIES = {_RUNNABLE: Activity.RUNS, _GIL: Activity.RUNS, _LOCK: Activity.WAITS_FOR_LOCK}
+_OF_THREAD = (OTHER, RUNNABLE, _GIL, _LOCK, OTHER, _SLEEP)
+_ACTIVITIES = {RUNNABLE: Activity.RUNS, _GIL: Activity.RUNS, _LOCK: Activity.WAITS_FOR_LOCK}
 #: The kernel knows nothing of a suspended task or greenlet, but it can be suspended in these only for one reason.
 _SLEEP_FILES = ("/asyncio/tasks.py", "/gevent/hub.py")
 _LOCK_FILES = ("/asyncio/locks.py", "/asyncio/queues.py", "/gevent/thread.py", "/threading.py")
@@ -26,7 +26,7 @@ def state_stack(event: SamplerEvent) -> Stack:
     elif name == "sleep" and file.endswith(_SLEEP_FILES):
         state = _SLEEP
     else:
-        state = _LOCK if file.endswith(_LOCK_FILES) and name not in _UNSPECIFIC_WAITS else _OTHER
+        state = _LOCK if file.endswith(_LOCK_FILES) and name not in _UNSPECIFIC_WAITS else OTHER
     return (state, "", 0), *event.stack[:1]
 
 

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Container, Iterable
 
 from phlareweb.agent import schemas
+from phlareweb.agent.decoding.thread_states import OTHER, RUNNABLE
 from phlareweb.agent.delivery import backlog
 from phlareweb.agent.delivery.backlog import Backlog
 from phlareweb.agent.delivery.call_profiles import CallTotals
@@ -135,9 +136,10 @@ class Run:
         self._add_unsampled_work(interpreter_exit, children_cpu_ns - self._start.children_cpu_ns)
         values = [1, duration_ns, self._costs.total(backlog.CPU), self._costs.total(backlog.QUERIES), self.peak_bytes]
         leaves = {stack[:1] for stack in wall}
+        states = {state: wall_ns for state, wall_ns in self._states.items() if state[1:] in leaves}
         return totals.drain() | {
             schemas.THREAD_STATES: {
-                (state, labels): [wall_ns] for state, wall_ns in self._states.items() if state[1:] in leaves
+                (state, labels): [wall_ns] for state, wall_ns in (states | _exit_states(interpreter_exit)).items()
             },
             schemas.CALL_BACKLOG: self._costs.labelled(labels),
             schemas.CALL_MEANWHILE: {(stack, labels): [ns] for stack, ns in self._meanwhile.stacks(wall).items()},
@@ -157,3 +159,10 @@ class Run:
         if self._costs.total(backlog.CPU):  # or else only wall time is measured
             self._costs.add((schemas.INTERPRETER_EXIT,), backlog.CPU, interpreter_exit.cpu_ns)
             self._costs.add((schemas.SUBPROCESSES,), backlog.CPU, max(children_cpu_ns - self._descendants_cpu_ns, 0))
+
+
+def _exit_states(interpreter_exit: InterpreterExit) -> dict[Stack, int]:
+    """Divide the exit's wall time as samples would, so that waiting for a core is not taken for its own waiting."""
+    runnable_ns = min(interpreter_exit.cpu_ns + max(interpreter_exit.queued_ns, 0), interpreter_exit.wall_ns)
+    times = {RUNNABLE: runnable_ns, OTHER: interpreter_exit.wall_ns - runnable_ns}
+    return {((state, "", 0), schemas.INTERPRETER_EXIT): wall_ns for state, wall_ns in times.items() if wall_ns}

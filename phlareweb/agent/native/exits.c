@@ -30,7 +30,7 @@ constexpr size_t GUARD_BYTES = 64 * 1024;
 static struct {
     pid_t process_id;
     int connection, timeout_ms;
-    int64_t since, cpu_ns; /* the clocks after Python's last exit handler */
+    int64_t since, cpu_ns, queued_ns; /* the clocks after Python's last exit handler */
 } status_receiver;
 static struct sigaction previous_actions[NSIG];
 static bool has_hooked, has_stack_key;
@@ -139,6 +139,13 @@ void hook_fatal_signals(void) {
 static void interrupt_wait([[maybe_unused]] int number) {
 }
 
+/* Returns how long the calling thread has waited for a core, or 0 if the kernel does not say. */
+static int64_t read_queued_ns(void) {
+    char text[64] = {0}, *second_field;
+    if (!read_thread_file(current_tid(), "/schedstat", text, sizeof text - 1)) return 0;
+    return (second_field = strchr(text, ' ')) ? strtoll(second_field, nullptr, 10) : 0;
+}
+
 /* Runs after the interpreter's finalization. Python's own exit handlers cannot know the status. */
 static void send_exit_status(int status, void *) {
     exit_status = status & 0xFF;
@@ -146,8 +153,9 @@ static void send_exit_status(int status, void *) {
     struct sigaction previous;
     sigaction(SIGINT, &(struct sigaction){.sa_handler = interrupt_wait}, &previous); /* Ctrl-C ends only the wait */
     int64_t now = read_clock(CLOCK_MONOTONIC), cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
+    int64_t queued_ns = read_queued_ns() - status_receiver.queued_ns;
     /* As in `delivery/protocol.py`. */
-    int64_t trailer[] = {exit_status, now, now - status_receiver.since, cpu_ns - status_receiver.cpu_ns};
+    int64_t trailer[] = {queued_ns, exit_status, now, now - status_receiver.since, cpu_ns - status_receiver.cpu_ns};
     if (send(status_receiver.connection, trailer, sizeof trailer, MSG_NOSIGNAL) == sizeof trailer)
         poll(&(struct pollfd){.fd = status_receiver.connection, .events = POLLIN}, 1, status_receiver.timeout_ms);
     sigaction(SIGINT, &previous, nullptr);
@@ -164,6 +172,7 @@ void send_exit_status_to(int connection, int timeout_ms) {
     status_receiver.timeout_ms = timeout_ms;
     status_receiver.since = read_clock(CLOCK_MONOTONIC);
     status_receiver.cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
+    status_receiver.queued_ns = read_queued_ns();
     if (exit_status >= 0) send_exit_status(exit_status, nullptr); /* uWSGI finalizes Python in a later exit handler */
 }
 

@@ -332,6 +332,28 @@ subprocess.run("sleep 2; true", shell=True)
     assert "work (job.py:3)" not in meanwhile_of(rows["<module> (job.py:12)"])
 
 
+def test_an_exit_that_shares_its_core_waits_for_the_core_and_not_by_itself(launcher: Launcher) -> None:
+    code = """
+import os, subprocess
+os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
+class Large:
+    def __del__(self, clock=time.thread_time, sleep=time.sleep):
+        began = clock()
+        while clock() < began + 0.3: pass
+        sleep(0.1)
+large = Large()
+for _ in range(2):
+    until_exit = f"while [ -e /proc/{os.getpid()}/exe ]; do :; done"
+    subprocess.Popen(["sh", "-c", until_exit], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+"""
+    parts = {row.place: row for row in rows_of(launcher.run(PRELUDE + code).lines, "job.py took")}[
+        "Interpreter exit"
+    ].parts
+
+    assert parts["waiting for a core"] > 0.3
+    assert 0.05 < parts["waiting"] < parts["waiting for a core"]
+
+
 def test_the_exit_and_the_subprocesses_have_the_kernels_cpu_time(launcher: Launcher) -> None:
     code = """
 import os, subprocess
