@@ -7,8 +7,11 @@
 #include "log.h"
 
 /* SQLite can run a query in less time than counting it takes. Beyond this many per second, one query in STRIDE stands
- * for all of them. The stride is prime, so that it does not fall into step with a loop. */
+ * for all the short ones. The stride is prime, so that it does not fall into step with a loop. */
 enum { MAX_EXACT_PER_SECOND = 10000, STRIDE = 61 };
+
+/* A longer query always counts for itself. As a sample, a slow one would be lost, or multiplied by STRIDE. */
+constexpr int64_t MAX_SAMPLED_NS = 10 * MICROSECOND;
 
 /* A fetch that takes less CPU time has mostly converted rows, which is no time in the database for any driver. */
 constexpr int64_t MIN_FETCH_CPU_NS = MILLISECOND;
@@ -27,12 +30,12 @@ static size_t hook_count;
 /* `current_timing` of `operations.py`, and the name of its value's attribute. */
 static PyObject *timing_variable, *subject_name;
 
-static int weight_at(int64_t now_ns) {
+static int weight_at(int64_t now_ns, int64_t duration_ns) {
     static int64_t second_ns;
     static unsigned seen, skipped;
     HOLD_HOOK_LOCK;
     if (now_ns - second_ns >= 1000 * MILLISECOND) second_ns = now_ns, seen = 0;
-    if (++seen <= MAX_EXACT_PER_SECOND) return 1;
+    if (++seen <= MAX_EXACT_PER_SECOND || duration_ns > MAX_SAMPLED_NS) return 1;
     return ++skipped % STRIDE ? 0 : STRIDE;
 }
 
@@ -56,9 +59,9 @@ static PyObject *execute(const struct hook *hook, PyObject *cursor, void *a, voi
     if (!is_recording || !is_in_profiled_interpreter() || is_counted_by_orm()) return hook->original(cursor, a, b, c);
     int64_t start_ns = read_clock(CLOCK_MONOTONIC);
     int64_t cpu_start_ns = hook->is_fetch ? read_clock(CLOCK_THREAD_CPUTIME_ID) : 0;
-    int weight = hook->is_fetch ? 1 : weight_at(start_ns);
     PyObject *result = hook->original(cursor, a, b, c), *type, *error, *traceback;
     long long duration_ns = read_clock(CLOCK_MONOTONIC) - start_ns;
+    int weight = hook->is_fetch ? 1 : weight_at(start_ns + duration_ns, duration_ns);
     if (!weight) return result;
     if (hook->is_fetch &&
         (duration_ns < MIN_FETCH_CPU_NS || read_clock(CLOCK_THREAD_CPUTIME_ID) - cpu_start_ns < MIN_FETCH_CPU_NS))

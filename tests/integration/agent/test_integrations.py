@@ -254,6 +254,20 @@ print(time.monotonic_ns() - began_ns)
     assert receiver.total("duration", __name__="sql") == pytest.approx(int(done.stdout), rel=0.2)
 
 
+def test_slow_sqlite_queries_count_exactly_among_very_many_quick_ones(receiver: ProfileReceiver) -> None:
+    code = """
+import sqlite3
+slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000) SELECT sum(i) FROM n"
+connection = sqlite3.connect("")
+for number in range(100_000):
+    connection.execute("SELECT 1" if number % 1000 else slow)
+"""
+    receiver.profile([sys.executable, "-c", code], "--sql")
+    wait_for_total(receiver, "queries", 100_000 - 100)
+
+    assert [count for statement, count in by_leaf(receiver, "queries").items() if "RECURSIVE" in statement] == [100]
+
+
 def test_sqlite_is_counted_through_its_own_types_and_a_tight_loop_loses_no_events(receiver: ProfileReceiver) -> None:
     loops = 400_000
 
