@@ -96,7 +96,7 @@ def group_alerts(stored_groups: Iterable[StoredRuleGroup], silences: Sequence[Si
         states = stored.states()
         for key, rule in zip(stored.group.rule_keys(), stored.group.rules, strict=True):
             alerts = [
-                ActiveAlert(alert, silence_of(alert.labels, silences))
+                ActiveAlert(alert, silence_of(alert.labels, silences, alert.former_names))
                 for alert in (states[key].alerts if key in states else ())
                 if alert.state is not AlertState.RESOLVED
             ]

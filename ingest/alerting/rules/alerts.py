@@ -47,6 +47,7 @@ class Alert(msgspec.Struct, frozen=True, omit_defaults=True):
     told: dict[str, LastNotification] = {}  #: last notification per receiver
     summary: tuple[Piece, ...] = ()  #: the annotation used in chat messages, split into pieces
     is_rule_removed: bool = False  #: it was resolved because its rule was deleted or replaced, and may still apply
+    former_names: tuple[str, ...] = ()  #: of the rules whose alerts it continues, so that their silences still apply
 
 
 def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, float], time_ms: int) -> dict[Texts, Alert]:
@@ -63,6 +64,11 @@ def step(rule: Rule, known: Mapping[Texts, Alert], found: Mapping[Texts, float],
     return alerts
 
 
+def with_name(labels: Texts, name: str) -> Texts:
+    """Return the labels that an alert would have in a rule of another name."""
+    return tuple((label, name if label == "alertname" else text) for label, text in labels)
+
+
 def resolve_all(alerts: Iterable[Alert], time_ms: int) -> list[Alert]:
     """Resolve the alerts of a deleted rule. Return the alerts that must be retained so that receivers can
     be notified.
@@ -77,8 +83,8 @@ def resolve_all(alerts: Iterable[Alert], time_ms: int) -> list[Alert]:
 
 def _present(rule: Rule, alert: Alert | None, labels: Texts, value: float, time_ms: int) -> Alert:
     if alert is None or alert.state is AlertState.RESOLVED:
-        notified = {} if alert is None else alert.told
-        alert = Alert(labels, (), value, active_ms=time_ms, told=notified)
+        notified, former_names = ({}, ()) if alert is None else (alert.told, alert.former_names)
+        alert = Alert(labels, (), value, active_ms=time_ms, told=notified, former_names=former_names)
     alert = msgspec.structs.replace(alert, value=value, absent_ms=0)
     if alert.state is AlertState.PENDING and time_ms - alert.active_ms >= rule.for_ms:
         return msgspec.structs.replace(alert, state=AlertState.FIRING, fired_ms=time_ms)

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 import msgspec
 import numpy as np
 
-from ingest.alerting.rules.alerts import Alert, AlertState, resolve_all, step
+from ingest.alerting.rules.alerts import Alert, AlertState, resolve_all, step, with_name
 from ingest.alerting.rules.groups import Group, Rule, Texts
 from ingest.alerting.rules.hanging_calls import MEASURE_LABEL, handler_key, hanging_expression
 from ingest.alerting.rules.templates import Subject, expand, expand_pieces
@@ -153,12 +153,19 @@ def _continued_alerts(rule: Rule, removed: States) -> tuple[Alert, ...]:
     if MEASURE_LABEL not in dict(rule.labels):
         return ()
     renamed = {
-        tuple((name, rule.name if name == "alertname" else text) for name, text in alert.labels): alert
+        with_name(alert.labels, rule.name): alert
         for state in removed.values()
         for alert in state.alerts
         if alert.state is not AlertState.RESOLVED and set(rule.labels) <= set(alert.labels)
     }
-    return tuple(Alert(labels, (), alert.value, alert.active_ms) for labels, alert in renamed.items())
+    return tuple(
+        Alert(labels, (), alert.value, alert.active_ms, former_names=_names_of(alert))
+        for labels, alert in renamed.items()
+    )
+
+
+def _names_of(alert: Alert) -> tuple[str, ...]:
+    return tuple(dict.fromkeys((*alert.former_names, dict(alert.labels)["alertname"])))
 
 
 @lru_cache(maxsize=10_000)

@@ -101,7 +101,10 @@ class PendingNotifications:
             for key, state in list(self._states.items()):
                 chosen, settled = [], []
                 for alert, is_wanted in zip(state.alerts, self._due(state, receiver), strict=True):
-                    is_earlier = 0 < alert.resolved_ms <= receiver.added_ms
+                    # Evaluation times lag behind the clock, so a receiver may have seen such an alert fire.
+                    is_earlier = 0 < alert.resolved_ms <= receiver.added_ms and not _has_seen_firing(
+                        alert, receiver.name
+                    )
                     is_sent = is_wanted and not is_earlier and not _is_silenced(alert, receiver.name, silences)
                     chosen += [alert] if is_sent else []
                     settled.append(is_sent or (is_wanted and alert.state is AlertState.RESOLVED))
@@ -262,7 +265,7 @@ def firing_alerts(groups: Iterable[States], name: str, receiver: str, silences: 
             and ("alertname", name) in alert.labels
             and NEVER_NOTIFY not in alert.labels
         ):
-            if silence_of(alert.labels, silences) is None:
+            if silence_of(alert.labels, silences, alert.former_names) is None:
                 listed.append(alert)
             elif _has_seen_firing(alert, receiver):
                 silenced += 1
@@ -278,7 +281,7 @@ def _is_silenced(alert: Alert, receiver: str, silences: Sequence[Silence]) -> bo
     """Return whether a silence suppresses the notification. A receiver that saw an alert fire also sees it resolve."""
     if alert.state is AlertState.RESOLVED and _has_seen_firing(alert, receiver):
         return False
-    return silence_of(alert.labels, silences) is not None
+    return silence_of(alert.labels, silences, alert.former_names) is not None
 
 
 def _mark_notified(state: RuleState, due: Sequence[bool], receiver: str, now_ms: int) -> RuleState:

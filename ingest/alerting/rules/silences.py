@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from ingest.alerting.rules.alerts import with_name
 from ingest.alerting.rules.groups import Texts
 from ingest.profiles.labels.selector import Matcher, select_labels
 
@@ -79,7 +80,8 @@ def silence_request(silence: Silence, now_ms: int) -> bytes:
     )
 
 
-def silence_of(labels: Texts, silences: Iterable[Silence]) -> Silence | None:
+def silence_of(labels: Texts, silences: Iterable[Silence], former_names: Iterable[str] = ()) -> Silence | None:
     """Return the matching silence that ends last, or None if no silence matches an alert's labels."""
-    matching = (silence for silence in silences if select_labels(silence.matchers, labels))
+    every_name = [labels, *(with_name(labels, name) for name in former_names)]
+    matching = (silence for silence in silences if any(select_labels(silence.matchers, own) for own in every_name))
     return max(matching, key=lambda silence: silence.until_ms, default=None)

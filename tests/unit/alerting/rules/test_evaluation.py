@@ -10,8 +10,9 @@ import pytest
 from ingest.alerting.rules.alerts import Alert
 from ingest.alerting.rules.evaluation import CATCH_UP_MS, RetryLaterError, RuleState, States, Write, evaluate, lag_ms
 from ingest.alerting.rules.groups import parse_group
-from ingest.alerting.rules.notifier import AlertOrigin
+from ingest.alerting.rules.notifier import AlertOrigin, firing_alerts
 from ingest.alerting.rules.payloads import for_alertmanager, for_webhook
+from ingest.alerting.rules.silences import Silence, matchers_of
 from ingest.promql.evaluate import Evaluator, Range, Value
 from ingest.promql.parser import parse
 from ingest.promql.series import STALE, QueryError, Series
@@ -303,3 +304,16 @@ def test_the_last_notification_after_an_edit_says_whether_the_alert_still_fires(
     assert scene.story(0, 1, 2) == ["p", "p", "f"]
     scene.rules = edited
     assert scene.story(3) == [story]
+
+
+def test_a_silence_outlasts_edits_of_the_threshold() -> None:
+    silence = Silence("id", matchers_of({"alertname": "Above 2", "job": "shop"}), 0, "", "")
+    other = Silence("id", matchers_of({"alertname": "Above 2", "job": "cart"}), 0, "", "")
+    scene = Scene(form_rule(2), [5] * 5)
+    scene.story(0, 1, 2)
+    for minute in (3, 4):
+        scene.rules = form_rule(minute)
+        [alert] = [alert for alert in scene.at(minute) if not alert.resolved_ms]
+        assert ("alertname", f"Above {minute}") in alert.labels
+        assert firing_alerts([scene.states], f"Above {minute}", "chat", [silence]).listed == []
+        assert firing_alerts([scene.states], f"Above {minute}", "chat", [other]).listed == [alert]

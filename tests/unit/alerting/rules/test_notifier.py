@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import msgspec
 import pytest
 
-from ingest.alerting.rules.alerts import Alert, AlertState
+from ingest.alerting.rules.alerts import Alert, AlertState, with_notification
 from ingest.alerting.rules.evaluation import RuleState, States
 from ingest.alerting.rules.notifier import (
     AlertOrigin,
@@ -216,3 +216,11 @@ def test_a_receiver_is_not_notified_of_an_alert_that_ended_before_it_was_added(a
     pending.deliver(Receiver("chat", None, chat.send, added_ms=added_ms))
     assert len(chat.received) == messages
     assert is_fully_notified(store.states, ["chat"])
+
+
+def test_a_new_receiver_that_saw_an_alert_fire_sees_it_resolve_although_evaluations_lag() -> None:
+    chat, store = Chat(), StateRecorder()
+    alert = msgspec.structs.replace(RESOLVED, told=with_notification(FIRING, "chat", 0).told)
+    pending = PendingNotifications(ABOUT, {"rule": RuleState(alerts=(alert,))}, MINUTE_MS, store)
+    pending.deliver(Receiver("chat", None, chat.send, added_ms=RESOLVED.resolved_ms + 1))
+    assert "".join(chat.received) == "r"
