@@ -2,12 +2,14 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 import numpy as np
 
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL
 from ingest.promql.histogram_operators import Operand, with_histograms
+from ingest.promql.histogram_trimming import TRIMS
 from ingest.promql.nodes import Matching
 from ingest.promql.notes import Notes
 from ingest.promql.series import (
@@ -68,6 +70,8 @@ def _match_key(labels: Labels, matching: Matching) -> Labels:
 
 def between_numbers(operator: str, left: F64, right: F64) -> F64:
     """Apply an operator to two scalars at each step. A comparison gives 0 or 1."""
+    if operator in TRIMS:
+        raise QueryError(f"the operator {operator} needs a native histogram on its left, not a scalar")
     with np.errstate(all="ignore"):
         result: F64 = ({**ARITHMETIC, **COMPARISONS}[operator](left, right)).astype(np.float64)
     return result
@@ -86,6 +90,8 @@ def _result(named: Vector, operator: str, left: Operand, right: Operand, notes: 
     The vector ``named`` provides the result's labels. The result has a value only where ``named`` has one, by series
     and step. For a comparison without ``bool``, the result's values also come from ``named``.
     """
+    if operator in TRIMS:
+        return _trimmed(named, operator, left, right, notes)
     with np.errstate(all="ignore"):
         values = (ARITHMETIC.get(operator) or COMPARISONS[operator])(left.values, right.values)
     is_filter = operator in COMPARISONS and not as_number
@@ -96,6 +102,15 @@ def _result(named: Vector, operator: str, left: Operand, right: Operand, notes: 
     if left.histograms or right.histograms:
         found = with_histograms(found, named.present, operator, left, right, notes, as_number=as_number)
     return found if is_filter else found.unnamed()
+
+
+def _trimmed(named: Vector, operator: str, left: Operand, right: Operand, notes: Notes) -> Vector:
+    """Like :func:`_result`, for the operators that have no result for two floats."""
+    is_left, is_right = (replace(named, histograms=side.histograms).is_histogram for side in (left, right))
+    if (named.present & ~is_left & ~is_right).any():
+        notes.inform(f'incompatible sample types encountered for binary operator "{operator}": float {operator} float')
+    nothing = Vector(named.labels, named.values, np.zeros_like(named.present))
+    return with_histograms(nothing, named.present, operator, left, right, notes, as_number=False)
 
 
 def _by_key(vector: Vector, matching: Matching) -> dict[Labels, list[int]]:

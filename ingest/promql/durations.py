@@ -11,6 +11,8 @@ from phlareweb.common.time_units import MS_PER_DAY, MS_PER_SECOND
 
 #: Limit for durations and timestamps. Sums of them must fit 64 bits.
 _MAX_YEARS: Final = 10_000
+#: Prometheus has durations as 64-bit nanoseconds.
+_MAX_DURATION_SECONDS: Final = 2**63 / 1e9
 _OPERATIONS: Final[Mapping[str, Callable[..., Any]]] = {
     "+": np.add,
     "-": np.subtract,
@@ -48,7 +50,11 @@ def combined(operator: str, left: Seconds, right: Seconds) -> Seconds:
 
 def as_duration(seconds: Seconds) -> Duration:
     """Round to whole milliseconds. Raises ValueError."""
-    return seconds if isinstance(seconds, DurationFormula) else whole_ms(seconds)
+    if isinstance(seconds, DurationFormula):
+        return seconds
+    if abs(seconds) > _MAX_DURATION_SECONDS:
+        raise ValueError("the duration is out of range: the limit is 292 years")
+    return whole_ms(seconds)
 
 
 def whole_ms(seconds: float) -> int:

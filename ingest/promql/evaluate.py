@@ -22,6 +22,7 @@ from ingest.promql import (
 )
 from ingest.promql.aggregate import FOLDED, aggregate, aggregate_pages, count_values, grouping, number_text
 from ingest.promql.durations import Duration, resolved_ms
+from ingest.promql.extended_windows import FUNCTIONS, SMOOTHED, ExtendedWindows, look_ahead_ms
 from ingest.promql.formatting import format_expression
 from ingest.promql.nodes import Expression
 from ingest.promql.notes import Notes
@@ -192,6 +193,11 @@ class Evaluator:
 
     def samples(self, expression: Expression) -> Series:
         """Return the raw samples of a range vector, such as ``x[5m]`` or ``x[5m:30s]``, at the query's last step."""
+        if isinstance(node := bare(expression), nodes.MatrixSelector) and node.selector.boundaries:
+            [extended] = self._extended(
+                node.selector, self._length_ms(node.range_ms), self.when.steps[-1:], at_once=True
+            )
+            return extended.samples()
         [windows] = self._windows(expression, self.when.steps[-1:], at_once=True)
         low, high = windows.low[:, 0], windows.high[:, 0]
         chosen = [np.arange(start, stop) for start, stop in zip(low, high, strict=True)]
@@ -255,8 +261,7 @@ class Evaluator:
         raise QueryError(f"expected a string, got {format_expression(node)}")
 
     def _binary(self, node: nodes.BinaryOperation, steps: I64) -> Value:
-        if (operator := node.operator) in ("</", ">/"):
-            raise QueryError(f"the operator {operator} is not supported")
+        operator = node.operator
         left, right = self._at(node.left, steps), self._at(node.right, steps)
         assert not isinstance(left, str)
         assert not isinstance(right, str)
@@ -328,6 +333,9 @@ class Evaluator:
 
         If ``are_times`` is true, the values are the samples' timestamps in seconds. ``source`` replaces the query's.
         """
+        if node.boundaries == SMOOTHED and not are_times:
+            yield from (windows.at_ends() for windows in self._extended(node, 0, steps))
+            return
         ends = self._shifted_times(node, steps)
         self._check_window(ends, 0)
         lookback_ms = self._settings.lookback_ms
@@ -353,10 +361,23 @@ class Evaluator:
         if not isinstance(node, nodes.MatrixSelector):
             raise QueryError(f"expected a range such as x[5m], got {format_expression(node)}")
         selector, length_ms = node.selector, self._length_ms(node.range_ms)
+        if modifier := selector.boundaries:
+            raise QueryError(f"the modifier {modifier} can only be used with {', '.join(FUNCTIONS[modifier])}")
         ends = self._shifted_times(selector, steps)
         self._check_window(ends, length_ms)
         for series in self._pages(self._source, selector, ends, length_ms, at_once=at_once):
             yield windows_of(series.without_stale(), ends, length_ms, steps)
+
+    def _extended(
+        self, node: nodes.VectorSelector, length_ms: int, steps: I64, *, at_once: bool = False
+    ) -> Iterator[ExtendedWindows]:
+        """Yield the windows of an anchored or smoothed selector, page by page."""
+        ends, lookback_ms = self._shifted_times(node, steps), self._settings.lookback_ms
+        self._check_window(ends, length_ms)
+        ahead_ms = look_ahead_ms(node.boundaries, lookback_ms)
+        read_ms = lookback_ms + length_ms + ahead_ms
+        for series in self._pages(self._source, node, ends + ahead_ms, read_ms, at_once=at_once):
+            yield ExtendedWindows(series.without_stale(), node.boundaries, ends, length_ms, lookback_ms)
 
     def _of_floats(self, node: Expression, steps: I64, function: Callable[[Windows], Vector]) -> Vector:
         """Evaluate a range function that supports only floats. Histograms are ignored."""
@@ -367,8 +388,6 @@ class Evaluator:
         self, source: SeriesSource, node: nodes.VectorSelector, ends: I64, length_ms: int, *, at_once: bool = False
     ) -> Iterator[Series]:
         """Yield a selector's series, with the samples that its windows need, in one or more pages."""
-        if node.boundaries:
-            raise QueryError(f"the modifier {node.boundaries} is not supported")
         selection = conditions(node), int(ends[0]) - length_ms, int(ends[-1])
         step_ms = int(ends[1] - ends[0]) if len(ends) > 1 else 0
         pages = [source.select(*selection)] if at_once else pages_of(source, *selection, step_ms, length_ms)
@@ -448,9 +467,15 @@ class Evaluator:
 
     def _of_range(self, name: str, node: Expression, steps: I64) -> Iterator[Vector]:
         """Evaluate a single-argument range function page by page. The results still have their metric names."""
+        if isinstance(node := bare(node), nodes.MatrixSelector) and name in FUNCTIONS.get(node.selector.boundaries, ()):
+            for extended in self._extended(node.selector, self._length_ms(node.range_ms), steps):
+                with np.errstate(all="ignore"):
+                    found = extended.of_function(name)
+                yield found
+            return
         for windows in self._windows(node, steps):
             if name in ("rate", "increase") and windows.labels and windows.histograms is None:
-                self._check_counter(bare(node))
+                self._check_counter(node)
             with np.errstate(all="ignore"):
                 found = histogram_ranges.of_range(name, windows, self.notes)
             yield found

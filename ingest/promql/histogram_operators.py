@@ -6,6 +6,7 @@ import numpy as np
 
 from ingest.metrics.histograms import GAUGE, Histograms
 from ingest.promql import histogram_math as math
+from ingest.promql.histogram_trimming import trimmed
 from ingest.promql.notes import RECONCILED, Notes
 from ingest.promql.series import F64, Flags, IndexedHistograms, Vector
 
@@ -45,6 +46,8 @@ def with_histograms(
                 found = found.with_histograms(cells, math.multiplied(lefts.table_of(cells), right.at(cells)))
             case "histogram", "/", "float":
                 found = found.with_histograms(cells, math.divided(lefts.table_of(cells), right.at(cells)))
+            case "histogram", "</" | ">/", "float":
+                found = found.with_histograms(cells, trimmed(lefts.table_of(cells), operator, right.at(cells)))
             case "float", "*", "histogram":
                 found = found.with_histograms(cells, math.multiplied(rights.table_of(cells), left.at(cells)))
             case "histogram", "+" | "-", "histogram":

@@ -286,7 +286,11 @@ class _Parser:
         with self._checking(self._next.start):
             if not is_offset:
                 return as_duration(self._seconds())
-            return as_duration(self._negated(self._sign(), self._duration_operand()))
+            sign = 1
+            while self._next.keyword in ("+", "-"):
+                self._count_operator()
+                sign *= self._sign()
+            return as_duration(self._negated(sign, self._duration_operand()))
 
     def _seconds(self, min_precedence: int = 1) -> Seconds:
         if self._next.keyword in ("+", "-"):
@@ -303,6 +307,8 @@ class _Parser:
     def _duration_operand(self) -> Seconds:
         function = self._accept("step", "range", "min_of", "max_of")
         if not function and self._next.keyword != "(":
+            if self._next.keyword in ("inf", "nan"):
+                raise self._unexpected("a duration")
             return self._number("a duration")
         self._count_operator()
         self._expect("(")

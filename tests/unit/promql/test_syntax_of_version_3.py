@@ -21,6 +21,7 @@ WHEN = Range(600_000, 900_000, 30_000)
         ("sum by (service.name, größe) (x{k8s.pod='a'})", 'sum by ("service.name", "größe") (x{"k8s.pod"="a"})'),
         ("x[5m * 2 - 2 ^ 3 ^ 2 % 60]", "x[9m28s]"),
         ("x[max_of(1m, 2m):min_of(5s, 1m)] offset -(1h / 2)", "x[2m:5s] offset -30m"),
+        ("x offset - -5m", "x offset 5m"),
         ("(x offset 1m * 2)", "(x offset 60 * 2)"),
     ],
 )
@@ -34,7 +35,7 @@ def test_a_query_means_the_same_as_its_plain_form(query: str, equivalent: str) -
         *("1__0", "1_", "1._5", "1_0m", "1e999"),
         *("x or fill(0) y", "x + fill_left(0) 1", 'sum by ("") (x)', "sum by (inf) (x)", "abs(x,)"),
         *('{job="shop" or zone=""}', '{a:b="c"}', "x[5m / 0]", "x[1m - 2m]", "x[5m] anchored smoothed"),
-        "x[5m:] smoothed",
+        *("x[5m:] smoothed", "x[300y]", "x offset (1h / inf)"),
     ],
 )
 def test_an_invalid_query_is_rejected(query: str) -> None:
@@ -65,7 +66,7 @@ def test_a_duration_that_depends_on_the_query_is_not_cached(query: str) -> None:
     assert reach_ms(parse(query), 1) is None
 
 
-@pytest.mark.parametrize("query", ["integral(x[5m])", "start_timestamp(x)", "rate(x[5m] anchored)", "x </ 1"])
+@pytest.mark.parametrize("query", ["integral(x[5m])", "start_timestamp(x)"])
 def test_what_is_not_evaluated_is_parsed_and_then_named(query: str) -> None:
     expression = parse(query)
     with pytest.raises(QueryError, match="is not supported"):
