@@ -29,6 +29,7 @@ from ingest.profiles.exports.timeline import snapped, step_seconds, timeline
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.querier.points import rest_of
 from ingest.querier.types import QueryResult, Selection, TimeSeries
 from ingest.wiring import processes
 from phlareweb.common.profiles.profile_type import ProfileType
@@ -37,6 +38,7 @@ from phlareweb.common.time_units import NS_PER_MS
 
 #: Maximum number of series in ``groups``. The series with the largest totals are returned.
 _MAX_GROUPS = 500
+_REST_GROUP = "[other series]"
 #: Minimum node limit of the merged profile from which a call graph is drawn.
 _DOT_SOURCE_NODES = 512
 _NODE_LIMITS = ("maxNodes", "max-nodes")
@@ -123,9 +125,16 @@ class RenderView(ApiView):
         if start_ms > query.selection.end_ms:
             return ()
         selection = replace(query.selection, start_ms=start_ms)
-        result = processes.get_querier().select_series(selection, 1000 * step, group_by, _MAX_GROUPS, average)
+        querier = processes.get_querier()
+        result = querier.select_series(selection, 1000 * step, group_by, _MAX_GROUPS + 1, average)
         self.check(result)
-        return result.value
+        lines = result.value[:_MAX_GROUPS]
+        if len(result.value) <= _MAX_GROUPS or average:  # averages do not add up to a whole
+            return lines
+        ungrouped = querier.select_series(selection, 1000 * step, (), None, False)
+        self.check(ungrouped)
+        labels = ((group_by[0], _REST_GROUP),)
+        return *lines, *(replace(rest_of(whole, lines), labels=labels) for whole in ungrouped.value)
 
     def dot(self, query: _RenderQuery, nodes: int) -> HttpResponse:
         """Return the call graph as Graphviz text, which is empty if there is no data."""

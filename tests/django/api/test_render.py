@@ -59,7 +59,7 @@ def test_a_timeline_by_label_has_a_line_for_each_value(filled: Site) -> None:
     document = render(filled, query=CPU + "{}", groupBy=["service_name", "region"], **range_of(filled)).json()
     assert {name: sum(line["samples"]) for name, line in document["groups"].items()} == {"web": 4, "cart": 40}
     assert sum(document["timeline"]["samples"]) == 0
-    assert filled.querier.queries[-1][2:] == (15_000, ("service_name",), 500, False)
+    assert filled.querier.queries[-1][2:] == (15_000, ("service_name",), 501, False)
 
 
 def test_series_without_the_label_are_grouped_under_an_asterisk(filled: Site) -> None:
@@ -249,3 +249,14 @@ def test_gauges_are_summed_if_the_installation_is_configured_to(filled: Site, se
     times = {"start": filled.now_ms - HOUR_MS, "end": filled.now_ms}
     filled.query("SelectMergeStacktraces", {"profileTypeID": HEAP, "labelSelector": "{}", **times})
     assert [selection.is_gauge for _, selection, *_ in filled.querier.queries] == [not sums] * 3
+
+
+def test_the_groups_of_a_timeline_add_up_although_some_are_left_out(
+    filled: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ingest.api.rest.render._MAX_GROUPS", 1)
+    document = render(filled, query=CPU + "{}", groupBy="service_name", **range_of(filled)).json()
+    assert {name: sum(line["samples"]) for name, line in document["groups"].items()} == {
+        "cart": 40,
+        "[other series]": 4,
+    }
