@@ -73,6 +73,10 @@ class Shop:
         seconds = self._seconds(minutes)
         return sum(one.value for one in self._selected("process_cpu", labels) if one.second in seconds) / 1e9
 
+    def cpu_span_ms(self, minutes: tuple[int, int], **labels: str) -> tuple[int, int]:
+        seconds = [one.second for one in self._selected("process_cpu", labels) if one.second in self._seconds(minutes)]
+        return 1000 * min(seconds), 1000 * max(seconds)
+
     def memory(self, minutes: tuple[int, int], **labels: str) -> float:
         """Add up the pods second by second, and average over the seconds in which any of them ran."""
         seconds, held = self._seconds(minutes), dict[int, int]()
@@ -229,8 +233,12 @@ def test_pages_agree_on_total_memory_while_all_services_run(page: Page, shop: Sh
     core_hours = shop.cpu_seconds(minutes, service_name="checkout") / 3600
     expect(page.locator(".figures")).to_contain_text(f"Core hours {core_hours:#.3g}")
     cores = page.locator(".figures dd").first.inner_text().strip()
-    # These profiles have no duration, so the end of the period is known only to their interval, one minute in 60.
-    assert float(cores) == pytest.approx(core_hours, rel=1 / 60)
+    report = page.request.get(f"/api/v1/report?{urlencode({**times, 'service': 'checkout', 'format': 'json'})}").json()
+    assert cores == f"{core_hours * 3_600_000 / (report['until_ms'] - report['from_ms']):#.3g}"
+    # These profiles have no duration, so the period begins with the step of the first, and ends within an interval.
+    first_ms, last_ms = shop.cpu_span_ms(minutes, service_name="checkout")
+    assert first_ms - 5000 < report["from_ms"] <= first_ms
+    assert last_ms < report["until_ms"] <= last_ms + 60_000
     page.goto(f"/service?{urlencode({**times, 'service': 'checkout'})}")
     expect(page.locator("[data-figure=cores]")).to_have_text(cores)
 

@@ -150,7 +150,11 @@ class Readers:
         # The period includes the duration of the last profile, which may end after the range.
         assert query.first_ms <= from_ms < until_ms, (query, result)
         outside = sum(not from_ms <= time_ms < until_ms for time_ms in times_ms)
-        self._compare("costs span", query, {"profiles outside": outside}, {"profiles outside": 0})
+        # Roll-ups give the start only to the hour, and then a period of at least an hour that ends with the range.
+        earliest_ms = min((*times_ms, query.last_ms + 1)) - HOUR_MS if times_ms else query.first_ms
+        is_late = until_ms != query.last_ms + 1 and until_ms > max(times_ms, default=0) + HOUR_MS
+        faults = {"profiles outside": outside, "begins early": int(from_ms < earliest_ms), "ends late": int(is_late)}
+        self._compare("costs span", query, faults, dict.fromkeys(faults, 0))
         range_ns = (until_ms - from_ms) * 10**6
         found = {
             (one["library"], kind): one[f"{kind}_cores"] * range_ns

@@ -95,13 +95,24 @@ def test_a_harmless_release_passes(kind: str) -> None:
 
 
 @pytest.mark.generated
-@pytest.mark.parametrize("views", [SITE, [ORDER], [STOCK]], ids=["site", "computes", "waits"])
-@pytest.mark.parametrize(("seconds", "busy"), [(30, 3), (30, 10), (SECONDS, 2), (SECONDS, 50)])
-def test_a_busy_host_is_not_blamed_on_the_release(views: Sequence[View], seconds: int, busy: float) -> None:
+@pytest.mark.parametrize(
+    ("views", "seconds", "busy", "expected"),
+    [
+        *((views, SECONDS, 2, ["equal", "equal"]) for views in (SITE, [ORDER], [STOCK])),
+        *((views, 30, 3, ["equal", "equal"]) for views in (SITE, [STOCK])),
+        ([ORDER], 30, 3, ["equal", "unsure"]),
+        ([STOCK], 30, 10, ["equal", "unsure"]),
+        *((views, 30, 10, ["unsure", "unsure"]) for views in (SITE, [ORDER])),
+        *((views, SECONDS, 50, ["unsure", "unsure"]) for views in (SITE, [ORDER], [STOCK])),
+    ],
+)
+def test_a_busy_host_is_not_blamed_on_the_release(
+    views: Sequence[View], seconds: int, busy: float, expected: list[str]
+) -> None:
+    """Without thread states, nothing shows that the host alone has made the calls last many times as long."""
     found = [verdict(released(views, views, seconds, seed, busy=busy, replay=True)) for seed in range(2)]
-    # Without thread states, nothing shows that the host alone has made the calls last many times as long.
-    verdicts = ("equal",) if busy == 2 else ("equal", "unsure")
-    assert [one["sentence"] for one in found if one["verdict"] not in verdicts or one["handlers"]] == []
+    assert [one["verdict"] for one in found] == expected
+    assert [one["sentence"] for one in found if one["handlers"]] == []
 
 
 def test_a_longer_wait_is_found_on_a_busy_host() -> None:
