@@ -12,6 +12,7 @@ from ingest.insights.service_stats.usage import Period
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.reasons import Rejection
 from ingest.profiles.repositories import RepositoryRule, parse_repositories
+from ingest.profiles.stacks.frame_options import Origin
 from ingest.querier.types import Selection
 from ingest.text.chat_text import Escape
 from ingest.wiring import processes
@@ -45,14 +46,17 @@ def get_report(
     return reporter.report(service, period)
 
 
-def get_explanation(left: Selection, right: Selection) -> Explanation:
-    """Return a comparison with source lines and graphs. Raises QueryRejectedError and UnavailableError."""
+def get_explanation(left: Selection, right: Selection, focus: frozenset[Origin] = frozenset()) -> Explanation:
+    """Return a comparison with source lines and graphs. Only the graphs have the ``focus``.
+
+    Raises QueryRejectedError and UnavailableError.
+    """
     explainer = Explainer(
         processes.get_querier(),
         get_comparer(),
         [repository for tenant in left.tenants for repository in _repositories(tenant)],
     )
-    return explainer.with_graphs(explainer.with_lines(explainer.compare_selections(left, right)))
+    return explainer.with_graphs(explainer.with_lines(explainer.compare_selections(left, right)), focus)
 
 
 def get_style(escape: Escape, tenant: str, site: str | None) -> Style:

@@ -49,9 +49,12 @@ def process_name(labels: Labels, others: Iterable[Labels]) -> str:
 
 
 def process_title(labels: Labels) -> str:
-    """Return a display name for a process on its own, as in ``web-1, process 2``. It may be empty."""
+    """Return a display name for a process on its own, as in ``web-1 (process=2)``. It may be empty.
+
+    The number is written as a label, so that it is not taken for a process id.
+    """
     number = label_value(labels, LABEL_PROCESS)
-    return ", ".join(filter(None, (host_of(labels), number and f"process {number}")))
+    return " ".join(filter(None, (host_of(labels), number and f"({LABEL_PROCESS}={number})")))
 
 
 def process_matchers(processes: Iterable[Labels]) -> tuple[Matcher, ...]:

@@ -143,6 +143,7 @@ def fleet_page(
         with query_context(request), sharing_reads():
             filled = {"is_deferred": True} if name in _DEFERRED_PAGES and _is_deferred(request, page) else fill(page)
         context |= {**page.value(page.reader.log.result(filled)), "notices": page.notices, "own_only": page.own_only}
+        context["shown_selection"] = vars(page).get("selection")  # not every page has a range
     except (RequestRejectedError, QueryRejectedError) as error:
         context["rejection"] = error.rejection.message
         if error.rejection.reason is Reason.MISSING_TENANT:

@@ -11,7 +11,7 @@ from django.shortcuts import redirect, render
 from django.urls import reverse
 from django.utils.timezone import get_current_timezone
 from django.views.decorators.http import require_safe
-from rest_framework.serializers import Serializer, ValidationError
+from rest_framework.serializers import ListField, Serializer, ValidationError
 
 from ingest.api.access.tenancy import Scope, only_one
 from ingest.api.http.rejections import RequestRejectedError, handle
@@ -85,7 +85,8 @@ def comparison(request: HttpRequest) -> HttpResponse:
     context: ReportContext = {"nav": "report", "title": "Comparison"}
     try:
         tenants = _tenants(request)
-        found = get_explanation(*sides_of(tenants, _read(request, ComparisonFileQuery)))
+        query = _read(request, ComparisonFileQuery)
+        found = get_explanation(*sides_of(tenants, query), query["focus"])
     except _FAILURES as error:
         return _render_failure(request, context, error)
     return _respond(request, context, {}, "|".join(tenants), lambda style: comparison_document(found, style))
@@ -126,7 +127,9 @@ def _tenants(request: HttpRequest) -> tuple[str, ...]:
 
 
 def _read(request: HttpRequest, shape: type[Serializer]) -> dict[str, Any]:
-    query = shape(data={name: value for name, value in request.GET.items() if value})
+    lists = {name for name, field in shape().fields.items() if isinstance(field, ListField)}
+    given = {name: value for name, value in request.GET.items() if value}
+    query = shape(data=given | {name: request.GET.getlist(name) for name in lists & given.keys()})
     query.is_valid(raise_exception=True)
     checked: dict[str, Any] = query.validated_data
     return checked

@@ -12,7 +12,7 @@ from ingest.insights.findings.thresholds import RELEASE_MINUTES
 from ingest.insights.service_stats.pulse import RECENT_MINUTES, Pulse, Trends, read_averages, read_recent, read_trends
 from ingest.insights.service_stats.services import ServiceSummary, read_services
 from ingest.ui import sparklines
-from ingest.ui.figures import as_datetime, call_figures, shown_age, shown_bytes, shown_cores, shown_rate
+from ingest.ui.figures import as_datetime, call_figures, shown_age, shown_bytes, shown_cores, shown_duration, shown_rate
 from ingest.ui.fleet import FleetPage
 from phlareweb.common.calls.measures import Measure
 from phlareweb.common.profiles.call_types import CALLS
@@ -57,6 +57,9 @@ class ServiceRow(ServiceFigures):
     text: str  #: what the filter searches
     is_hidden: bool
     address: str
+    #: In place of the rates, if the service ran only briefly.
+    brief_calls: int
+    brief_cpu: str
     memory_address: str
     trends: dict[str, str]  #: SVG paths by column
 
@@ -145,6 +148,8 @@ def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends)
     return {
         **figures,
         "age": age,
+        "brief_calls": pulse.brief_calls,
+        "brief_cpu": shown_duration(pulse.brief_cpu_ns) if pulse.brief_cpu_ns else "",
         "wall_threads": "" if pulse.wall_threads is None else shown_cores(pulse.wall_threads),
         "name": service.name,
         "release": service.current.value,

@@ -18,7 +18,7 @@ from rest_framework.request import Request
 from ingest.api.http.compression import compress
 from ingest.api.rest.export_serializers import DiffQuery
 from ingest.api.rest.fields import ChoiceField, request_time_ns
-from ingest.api.rest.serializers import ErrorResponse, RangeQuery
+from ingest.api.rest.serializers import ErrorResponse, RangeQuery, origins_field, parse_origins
 from ingest.api.rest.view import ApiView
 from ingest.application.reports import get_explanation, get_report, get_style
 from ingest.insights.reports import markdown
@@ -81,6 +81,10 @@ class ComparisonFileQuery(DiffQuery):
 
     partial = None  # reports are never partial
     format = ChoiceField(choices=FORMATS, default="html", help_text="Format of the file.")
+    focus = origins_field("The flame graphs show only the stacks that pass through one of these libraries or files.")
+
+    def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
+        return {**super().validate(attrs), "focus": parse_origins(attrs["focus"])}
 
 
 def sides_of(tenants: tuple[str, ...], query: dict[str, Any]) -> tuple[Selection, Selection]:
@@ -128,7 +132,7 @@ class ComparisonFileView(ApiView):
         The file shows the functions that caused the difference, their source lines and both flame graphs.
         """
         query, tenants = self.read_query(ComparisonFileQuery), self.tenants()
-        found = get_explanation(*sides_of(tenants, query))
+        found = get_explanation(*sides_of(tenants, query), query["focus"])
         return as_file(
             request._request, query["format"], "|".join(tenants), lambda style: comparison_document(found, style)
         )

@@ -13,7 +13,7 @@ from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import Matcher, parse_selector
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.sample_filter import Band, ExemplarKind, SampleFilter
-from ingest.profiles.stacks.frame_options import FrameOptions, OriginKind
+from ingest.profiles.stacks.frame_options import FrameOptions, Origin, OriginKind
 from ingest.profiles.tenant_limits.limit_table import MAX_COUNT
 from ingest.querier.types import included_range
 from phlareweb.common.profiles.profile_type import ProfileType
@@ -45,7 +45,7 @@ def _counted_field(help_text: str) -> ChoiceField:
     return ChoiceField(choices=kinds, required=False, default=kinds[0], help_text=help_text)
 
 
-def _origins_field(help_text: str) -> serializers.ListField:
+def origins_field(help_text: str) -> serializers.ListField:
     wrong = {"invalid": "is neither library:NAME nor file:PATH."}
     origin = serializers.RegexField(_ORIGIN, max_length=_MAX_NAME_LENGTH, trim_whitespace=False, error_messages=wrong)
     return _many(
@@ -200,11 +200,16 @@ def _band(attrs: dict[str, Any]) -> Band | None:
     return band
 
 
+def parse_origins(texts: list[str]) -> frozenset[Origin]:
+    """Convert the validated value of an :func:`origins_field`."""
+    return frozenset((OriginKind(kind), name) for kind, _, name in (text.partition(":") for text in texts))
+
+
 class FramesQuery(serializers.Serializer):
     """Options that hide frames, focus on frames, or group frames. Each option works by library or by file."""
 
-    hide = _origins_field("Frames of these libraries or files are merged into their callers.")
-    focus = _origins_field("Only stacks that pass through one of these libraries or files are included.")
+    hide = origins_field("Frames of these libraries or files are merged into their callers.")
+    focus = origins_field("Only stacks that pass through one of these libraries or files are included.")
     frames = ChoiceField(
         choices=["function", *(kind.value for kind in OriginKind)],
         required=False,
@@ -223,10 +228,7 @@ class FramesQuery(serializers.Serializer):
 
     def validate(self, attrs: dict[str, Any]) -> dict[str, Any]:
         attrs = super().validate(attrs)
-        hidden, focused = (
-            frozenset((OriginKind(kind), name) for kind, _, name in (text.partition(":") for text in attrs[field]))
-            for field in ("hide", "focus")
-        )
+        hidden, focused = parse_origins(attrs["hide"]), parse_origins(attrs["focus"])
         grouped_by = None if attrs["frames"] == "function" else OriginKind(attrs["frames"])
         attrs["frame_choice"] = FrameOptions(hidden, focused, grouped_by, attrs["code"] == "own")
         return attrs

@@ -124,4 +124,6 @@ def _pictures(explanation: Explanation, captions: tuple[str, str], style: Style)
         found.function: "grew" if found.points > 0 else "shrank" for found in explanation.functions if found.is_certain
     }
     sides = () if explanation.graphs is None else zip(explanation.graphs, captions, strict=True)
-    return [flames(graph, caption, marks, style.escape) for graph, caption in sides if graph.total > 0]
+    names = " or ".join(sorted(name for _, name in explanation.focus))
+    only = names and f", only stacks through {style.escape(names)}"
+    return [flames(graph, caption + only, marks, style.escape) for graph, caption in sides if graph.total > 0]

@@ -10,6 +10,7 @@ from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.verdicts import SMALLEST_CHANGE
 from ingest.profiles.flamegraph.flamegraph import FlameGraph
 from ingest.profiles.repositories import RepositoryRule
+from ingest.profiles.stacks.frame_options import FrameOptions, Origin
 from ingest.profiles.stacks.function_lines import lines_of_function
 from ingest.querier.service import Querier
 from ingest.querier.source_code import labels_to_query, repository_of_series
@@ -45,6 +46,7 @@ class Explanation:
     found: Comparison
     lines: dict[str, tuple[Line, ...]] = field(default_factory=dict)  #: by function, the most expensive first
     graphs: tuple[FlameGraph, FlameGraph] | None = None
+    focus: frozenset[Origin] = frozenset()  #: if any, the graphs have only the stacks through them
 
     @property
     def functions(self) -> list[FunctionChange]:
@@ -113,9 +115,13 @@ class Explainer:
         there = [found.function for found in explanation.functions if found.change is not ChangeKind.GONE]
         return replace(explanation, lines=self._lines(explanation.left, gone) | self._lines(explanation.right, there))
 
-    def with_graphs(self, explanation: Explanation) -> Explanation:
+    def with_graphs(self, explanation: Explanation, focus: frozenset[Origin] = frozenset()) -> Explanation:
         """Add the flame graphs of both sides."""
-        return replace(explanation, graphs=(self.graph(explanation.left), self.graph(explanation.right)))
+        left, right = (
+            self.graph(replace(side, frames=FrameOptions(focused=focus)))
+            for side in (explanation.left, explanation.right)
+        )
+        return replace(explanation, graphs=(left, right), focus=focus)
 
     def graph(self, selection: Selection) -> FlameGraph:
         """Return a flame graph with the tenant's default node limit."""

@@ -39,12 +39,17 @@ class Pulse(NamedTuple):
     wall_threads: float | None = None  #: wall time per second, of a service without CPU time
     memory: float | None = None  #: bytes at the end of the period
     last_upload_ms: int | None = None  #: set if uploads have stopped; the period then ends at this time
+    #: The totals of a period that is too short for rates. They are 0 for a longer one.
+    brief_calls: int = 0
+    brief_cpu_ns: int = 0
 
     @classmethod
     def of_range(cls, service: ServiceSummary, release: str) -> Pulse:
         """Return the figures of the service's whole range, with the calls of one release."""
         calls = service.summary(release)
-        return cls(calls, service.calls_per_second, service.cores, service.wall_threads, service.memory)
+        pulse = cls(calls, service.calls_per_second, service.cores, service.wall_threads, service.memory)
+        is_brief = service.run_ms < MIN_PERIOD_MS
+        return pulse._replace(brief_calls=service.call_count, brief_cpu_ns=service.cpu_ns) if is_brief else pulse
 
 
 class Trends(NamedTuple):
@@ -86,11 +91,12 @@ class _Window(NamedTuple):
         is_young = service.start_ms >= start_ms and service.end_ms >= end_ms
         length_ms = service.run_ms if is_young else end_ms - max(start_ms, service.start_ms)
         rate = 0.0 if CALLS in service.types.every and not calls.calls else None
+        time_ns = _total_since(self.main, start_ms) + _total_since(service.script.unsampled, start_ms)
         if length_ms < MIN_PERIOD_MS:
-            return Pulse(calls, rate, None, memory=service.memory)
+            cpu_ns = round(time_ns) if service.main_type.is_cpu_time else 0
+            return Pulse(calls, rate, None, memory=service.memory, brief_calls=service.call_count, brief_cpu_ns=cpu_ns)
         if calls.calls:
             rate = _total_since(self.calls, start_ms) * MS_PER_SECOND / length_ms
-        time_ns = _total_since(self.main, start_ms) + _total_since(service.script.unsampled, start_ms)
         usage = time_ns / NS_PER_MS / length_ms
         cores = usage if service.main_type.is_cpu_time else None
         return Pulse(calls, rate, cores, usage if service.has_only_wall_time else None, service.memory)

@@ -141,10 +141,14 @@ class ServiceSummary:
         return sorted(deployments, reverse=True)
 
     @property
+    def call_count(self) -> int:
+        """The calls of all releases."""
+        return self.omitted_calls + sum(summary.calls for summary in self.calls.values())
+
+    @property
     def calls_per_second(self) -> float | None:
         """The rate of all releases together. None without call counts, or if the service ran only briefly."""
-        calls = self.omitted_calls + sum(summary.calls for summary in self.calls.values())
-        return self._per_ms(calls * MS_PER_SECOND) or None
+        return self._per_ms(self.call_count * MS_PER_SECOND) or None
 
     @property
     def cores(self) -> float | None:

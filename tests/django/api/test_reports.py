@@ -52,6 +52,13 @@ def test_every_report_format_names_the_cause_and_links_to_its_source_line(
         assert text_of(shop, f"/api/v1{path}", **parameters, format=form) == found
 
 
+@pytest.mark.parametrize("path", ["/report/diff", "/api/v1/report/diff"])
+def test_a_focus_applies_to_the_flame_graphs_of_a_comparison_and_not_to_its_verdict(shop: Site, path: str) -> None:
+    found = text_of(shop, path, **SIDES, focus="file:load_tax_rate.py")
+    assert "load_tax_rate is new: 50 % of CPU, called from serve." in found
+    assert re.findall(r"(\w, \w+), only stacks through load_tax_rate.py", found)[:1] == ["B, after"]
+
+
 def test_the_file_is_self_contained_and_links_to_the_server(shop: Site) -> None:
     response = shop.get("report", until=END_MS, service="shop")
     assert response["Content-Disposition"] == 'attachment; filename="report-shop-2024-01-08.html"'

@@ -88,7 +88,7 @@ def test_a_death_is_shown_with_its_calls_threads_and_last_memory(tmp_path: Path)
         master.report_cgroup(at, 256, 512)
     with site_with(tmp_path, master, dying) as site:
         overview = site.page("/service", service="shop")
-        assert "out of memory web-1, process 1 GET /<i>report render (views.py:40)" in section(overview, "deaths")
+        assert "out of memory web-1 (process=1) GET /<i>report render (views.py:40)" in section(overview, "deaths")
         assert figures(site.page("/service", service="shop", tab="deaths"))["cause"] == "signal SIGSEGV"
         older = re.findall(r"death=([\w-]+)", unescape(overview))[1]
         death = site.page("/service", service="shop", tab="deaths", death=older)
@@ -106,7 +106,7 @@ def test_a_death_is_shown_with_its_calls_threads_and_last_memory(tmp_path: Path)
         memory = site.page("/service", service="shop", tab="memory")
         assert figures(memory) == {"share": "50.0 %", "cgroup": "256 MiB", "limit": "512 MiB"}
         assert re.match(
-            r"Peak of one process: 400 MiB web-1, process 1 .* <i>load views.py:5 400", section(memory, "peak")
+            r"Peak of one process: 400 MiB web-1 \(process=1\) .* <i>load views.py:5 400", section(memory, "peak")
         )
         document = site.api("deaths")
         assert site.tool("process_deaths") == list(death_lines(document))
@@ -128,7 +128,7 @@ def test_the_peak_is_the_largest_whole_upload_of_one_process(tmp_path: Path, see
     with site_with(tmp_path, *senders) as site:
         peak = section(site.page("/service", service="shop", tab="memory"), "peak")
     heap_mib, number = max(uploads)
-    assert peak.startswith(f"Peak of one process: {heap_mib + mapped_mib:.0f} MiB web-1, process {number} ")
+    assert peak.startswith(f"Peak of one process: {heap_mib + mapped_mib:.0f} MiB web-1 (process={number}) ")
     assert f"load views.py:5 {heap_mib:.0f} MiB [mapped files] 9" in peak
 
 

@@ -295,8 +295,7 @@ async function loadGraph(resolved) {
     return;
   }
   $('view').hidden = $('report').hidden = false;
-  $('report').search = withParameters('', { ...sideParameters(resolved), tenant: tenant() });
-  $('report').textContent = resolved.focus ? 'Export without focus' : 'Export'; // its tests cover all stacks
+  $('report').search = withParameters('', { ...sideParameters(resolved), focus: resolved.focus, tenant: tenant() });
   for (const side of SIDES) {
     const value = response[`${side}_total`];
     $(`${side}-total`).textContent = quantity(value, response.unit);

@@ -21,7 +21,6 @@ const path = isHome ? document.querySelector('.page-tabs a').pathname : location
 const link = (changes) => withParameters(path, { ...urlParameters(), ...changes });
 const pageLoader = new Loader($('deferred') ?? $('main'));
 let verdictLoader, filterLoader, filterTimer;
-let shown; // the absolute range of the content
 
 function filter({ target }) {
   history.replaceState(null, '', link({ q: target.value }));
@@ -103,7 +102,6 @@ function activateContent(isRefresh) {
   verdictLoader?.cancel();
   if (lacksVerdicts(document)) loadVerdicts(isRefresh);
   $('filter')?.addEventListener('input', filter);
-  shown = resolve(range, serverNow());
 }
 
 /** Replace the heading, its controls and the content. */
@@ -158,7 +156,9 @@ const range = rangeError({ from, until }, serverNow()) ? { from: 'now-1h', until
 new RangePicker($('range'), $('range-panel'), { onrange: (chosen) => location.assign(link(chosen)) }).show(range);
 activateContent(false);
 if ($('deferred')) loadDeferred();
-if ($('share')) attachShare($('share'), () => location.origin + link(shown));
+// The server has rounded the range, and read it before this page arrived.
+if ($('share'))
+  attachShare($('share'), () => location.origin + link(resolve($('shown-range')?.dataset ?? range, serverNow())));
 $('main').addEventListener('change', (event) => {
   const target = /** @type {PageElement} */ (event.target);
   if (target.matches('.page-head select')) location.assign(`${link({ [target.name]: target.value })}#${target.id}`);

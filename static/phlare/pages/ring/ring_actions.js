@@ -124,7 +124,7 @@ async function showForecast(id, action, signal) {
   if (!action) return {};
   try {
     const status = await getJson(`${pathOf(id)}/forecast`, { parameters: { action }, signal });
-    showNotices([...(status.loss ? [['bad', status.loss]] : []), ...healthNotices(status)], host);
+    showNotices([...(status.loss ? [['bad loss', status.loss]] : []), ...healthNotices(status)], host);
     return { loss: status.loss, summary: `${status.state} ${status.loss}` };
   } catch (error) {
     if (!signal.aborted) showNotices([failure('Could not check which requests would be rejected', error)], host);
