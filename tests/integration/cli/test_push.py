@@ -5,6 +5,7 @@ import json
 import socket
 import sys
 import time
+from contextlib import ExitStack
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -143,10 +144,11 @@ def test_a_saved_run_that_waits_in_the_spool_counts_once(phlare: Run, cluster: C
     def pushed() -> dict[str, Any]:
         return json.loads(phlare("push", str(file), "--json", XDG_STATE_HOME=str(state)).stdout)["files"][0]
 
-    with min(requests).open("rb") as held:
-        fcntl.flock(held, fcntl.LOCK_EX)
+    with ExitStack() as held:  # waits for the uploader's exit, and then stands in for another uploader
+        for path in requests:
+            fcntl.flock(held.enter_context(path.open("rb")), fcntl.LOCK_EX)
         assert pushed()["reason"] == "spooled"
-    result = wait_for(lambda: not (result := pushed())["reason"] and result, 60, "the uploader has exited")
+    result = pushed()
 
     assert (result["stored"], list(spool.iterdir())) == (0, [])
     assert "has this run already" in "".join(result["notes"])
