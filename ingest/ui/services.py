@@ -148,7 +148,7 @@ def _row(page: FleetPage, service: ServiceSummary, pulse: Pulse, trends: Trends)
     return {
         **figures,
         "age": age,
-        "brief_calls": pulse.brief_calls,
+        "brief_calls": round(pulse.brief_calls),
         "brief_cpu": shown_duration(pulse.brief_cpu_ns) if pulse.brief_cpu_ns else "",
         "wall_threads": "" if pulse.wall_threads is None else shown_cores(pulse.wall_threads),
         "name": service.name,

@@ -40,7 +40,7 @@ class Pulse(NamedTuple):
     memory: float | None = None  #: bytes at the end of the period
     last_upload_ms: int | None = None  #: set if uploads have stopped; the period then ends at this time
     #: The totals of a period that is too short for rates. They are 0 for a longer one.
-    brief_calls: int = 0
+    brief_calls: float = 0
     brief_cpu_ns: int = 0
 
     @classmethod

@@ -141,8 +141,8 @@ class ServiceSummary:
         return sorted(deployments, reverse=True)
 
     @property
-    def call_count(self) -> int:
-        """The calls of all releases."""
+    def call_count(self) -> float:
+        """The calls of all releases. Not a whole number if it is estimated."""
         return self.omitted_calls + sum(summary.calls for summary in self.calls.values())
 
     @property

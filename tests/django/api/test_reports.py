@@ -56,7 +56,8 @@ def test_every_report_format_names_the_cause_and_links_to_its_source_line(
 def test_a_focus_applies_to_the_flame_graphs_of_a_comparison_and_not_to_its_verdict(shop: Site, path: str) -> None:
     found = text_of(shop, path, **SIDES, focus="file:load_tax_rate.py")
     assert "load_tax_rate is new: 50 % of CPU, called from serve." in found
-    assert re.findall(r"(\w, \w+), only stacks through load_tax_rate.py", found)[:1] == ["B, after"]
+    assert "B, after, only stacks through load_tax_rate.py" in found
+    assert found.count("<rect") < text_of(shop, path, **SIDES).count("<rect")
 
 
 def test_the_file_is_self_contained_and_links_to_the_server(shop: Site) -> None:

@@ -2,6 +2,7 @@
 
 import random
 import re
+from dataclasses import replace
 from html import unescape
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
@@ -216,3 +217,21 @@ def test_a_link_to_a_run_or_death_opens_that_one_or_says_that_it_cannot(tmp_path
                 page = site.page("/service", **linked | {name: unknown})
                 assert latest in section(page, name)
                 assert f"The {name} in this link was not found" in page
+
+
+@pytest.mark.parametrize("times", [{}, {"until": "now"}], ids=["a fixed end", "the last minutes"])
+def test_the_home_page_has_the_totals_of_a_script_that_ran_too_briefly_for_rates(
+    tmp_path: Path, times: dict[str, str]
+) -> None:
+    with site_with(tmp_path, replace(process(0, "nightly"), interval=3).run(-40, 3, 2)) as site:
+        row = text_of(site.page("/overview", **times).partition('<tr data-text="nightly')[2].partition("</tr>")[0])
+    assert re.findall(r"total (\d+(?: s)?)", row) == ["1", "2 s"]
+
+
+def test_a_page_states_the_range_that_it_has_read_so_that_a_shared_link_has_the_same_figures(tmp_path: Path) -> None:
+    with site_with(tmp_path, process(0).serve(-600, 0, steady(-600, 0))) as site:
+        moving = site.page("/service", service="shop", **{"from": "now-303s", "until": "now"})
+        [times] = re.findall(r'id="shown-range"\s+data-from="(\d+)"\s+data-until="(\d+)"', moving)
+        shared = site.page("/service", service="shop", **dict(zip(("from", "until"), times, strict=True)))
+    assert times[0] == str(END_MS - 300_000)
+    assert figures(shared) == figures(moving)
