@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner
 from django.conf import settings as current
 
+from ingest.profiles.stacks.frame_options import EVERY_FRAME
 from ingest.querier.types import UnavailableError
 from phlareweb.cli import server
 from phlareweb.cli.main import cli
@@ -57,7 +58,8 @@ def test_a_focus_applies_to_the_flame_graphs_of_a_comparison_and_not_to_its_verd
     found = text_of(shop, path, **SIDES, focus="file:load_tax_rate.py")
     assert "load_tax_rate is new: 50 % of CPU, called from serve." in found
     assert "B, after, only stacks through load_tax_rate.py" in found
-    assert found.count("<rect") < text_of(shop, path, **SIDES).count("<rect")
+    focused = [operation for operation, sel, *_ in shop.querier.queries if getattr(sel, "frames", EVERY_FRAME).focused]
+    assert focused == ["merge_stacktraces"] * 2
 
 
 def test_the_file_is_self_contained_and_links_to_the_server(shop: Site) -> None:
