@@ -158,7 +158,10 @@ activateContent(false);
 if ($('deferred')) loadDeferred();
 // The server has rounded the range, and read it before this page arrived.
 if ($('share'))
-  attachShare($('share'), () => location.origin + link(resolve($('shown-range')?.dataset ?? range, serverNow())));
+  attachShare(
+    $('share'),
+    () => location.origin + link(resolve({ ...range, ...$('shown-range')?.dataset }, serverNow())),
+  );
 $('main').addEventListener('change', (event) => {
   const target = /** @type {PageElement} */ (event.target);
   if (target.matches('.page-head select')) location.assign(`${link({ [target.name]: target.value })}#${target.id}`);
