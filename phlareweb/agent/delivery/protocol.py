@@ -45,8 +45,7 @@ ROLLUP, EVENT_LOG = "rollup", "events"
 
 #: Stands for an exit status that is in the body's trailer. The C extension sends that when the status is known.
 STATUS_FOLLOWS = 256
-#: The last field of an ``InterpreterExit``, the status, and its other fields. The trailer is read from the body's end,
-#: so a process of the preceding release, which lacks the first value, still has its status and times.
+#: The status, and the fields of an ``InterpreterExit``.
 _TRAILER = struct.Struct("=5q")
 
 SECRET_BYTES = 16
@@ -176,8 +175,8 @@ def decode_message(body: bytes) -> ProcessMessage | str:
     fields["sampling"] = SamplingSettings(*fields["sampling"])
     fields["run"] = fields["run"] and RunStart(*fields["run"])
     if fields["exit_status"] == STATUS_FOLLOWS:
-        queued_ns, fields["exit_status"], end_ns, wall_ns, cpu_ns = _TRAILER.unpack(body[-_TRAILER.size :])
-        fields["interpreter_exit"] = InterpreterExit(end_ns, wall_ns, cpu_ns, queued_ns)
+        fields["exit_status"], *times = _TRAILER.unpack(body[-_TRAILER.size :])
+        fields["interpreter_exit"] = InterpreterExit(*times)
     return ProcessMessage(**fields)
 
 

@@ -155,7 +155,7 @@ static void send_exit_status(int status, void *) {
     int64_t now = read_clock(CLOCK_MONOTONIC), cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
     int64_t queued_ns = read_queued_ns() - status_receiver.queued_ns;
     /* As in `delivery/protocol.py`. */
-    int64_t trailer[] = {queued_ns, exit_status, now, now - status_receiver.since, cpu_ns - status_receiver.cpu_ns};
+    int64_t trailer[] = {exit_status, now, now - status_receiver.since, cpu_ns - status_receiver.cpu_ns, queued_ns};
     if (send(status_receiver.connection, trailer, sizeof trailer, MSG_NOSIGNAL) == sizeof trailer)
         poll(&(struct pollfd){.fd = status_receiver.connection, .events = POLLIN}, 1, status_receiver.timeout_ms);
     sigaction(SIGINT, &previous, nullptr);
