@@ -13,6 +13,8 @@ from phlareweb.agent.schemas import CHILD_TASK
 from phlareweb.common.profiles.call_sites import is_own_file
 
 MAIN_THREAD = ("thread", "MainThread")
+#: Tasks are sampled more rarely than threads, so their time can arrive with a later profile.
+_MAX_TASK_LAG_NS = 3_000_000_000
 #: What Python and its server libraries call the function that waits for connections until it is stopped.
 _SERVING_FUNCTION = re.compile(
     r"(?:.*\.)?_?(?:(?:sock_)?accept|(?:worker_)?serve|serve_forever|run_app|main_?[lL]oop|wait_for_termination)"
@@ -41,6 +43,7 @@ class ServingTime:
 
     def __init__(self, start_ns: int) -> None:
         self._start_ns, self._serving_ns = start_ns, 0
+        self._task_lag_ns = 0  #: the time of other threads' loops for which no task's sample has arrived yet
         #: Whether that was most of its life, or most of its latest profile. A start and a stop may both be slow.
         self.is_prevailing = False
 
@@ -56,7 +59,9 @@ class ServingTime:
             else:
                 task_ns += wall_ns * is_serving(stack)
         # A suspended task has no thread. It is the main thread's, unless the loop of another thread may be running it.
-        added_ns = max(thread_ns, min(main_loop_ns, task_ns - other_loops_ns))
+        surplus_ns = task_ns - other_loops_ns - self._task_lag_ns
+        self._task_lag_ns = min(max(-surplus_ns, 0), _MAX_TASK_LAG_NS)
+        added_ns = max(thread_ns, min(main_loop_ns, surplus_ns))
         self._serving_ns += added_ns
         self.is_prevailing = (
             2 * added_ns > wall.end_ns - wall.start_ns or 2 * self._serving_ns > wall.end_ns - self._start_ns
