@@ -35,6 +35,11 @@ def phlare() -> None:
         from phlareweb.cli.show import show
 
         show(sys.argv[2:])
+    if sys.argv[1:2] == ["dump"]:
+        _prefer_own_modules()
+        from phlareweb.cli.dump import dump
+
+        dump(sys.argv[2:])
     if sys.argv[1:] == ["--version"]:
         from phlareweb.agent.config import VERSION
 

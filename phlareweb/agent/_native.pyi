@@ -74,6 +74,9 @@ def encode_tables(
 ) -> bytes:
     """A faster ``delivery.pprof.encode_tables``. It needs no :func:`open`."""
 
+def wake_futex(word: memoryview, /) -> None:
+    """Set a word of shared memory, and wake the thread of any process that sleeps on it. It needs no :func:`open`."""
+
 def count_threads() -> int:
     """Return the number of the extension's own threads."""
 

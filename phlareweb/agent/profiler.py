@@ -200,6 +200,7 @@ class ProcessProfiler:
         with suppress(KeyboardInterrupt):
             send_later = self._recorder.send_exit_status if self._recorder and self.is_running else None
             self._stop_recorder()
+            self._channel.has_unjoined_threads = status is None and _has_unjoined_threads()
             exception = self._fatal_errors.get(os.getpid(), ())
             if status is None and (error := _uncaught_exception()) is not None:
                 status = -_signal.SIGINT if isinstance(error, KeyboardInterrupt) else 1
@@ -310,6 +311,12 @@ def _precedes_exec(caller: FrameType | None) -> bool:
     while caller is not None and caller.f_globals.get("__name__") == "gevent.os":
         caller = caller.f_back
     return caller is not None and caller.f_globals.get("__name__") in ("subprocess", "gevent.subprocess")
+
+
+def _has_unjoined_threads() -> bool:
+    """Python joins all threads that are no daemons before it runs the exit handlers, unless Ctrl-C ends that wait."""
+    main = threading.main_thread()
+    return any(thread is not main and not thread.daemon for thread in threading.enumerate())
 
 
 def _exception_stack(error: BaseException) -> Stack:

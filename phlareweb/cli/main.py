@@ -7,7 +7,7 @@ from typing import NoReturn
 
 import click
 
-from phlareweb.cli import inbox, process_state, query, run, services, show
+from phlareweb.cli import dump, inbox, process_state, query, run, services, show
 from phlareweb.cli.attach import attach
 from phlareweb.cli.compare import compare
 from phlareweb.cli.costs import costs
@@ -45,6 +45,7 @@ class StandaloneCommand(click.Command):
 for command in (
     StandaloneCommand("run", run.SUMMARY, run.run),
     StandaloneCommand("show", show.SUMMARY, show.show),
+    StandaloneCommand("dump", dump.SUMMARY, dump.dump),
     push,
     attach,
     query.types,

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
 
-from phlareweb.agent.delivery.reporter import printable_lines
+from phlareweb.common.text.terminal import printable_lines
 from phlareweb.cli.run_summary import run_history
 from phlareweb.cli.run_summary.comparison import compare_runs
 from phlareweb.cli.run_summary.documents import Document, comparison_document, neighbours_document, run_document

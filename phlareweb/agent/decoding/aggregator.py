@@ -10,6 +10,7 @@ from phlareweb.agent.decoding import events
 from phlareweb.agent.decoding.attribution import CallerFinder, CpuAttribution, PossibleCaller
 from phlareweb.agent.decoding.budget import NO_HANDLER, HandlerPlan, SamplingPlan, StackBudget
 from phlareweb.agent.decoding.call_ledger import CallLedger, CallName
+from phlareweb.agent.decoding.dumps import DumpLog, DumpPart, build_dump
 from phlareweb.agent.decoding.events import (
     CALL_ID,
     COUNT,
@@ -30,6 +31,7 @@ from phlareweb.agent.decoding.symbols import HashedStack
 from phlareweb.agent.decoding.thread_states import activity_of, state_stack
 from phlareweb.agent.decoding.wall_time import most_specific
 from phlareweb.agent.delivery.accumulator import add_samples
+from phlareweb.agent.delivery.dumps import ProcessDump
 from phlareweb.agent.delivery.endings import LastStacks
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
@@ -54,6 +56,7 @@ class EventAggregator:
     def __init__(self, settings: SamplingSettings, random_bytes: Callable[[int], bytes], budget: StackBudget) -> None:
         """The workers of a service share ``budget``."""
         self.is_in_run = False  #: a run collects this process's samples
+        self.dumps = DumpLog()
         self._budget = budget
         self._settings, self._decoder = settings, EventDecoder(settings.has_free_text)
         self._definitions = self._decoder.definitions
@@ -79,6 +82,12 @@ class EventAggregator:
                 self._waiting and self._calls.knows(self._waiting[0][1])
             ):
                 self._add_next_interval()
+        self.dumps.add(self._decoder.dump_events)
+        self._decoder.dump_events.clear()
+
+    def build_dump(self, threads: DumpPart, tasks: DumpPart | None, slots: Sequence[CallSlot]) -> ProcessDump:
+        """See :func:`build_dump`."""
+        return build_dump(threads, tasks, self._definitions, slots)
 
     def flush(self) -> None:
         """Stop waiting for the names of running calls, and for samples of the CPU time that has none."""

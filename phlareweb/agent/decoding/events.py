@@ -53,6 +53,19 @@ LOCK_WAIT = 24  #: value: time; count: waits
 LOCK_HOLD = 25  #: as LOCK_WAIT; count: releases
 EXCEPTION = 26  #: count: exceptions
 CRASH = 27  #: the thread has received a fatal signal
+#: reference: its context; value: when it last ran; count: the time in its loop's running callback; detail: its
+#: `enum thread_activity` and the bits of `dumps.py`
+DUMP_THREAD = 28
+DUMP_SYSTEM_CALL = 29  #: follows its thread; payload: the text of `/proc/<pid>/task/<tid>/syscall`
+#: Follows the thread that waits for it. reference: the lock; value: when the wait began. If the holder is known, count:
+#: when it took the lock; thread: its id, or 0 if it has ended; call: its context; stack: where it took the lock
+DUMP_LOCK = 30
+DUMP_THREADS_END = 31  #: reference: the request, or 0; value: when the dump began; count: the number of threads
+#: reference: its context; value: its address; count: the task that it awaits, or else its innermost frame's `self`
+DUMP_TASK = 32
+#: Follows its task. reference: the manager; stack: the frame; value: its index among the `count` blocks of that frame
+DUMP_ASYNC_WITH = 33
+DUMP_TASKS_END = 34  #: as DUMP_THREADS_END
 
 #: `struct event`. Calls and queries are frequent, so they stay plain tuples of these fields.
 HEADER = struct.Struct("=BBHIIIQIIqqQ")
@@ -62,6 +75,8 @@ KIND, HAS_SPAN, DETAIL, SIZE, THREAD, LABELS, CALL_ID, CALL_LABELS, OUTER_LABELS
 #: Consecutive calls, queries and meters without a payload. They are most of a log, and are unpacked in batches.
 _COUNTED_RUN = re.compile(rb"(?s)(?:[%c%c%c]...\0{4}.{%d}){1,1000}" % (CALL, QUERY, METER, HEADER.size - 8))
 
+#: Of `enum thread_activity` in native/interpreter.h.
+RUNNABLE, WAITS_FOR_GIL, ACTIVITY_BITS = 1, 2, 7
 WAITS_FOR_TASKS = 1
 #: A thread was in the task's call, and did not just wait for its tasks. In a run: the task has yet to start.
 HAS_BUSY_THREAD = 2
@@ -149,6 +164,9 @@ class EventDecoder:
         self._last_wall: dict[int, SamplerEvent] = {}  #: by thread
         self._last_steps: dict[int, PathStep] = {}  #: of those in `_last_wall`, if they have one
         self._running_calls: set[int] = set()  #: includes those in `_last_wall` that have not ended
+        self.dump_events: list[SamplerEvent] = []  #: they belong to no interval; the caller removes them
+        self._thread_names: dict[int, str] = {}  #: unlike those of samples, with their numbers
+        self._arrivals: dict[int, int] = {}  #: when each thread was first seen at its stack in `_last_wall`
 
     @property
     def last_wall_samples(self) -> Iterable[SamplerEvent]:
@@ -234,17 +252,38 @@ class EventDecoder:
             return
         if header[HAS_SPAN]:
             span, payload = payload[: len(NO_SPAN)], payload[len(NO_SPAN) :]
+        if kind == DUMP_SYSTEM_CALL:
+            self.dump_events.append(_new_event((*header, span, _NO_STACK, payload.decode("latin-1"))))
+            return
         event = _new_event((*header, span, self._symbols.stack(payload) if payload else _NO_STACK, self._name))
+        if kind >= DUMP_THREAD:
+            self._add_dump_event(event)
+            return
         if kind == WALL:
+            if (last := self._last_wall.get(thread)) is None or last.call != event.call or last.stack != event.stack:
+                self._arrivals[thread] = event.reference
             self._last_wall[thread] = event
             self._last_steps.pop(thread, None)
             self._running_calls.add(event.call)
         elif kind == CPU_TIME and event.detail:
             self._last_wall.pop(thread, None)
             self._last_steps.pop(thread, None)
+            self._arrivals.pop(thread, None)
+            self._thread_names.pop(thread, None)
         elif kind == CRASH:
             self.crash = self._last_wall[thread] = event
+        elif kind == THREAD_NAME:
+            self._thread_names.setdefault(thread, event.name)
         self.current.events.append(event)
+
+    def _add_dump_event(self, event: SamplerEvent) -> None:
+        """A thread gets its name. If it is on a core or waits for the GIL, ``value`` becomes its arrival at its line."""
+        if event.kind == DUMP_THREAD:
+            event = event._replace(name=self._thread_names.get(event.thread, "unnamed"))
+            last = self._last_wall.get(event.thread)
+            if event.detail & ACTIVITY_BITS in (RUNNABLE, WAITS_FOR_GIL) and last and last.stack == event.stack:
+                event = event._replace(value=self._arrivals.get(event.thread, event.value))
+        self.dump_events.append(event)
 
     def _add_step(self, header: Header) -> None:
         sample = self.current.events[-1]

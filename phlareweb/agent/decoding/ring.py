@@ -10,10 +10,12 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from phlareweb.agent.decoding.budget import HandlerPlan
+from phlareweb.agent.extension import check_extension
 
 HEADER_SIZE = 1 << 20
 #: The 64-bit words of ``struct log_header``.
-_WRITTEN, _READ, _LOST_EVENTS, _READER_PID, _FATAL_SIGNAL, _IS_DELIVERED, _CALL_SLOTS, _FIRST_SLOT = range(8)
+_WRITTEN, _READ, _LOST_EVENTS, _READER_PID, _FATAL_SIGNAL, _IS_DELIVERED = range(6)
+_DUMP_REQUEST, _WANTS_ROUTINE_DUMPS, _IS_SAMPLER_WOKEN, _CALL_SLOTS, _FIRST_SLOT = range(6, 11)
 _SLOT = struct.Struct("=QIIQqq")
 _MAX_SLOTS, _MAX_PLANNED_HANDLERS = 25_000, 256
 _SAMPLER_CPU_NS = _FIRST_SLOT + _MAX_SLOTS * _SLOT.size // 8
@@ -76,6 +78,20 @@ class RingReader:
     def set_server(self, is_server: bool) -> None:
         """A server is sampled rarely while it is idle, which would be too imprecise for a script."""
         self._header[_IS_SERVER] = is_server
+
+    def enable_routine_dumps(self) -> None:
+        """Have the process take dumps by itself, so that there is a recent one if a signal ends it."""
+        self._header[_WANTS_ROUTINE_DUMPS] = 1
+
+    def request_dump(self, request: int) -> None:
+        """Have the process log a dump with the positive number ``request``."""
+        self._header[_DUMP_REQUEST] = request
+        # `phlare run` may have another Python than the program. The sampler then responds at its next cycle.
+        with suppress(ImportError):
+            check_extension()
+            from phlareweb.agent import _native
+
+            _native.wake_futex(self._header[_IS_SAMPLER_WOKEN : _IS_SAMPLER_WOKEN + 1])
 
     def acknowledge_crash(self) -> None:
         """Let a process 1 end, which waits in its signal handler for the upload."""

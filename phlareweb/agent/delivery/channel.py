@@ -110,6 +110,7 @@ class Channel:
         self._uploader = _uploader()
         self._next_spawn = 0.0
         self._followed_pid = 0  #: the process whose event log an uploader reads. That uploader outlives it.
+        self.has_unjoined_threads = False  #: see ``ProcessMessage``
         self._exit_call: tuple[int, Stack] = 0, ()
         self._checkout, self._checkout_pid = config.checkout, self._origin_pid
         self.is_test_suite = is_test_run(sys.orig_argv)
@@ -300,6 +301,7 @@ class Channel:
             profiler=config.description,
             python=_PYTHON,
             exit_call=self._exit_call if request is Request.EXIT else (0, ()),
+            has_unjoined_threads=request is Request.EXIT and self.has_unjoined_threads,
             checkout=None if self._checkout is None else self._checkout[:],
         )._replace(**fields)
 

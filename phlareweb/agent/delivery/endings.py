@@ -17,6 +17,8 @@ from phlareweb.agent.schemas import EARLIER_SAMPLE, STREAM_KIND, SampleKey
 _STOP_SIGNALS = ("SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGPIPE")
 #: Those that mean that the user has seen enough: Ctrl-C, and ``| head``.
 _USER_SIGNALS = ("SIGINT", "SIGPIPE")
+_INTERRUPTING_SIGNALS = ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGKILL")
+_INTERRUPTED_STATUSES = (128 + signal.SIGINT, 128 + signal.SIGTERM)
 #: The signals that a process causes itself, at one instruction.
 _CRASH_SIGNALS = ("SIGSEGV", "SIGBUS", "SIGILL", "SIGFPE", "SIGABRT")
 #: Celery's workers exit with 15 when they are stopped and with 155 when they are recycled, and uWSGI's with 17 and 30.
@@ -49,6 +51,13 @@ class Ending(NamedTuple):
     def was_stopped(self) -> bool:
         """Whether the process ended because it was asked to."""
         return self.status is not None and self.status < 0 and _signal_name(-self.status) in _STOP_SIGNALS
+
+    @property
+    def is_interruption(self) -> bool:
+        """Whether a user or a supervisor may have ended the process because it seemed stuck."""
+        if self.status is None:
+            return not self.is_announced
+        return self.status in _INTERRUPTED_STATUSES or self.name.removeprefix("signal ") in _INTERRUPTING_SIGNALS
 
     @property
     def is_failed_run(self) -> bool:

@@ -5,11 +5,15 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from enum import Enum, auto
 
 from phlareweb.agent.decoding.aggregator import EventAggregator
 from phlareweb.agent.decoding.budget import SamplingPlan, StackBudget
+from phlareweb.agent.decoding.dumps import HOLDS_GIL, TASKS_FOLLOW, DumpPart
+from phlareweb.agent.decoding.events import DUMP_THREAD
 from phlareweb.agent.decoding.ring import CallSlot, RingReader
+from phlareweb.agent.delivery.dumps import ProcessDump
 from phlareweb.agent.delivery.endings import LastStacks
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.protocol import SamplingSettings
@@ -17,6 +21,15 @@ from phlareweb.agent.delivery.running_calls import RunningCall
 
 #: Events are decoded in batches of this size, or when they are needed. Small batches find the processor's caches cold.
 _BATCH_BYTES = 128 * 1024
+
+
+class DumpProgress(Enum):
+    """How much of a requested dump the process has logged."""
+
+    NOTHING = auto()
+    NEEDS_HELD_GIL = auto()  #: the threads; the tasks need the GIL, which one of them may never release
+    NEEDS_TASKS = auto()
+    COMPLETE = auto()
 
 
 class EventLog:
@@ -69,6 +82,43 @@ class EventLog:
         with self._guard():
             calls |= self._aggregator.running_calls(self._slots)
         return calls
+
+    def enable_routine_dumps(self) -> None:
+        """See :meth:`RingReader.enable_routine_dumps`."""
+        if self._ring is not None:
+            self._ring.enable_routine_dumps()
+
+    def request_dump(self, request: int) -> None:
+        """See :meth:`RingReader.request_dump`."""
+        if self._ring is not None:
+            self._ring.request_dump(request)
+
+    def dump_progress(self, request: int) -> DumpProgress:
+        """Read the log, and return how far the dump with this number is."""
+        self.read(min_bytes=1)
+        threads, tasks = self._parts_of(request)
+        if threads is None:
+            return DumpProgress.NOTHING
+        if tasks is not None or not threads.end.detail & TASKS_FOLLOW:
+            return DumpProgress.COMPLETE
+        is_gil_held = any(event.kind == DUMP_THREAD and event.detail & HOLDS_GIL for event in threads.items)
+        is_stuck = is_gil_held and not self._aggregator.dumps.is_receiving_tasks
+        return DumpProgress.NEEDS_HELD_GIL if is_stuck else DumpProgress.NEEDS_TASKS
+
+    def requested_dump(self, request: int) -> ProcessDump | None:
+        """Return what has arrived of the dump with this number, or None if not even its threads have."""
+        threads, tasks = self._parts_of(request)
+        self._aggregator.dumps.threads = self._aggregator.dumps.tasks = None
+        slots = [] if self._ring is None else self._ring.running_calls()
+        self.read(min_bytes=1)
+        missing = "Suspended tasks are not shown, because a thread does not release the GIL."
+        return None if threads is None else self._build_dump(threads, tasks, slots, missing)
+
+    def last_routine_dump(self, traceback: Stack = ()) -> ProcessDump | None:
+        """See :meth:`DumpLog.before_interruption`. Call :meth:`running_calls` first."""
+        parts = self._aggregator.dumps.before_interruption(traceback)
+        missing = "Suspended tasks were not recorded: there were too many, or a thread did not release the GIL."
+        return None if parts is None else self._build_dump(*parts, self._slots, missing)
 
     def last_stacks(self, running: Mapping[int, RunningCall]) -> LastStacks:
         """Return where each thread was last seen. Call this after :meth:`drain_last`."""
@@ -133,6 +183,22 @@ class EventLog:
             self._aggregator.finish(time.monotonic_ns(), self._slots, failures)
             profiles += self._aggregator.drain(min_lifetime_ns=upload_seconds * 10**9)
         return profiles
+
+    def _parts_of(self, request: int) -> tuple[DumpPart | None, DumpPart | None]:
+        threads, tasks = self._aggregator.dumps.threads, self._aggregator.dumps.tasks
+        return (
+            threads if threads is not None and threads.end.reference == request else None,
+            tasks if tasks is not None and tasks.end.reference == request else None,
+        )
+
+    def _build_dump(
+        self, threads: DumpPart, tasks: DumpPart | None, slots: list[CallSlot], note_without_tasks: str
+    ) -> ProcessDump | None:
+        with suppress(LookupError, TypeError, ValueError):  # the log is damaged
+            dump = self._aggregator.build_dump(threads, tasks, slots)
+            lacks_tasks = tasks is None and threads.end.detail & TASKS_FOLLOW
+            return dump._replace(notes=[*dump.notes, note_without_tasks]) if lacks_tasks else dump
+        return None
 
     @contextmanager
     def _guard(self) -> Iterator[None]:

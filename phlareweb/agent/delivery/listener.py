@@ -52,6 +52,10 @@ class MessageListener:
         with suppress(OSError):
             self._selector.register(open_pidfd(pid), selectors.EVENT_READ, pid)
 
+    def wake_when_readable(self, descriptor: int) -> None:
+        """Make :meth:`receive` stop waiting while a descriptor is readable."""
+        self._selector.register(descriptor, selectors.EVENT_READ)
+
     def drain_exits(self) -> list[int]:
         """Return the processes of :meth:`wake_at_exit_of` that have exited since the last call."""
         exited, self._exited = self._exited, []

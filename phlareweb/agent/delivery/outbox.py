@@ -124,6 +124,8 @@ class Outbox:
             group_key(message), WorkerGroup(message.destination.upload_seconds, time.monotonic_ns())
         )
         process.log = EventLog(descriptor, message.sampling, self._reporter.notice, group.budget)
+        if self._reporter.prints_report():
+            process.log.enable_routine_dumps()
 
     def pause_seconds(self, usual: float) -> float:
         """Return how long the uploader may wait for a message before it calls :meth:`read_logs` and :meth:`upload`."""
@@ -238,6 +240,8 @@ class Outbox:
         log, now_ns = process.log, time.monotonic_ns()
         running = dict(enumerate(_surely_running(process, ending))) if log is None else log.running_calls()
         calls = list(running.values())
+        if self._reporter.prints_report() and (ending.is_interruption or process.message.has_unjoined_threads):
+            self._record_interruption(process, ending)
         fails_streams = ending.is_death(True, calls)
         # Without the crash's own stack, a failure would blame the line of an earlier sample.
         is_line_unknown = ending.is_crash and not (log is not None and log.fatal_signal)
@@ -278,6 +282,17 @@ class Outbox:
                 self._add_stamped(process, profiles)
             else:
                 self._reporter.record(dict(process.labels), profiles, process.source)
+
+    def _record_interruption(self, ended: ProfiledProcess, ending: Ending) -> None:
+        is_root = ended.ancestor is None
+        for process in [other for other in self._processes if other.root is ended] if is_root else [ended]:
+            if process.log is None:
+                continue
+            if process is not ended:
+                process.log.running_calls()
+            if (dump := process.log.last_routine_dump(ending.exception if process is ended else ())) is not None:
+                dump = dump._replace(pid=process.message.pid, service=process.message.service)
+                self._reporter.record_interruption(dump, is_root and process is ended)
 
     def add_stop(self, process: ProfiledProcess) -> None:
         """Report that the heartbeats of a process end on purpose."""

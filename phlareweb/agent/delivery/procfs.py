@@ -73,6 +73,11 @@ def process_state(pid: int) -> ProcessState | None:
     return ProcessState(int(fields[19]), int(fields[25]), int(fields[21]) * page, faults * page, int(fields[2]))
 
 
+def is_stopped(pid: int) -> bool:
+    """Return whether a signal or a debugger has stopped a process."""
+    return _stat(pid)[:1] in ([b"T"], [b"t"])
+
+
 def listens_on_tcp(pid: int) -> bool:
     """Return whether a process has a listening TCP socket."""
     targets = set()

@@ -145,6 +145,7 @@ class ProcessMessage(NamedTuple):
     timed_out_pid: int = 0  #: a worker that the sender is about to end, because it has exceeded a time limit
     kill_target: int = 0  #: a process to which the sender is about to send SIGKILL, or a negated process group
     is_stopping: bool = False  #: a signal has asked the server to stop
+    has_unjoined_threads: bool = False  #: with ``Request.EXIT``: Ctrl-C has ended Python's wait for its threads
     is_abandoned: bool = False  #: the uploader that read the sender's event log is gone
     may_be_run: bool = False  #: with ``is_abandoned``: that uploader would have counted the sender as a run
     checkout: tuple[str, str, int] | None = None  #: the fields of a ``Checkout``

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from phlareweb.agent.delivery.dumps import ProcessDump
 from phlareweb.agent.delivery.profiles import LabelPairs, ProcessProfile
 from phlareweb.agent.delivery.protocol import ProcessMessage
 from phlareweb.agent.delivery.push_client import (
@@ -22,6 +23,7 @@ from phlareweb.agent.delivery.push_client import (
 )
 from phlareweb.agent.delivery.source_files import SourceRequest
 from phlareweb.agent.delivery.spool import MAX_AGE_DAYS
+from phlareweb.common.text.terminal import printable_lines
 
 _MAX_NOTICES = 100
 _OUTAGE_ERRORS = (PushError, ServerBusyError, ForeignResponseError, NoOwnServerError)
@@ -64,11 +66,6 @@ def say(*lines: str) -> None:
         os.write(2, printable_lines(lines).encode(errors="replace"))
 
 
-def printable_lines(lines: Iterable[str]) -> str:
-    """Join lines for a terminal, with a space for each control character."""
-    return "".join("".join(char if char.isprintable() else " " for char in line) + "\n" for line in lines)
-
-
 class Reporter:
     """A reporter that prints only notices and upload failures. Each distinct cause is reported once."""
 
@@ -84,6 +81,10 @@ class Reporter:
         """Return whether the program's tables will be shown or saved."""
         return False
 
+    def prints_report(self) -> bool:
+        """Return whether the program's tables will be printed."""
+        return False
+
     def notice(self, text: str) -> None:
         """Print ``text``, unless it has been printed for any process."""
         if text not in self._notices and len(self._notices) < _MAX_NOTICES:
@@ -95,6 +96,9 @@ class Reporter:
 
     def record_end(self, process: EndedProcess) -> None:
         """Called when a process ends, before its last profiles are recorded."""
+
+    def record_interruption(self, dump: ProcessDump, is_root: bool) -> None:
+        """Called with the last dump of a process that a signal has ended, or whose program it has ended."""
 
     def record_cell(self, path: str, text: str) -> None:
         """Called before a notebook runs a cell."""

@@ -88,6 +88,17 @@ class SourceFile:
         """Return the text of one line, or an empty string if the file does not have it."""
         return _shortened(self._lines[number - 1]) if 0 < number <= len(self._lines) else ""
 
+    def async_with_lines(self, line: int) -> list[int]:
+        """Return the line of each manager of the ``async with`` blocks around a line in its function, outermost first."""
+        found: list[int] = []
+        for node in ast.walk(self._tree):  # parents come before their children
+            if isinstance(node, ast.stmt) and node.lineno <= line <= (node.end_lineno or 0):
+                if isinstance(node, ast.AsyncFunctionDef):
+                    found = []
+                elif isinstance(node, ast.AsyncWith):
+                    found += [item.context_expr.lineno for item in node.items]
+        return found
+
     def checksums(self) -> bytes:
         """Return ``CHECKSUM_BYTES`` for each line, which ignore its indentation."""
         values = list(map(zlib.crc32, map(bytes.strip, self._content.splitlines())))
@@ -100,6 +111,15 @@ class SourceFile:
             return decode_source(self._content).split("\n")
         except (SyntaxError, ValueError):
             return []
+
+    @cached_property
+    def _tree(self) -> ast.Module:
+        """The syntax tree; empty if this Python cannot parse the file."""
+        try:
+            with warnings.catch_warnings(action="ignore"):
+                return ast.parse("\n".join(self._lines))
+        except (SyntaxError, ValueError, RecursionError, MemoryError):
+            return ast.Module([], [])
 
     @cached_property
     def _function_names(self) -> set[str]:

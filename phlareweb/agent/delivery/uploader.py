@@ -23,6 +23,7 @@ from phlareweb.agent.decoding.symbols import is_profiler_frame
 from phlareweb.agent.delivery import protocol
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.cell_tables import CellTable, ReportFactory
+from phlareweb.agent.delivery.dump_service import DumpService
 from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.escapes import find_escapes
 from phlareweb.agent.delivery.listener import Envelope, MessageListener
@@ -68,6 +69,8 @@ class Uploader:
         self._slots = ProcessSlots()
         self._processes = ProcessTable(host, self._slots, listener.unread_senders, reporter.has_report)
         self._outbox = Outbox(self._processes, reporter, self._run is not None and self._run.ends_container)
+        self._dumps = DumpService()
+        listener.wake_when_readable(self._dumps.fileno())
         self._owners: dict[int, int | None] = {}  #: start time by pid
         self._waiters: list[Callable[[], None]] = []  #: each lets an exiting process continue
         #: When this process ends, the kernel kills all others, including the uploader.
@@ -90,6 +93,7 @@ class Uploader:
             for pid in daemons:
                 self._add_owner(pid)
             self._serve_owners()
+        self._dumps.close()
         self._wait_for_server()
 
     def _daemons(self) -> list[int]:
@@ -113,6 +117,7 @@ class Uploader:
             self._processes.running()  # at once, while the exit status is known and the calls' ages are right
         for pid in [pid for pid, began in self._owners.items() if start_time(pid) != began]:
             self._remove_owner(pid)
+        self._dumps.serve()
 
     def _end_crashed_processes(self) -> None:
         """End the processes that are in their handler of a fatal signal. A process 1 waits there for the upload."""
@@ -139,6 +144,7 @@ class Uploader:
         process = self._processes.update(message, source)
         if not known:
             self._listener.wake_at_exit_of(message.pid)
+            self._dumps.add(process)
         if protocol.EVENT_LOG in descriptors:
             self._outbox.open_log(process, descriptors[protocol.EVENT_LOG])
         if message.running_calls is not None:

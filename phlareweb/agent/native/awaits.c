@@ -2,13 +2,13 @@
 #include "awaits.h"
 
 static struct {
-    PyObject *cr_running, *gi_running, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *parent;
+    PyObject *cr_running, *gi_running, *cr_await, *ag_await, *gi_yieldfrom, *gr_frame, *parent, *__name__;
 } names;
 
 bool awaits_open(void) {
 #define INTERN(field) (names.field || (names.field = PyUnicode_InternFromString(#field)))
     return INTERN(cr_running) && INTERN(gi_running) && INTERN(cr_await) && INTERN(ag_await) && INTERN(gi_yieldfrom) &&
-           INTERN(gr_frame) && INTERN(parent);
+           INTERN(gr_frame) && INTERN(parent) && INTERN(__name__);
 }
 
 void visit_referents(PyObject *object, visitproc visit, void *argument) {
@@ -119,4 +119,31 @@ int find_awaiting_frames(PyObject *generator, const char **frames, int max_frame
         find_generator(awaited, &generator);
     }
     return depth;
+}
+
+struct block_search {
+    PyObject **managers;
+    int count, max_count;
+    bool follows_exit; /* the previous value was a function called `__aexit__` */
+};
+
+/* Before Python 3.14, a block leaves a bound method on its frame's stack. Later it leaves the method's two parts. */
+static int find_block(PyObject *value, void *argument) {
+    struct block_search *search = argument;
+    if (search->follows_exit && search->count < search->max_count) search->managers[search->count++] = value;
+    search->follows_exit = false;
+    if (PyType_HasFeature(Py_TYPE(value), Py_TPFLAGS_HEAPTYPE)) return 0;
+    if (has_type_name(value, "function")) {
+        search->follows_exit = PyUnicode_CompareWithASCIIString(attribute(value, names.__name__), "__aexit__") == 0;
+    } else if (has_type_name(value, "method")) {
+        visit_referents(value, find_block, search);
+        search->follows_exit = false;
+    }
+    return 0;
+}
+
+int find_async_blocks(const char *frame, PyObject **managers, int max_count) {
+    struct block_search search = {managers, 0, max_count, false};
+    visit_referents((PyObject *)(frame - layout.generator_frame), find_block, &search);
+    return search.count;
 }

@@ -19,3 +19,6 @@ bool is_executing(PyObject *generator);
 /* Stores the frames of a suspended generator, which may be NULL, the outermost first. Returns their number. If the last
  * one steps a greenlet, `greenlet_frame` is set to the innermost frame of that. */
 int find_awaiting_frames(PyObject *generator, const char **frames, int max_frames, uintptr_t *greenlet_frame);
+/* Stores the managers of the `async with` blocks that one of those frames is in or entering, the outermost first.
+ * Returns their number. */
+int find_async_blocks(const char *frame, PyObject **managers, int max_count);

@@ -1,4 +1,4 @@
-/* Samples lock waits and lock holds.
+/* Samples lock waits and lock holds, and notes the holders for dumps.
  *
  * Locks are timed by replacing function pointers in the method tables of their types. Lock objects and types stay the
  * same, so the program sees no difference, and locks that existed before the start are timed as well.
@@ -10,23 +10,19 @@
 #include "locks.h"
 
 #include "counted.h"
+#include "holds.h"
 #include "paths.h"
 
 /* An acquisition that takes less time did not wait. */
 constexpr int64_t MIN_WAIT_NS = 10 * MICROSECOND;
-constexpr int HOLD_SLOTS = 1024;
 constexpr int IGNORED_MODULES = 2;
 
 /* Methods have different calling conventions, but all take at most four word-sized arguments in registers. */
 typedef PyObject *(*method)(PyObject *self, void *, void *, void *);
 
-enum operation { ACQUIRE, ACQUIRE_AGAIN, RELEASE, RELEASE_ALL };
+/* Bits that describe a method. */
+enum operation { PLAIN = 0, REENTRANT = 1, OF_BLOCK = 2 };
 
-static struct hold {
-    PyObject *lock;
-    int64_t since;
-    int depth;
-} holds[HOLD_SLOTS];
 static struct budget wait_budget = {.free = 8}, hold_budget = {.free = 1};
 static PyObject *ignored_globals[IGNORED_MODULES]; /* the namespaces of modules whose locks are not timed */
 
@@ -46,25 +42,37 @@ static bool is_caller_timed(void) {
     return true;
 }
 
-static struct hold *hold_of(PyObject *lock) {
-    return &holds[((uintptr_t)lock >> 4) % HOLD_SLOTS];
-}
-
+/* Also while nothing is recorded, so that the table has no outdated holder when recording resumes. */
 static PyObject *release(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
-    struct hold *hold = hold_of(lock);
-    if (!is_recording || !is_in_profiled_interpreter()) return original(lock, a, b, c);
-    wake_lock_waiters(lock);
-    if (hold->lock != lock) return original(lock, a, b, c);
-    if (operation == RELEASE && --hold->depth != 0) return original(lock, a, b, c);
-    int64_t held_ns = read_clock(CLOCK_MONOTONIC) - hold->since;
-    hold->lock = nullptr;
+    if (!is_in_profiled_interpreter()) return original(lock, a, b, c);
+    if (is_recording) wake_lock_waiters(lock);
+    struct hold *hold = find_hold(lock);
+    if (!hold || (operation & REENTRANT && --hold->depth != 0)) return original(lock, a, b, c);
+    int64_t held_ns = hold->is_timed && is_recording ? read_clock(CLOCK_MONOTONIC) - hold->since : 0;
+    end_hold(hold);
     PyObject *result = original(lock, a, b, c);
-    if (result) record_duration(EVENT_LOCK_HOLD, &hold_budget, held_ns);
+    if (result && held_ns) record_duration(EVENT_LOCK_HOLD, &hold_budget, held_ns);
     return result;
 }
 
+/* `hold.since` is 0 if the lock is to have no known holder. */
+static void note_acquisition(enum operation operation, PyObject *lock, struct hold hold) {
+    struct hold *known = find_hold(lock);
+    if (known && operation & REENTRANT && known->state == PyThreadState_Get()) {
+        known->depth++;
+        return;
+    }
+    if (known) end_hold(known);
+    if (hold.since) begin_hold(lock, hold);
+}
+
 static PyObject *acquire(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
-    if (!is_recording || !is_in_profiled_interpreter()) return original(lock, a, b, c);
+    if (!is_in_profiled_interpreter()) return original(lock, a, b, c);
+    if (!is_recording) {
+        PyObject *result = original(lock, a, b, c);
+        if (result == Py_True) note_acquisition(operation, lock, (struct hold){});
+        return result;
+    }
     bool is_timed = is_caller_timed();
     int64_t start = read_clock(CLOCK_MONOTONIC);
     struct thread *thread = this_thread();
@@ -73,15 +81,16 @@ static PyObject *acquire(enum operation operation, method original, PyObject *lo
     PyObject *result = original(lock, a, b, c);
     if (is_traced) end_lock_wait(thread);
     if (thread) atomic_store_explicit(&thread->waits_for_lock, false, memory_order_relaxed);
-    if (!is_timed || !result) return result;
+    if (IS_FREE_THREADED || !result) return result;
 
-    int64_t end = read_clock(CLOCK_MONOTONIC);
-    struct hold *hold = hold_of(lock);
-    if (result == Py_True && operation == ACQUIRE_AGAIN && hold->lock == lock)
-        hold->depth++;
-    else if (result == Py_True)
-        *hold = (struct hold){lock, end, 1};
-    if (end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &wait_budget, end - start);
+    /* The other locks that `threading` acquires are signals, which another thread releases. */
+    int64_t end = is_timed || operation & OF_BLOCK ? read_clock(CLOCK_MONOTONIC) : 0;
+    if (result == Py_True) {
+        struct hold hold = {.since = end, .depth = 1, .is_timed = is_timed, .has_block = operation & OF_BLOCK};
+        hold.tid = thread ? thread->tid : current_tid();
+        note_acquisition(operation, lock, hold);
+    }
+    if (is_timed && end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &wait_budget, end - start);
     return result;
 }
 
@@ -90,15 +99,15 @@ static PyObject *acquire(enum operation operation, method original, PyObject *lo
     static PyObject *hook_##name(PyObject *lock, void *a, void *b, void *c) {                                          \
         return timed(operation, original_##name, lock, a, b, c);                                                       \
     }
-HOOK(lock_acquire, acquire, ACQUIRE)
-HOOK(lock_enter, acquire, ACQUIRE)
-HOOK(lock_release, release, RELEASE)
-HOOK(lock_exit, release, RELEASE)
-HOOK(rlock_acquire, acquire, ACQUIRE_AGAIN)
-HOOK(rlock_enter, acquire, ACQUIRE_AGAIN)
-HOOK(rlock_release, release, RELEASE)
-HOOK(rlock_exit, release, RELEASE)
-HOOK(rlock_release_save, release, RELEASE_ALL)
+HOOK(lock_acquire, acquire, PLAIN)
+HOOK(lock_enter, acquire, OF_BLOCK)
+HOOK(lock_release, release, PLAIN)
+HOOK(lock_exit, release, PLAIN)
+HOOK(rlock_acquire, acquire, REENTRANT)
+HOOK(rlock_enter, acquire, REENTRANT | OF_BLOCK)
+HOOK(rlock_release, release, REENTRANT)
+HOOK(rlock_exit, release, REENTRANT)
+HOOK(rlock_release_save, release, PLAIN)
 
 bool hook_locks(PyObject *lock, PyObject *rlock, PyObject *ignored) {
 #define REPLACE(type, name, suffix) replace_method(type, name, hook_##type##_##suffix, &original_##type##_##suffix)

@@ -23,6 +23,7 @@ static_assert(sizeof(struct log_header) <= HEADER_SIZE, "the header overlaps the
 
 struct log_header *log_header;
 atomic_bool is_recording;
+atomic_int *sampler_futex;
 uint32_t log_generation;
 
 static uint64_t appended;
@@ -34,28 +35,51 @@ static bool map_part(char *address, size_t size, int file, off_t offset) {
     return mmap(address, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_FIXED, file, offset) != MAP_FAILED;
 }
 
+/* Maps the beginning of a log once more, or private memory if `file` is -1. The address never changes. */
+static bool map_sampler_futex(int file) {
+    static char *page;
+    int flags = (file < 0 ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED) | (page ? MAP_FIXED : 0);
+    char *mapped = mmap(page, MAX_PAGE_SIZE, PROT_READ | PROT_WRITE, flags, file, 0);
+    if (mapped == MAP_FAILED) return false;
+    page = mapped;
+    sampler_futex = &((struct log_header *)page)->is_sampler_woken;
+    return true;
+}
+
+/* The sampling thread may be asleep on the futex of this log, where nothing would wake it any more. */
+static void unmap_log(struct log_header *header, bool is_own) {
+    if (header && is_own) wake_futex(&header->is_sampler_woken);
+    if (header) munmap(header, MAPPING_SIZE);
+}
+
 int log_open(void) {
-    log_close();
     int file = (int)syscall(SYS_memfd_create, "phlare-events", MEMFD_CLOSE_ON_EXEC);
-    if (file < 0) return -1;
-    char *start = mmap(nullptr, MAPPING_SIZE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    log_header = start == MAP_FAILED ? nullptr : (struct log_header *)start;
+    char *start = file < 0 ? MAP_FAILED : mmap(nullptr, MAPPING_SIZE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     appended = 0;
     log_generation++;
-    if (log_header && ftruncate(file, HEADER_SIZE + RING_SIZE) == 0 &&
+    if (start != MAP_FAILED && ftruncate(file, HEADER_SIZE + RING_SIZE) == 0 &&
         map_part(start, HEADER_SIZE + RING_SIZE, file, 0) &&
-        map_part(start + HEADER_SIZE + RING_SIZE, OVERLAP_SIZE, file, HEADER_SIZE))
+        map_part(start + HEADER_SIZE + RING_SIZE, OVERLAP_SIZE, file, HEADER_SIZE) && map_sampler_futex(file)) {
+        unmap_log(log_header, true);
+        log_header = (struct log_header *)start;
         return file;
+    }
     int error = errno;
     log_close();
-    close(file);
+    if (start != MAP_FAILED) munmap(start, MAPPING_SIZE);
+    if (file >= 0) close(file);
     errno = error;
     return -1;
 }
 
-void log_close(void) {
-    if (log_header) munmap(log_header, MAPPING_SIZE);
+static void close_log(bool is_own) {
+    if (log_header) map_sampler_futex(-1);
+    unmap_log(log_header, is_own);
     log_header = nullptr;
+}
+
+void log_close(void) {
+    close_log(true);
 }
 
 /* Spins briefly, because all cores get their timer tick at the same time. */
@@ -122,6 +146,6 @@ bool has_reader_exited(void) {
 
 void log_reset_after_fork(void) {
     is_recording = false;
-    log_close();
+    close_log(false);
     atomic_flag_clear(&locked);
 }

@@ -38,6 +38,13 @@ enum event_kind {
     EVENT_LOCK_HOLD,
     EVENT_EXCEPTION,
     EVENT_CRASH,
+    EVENT_DUMP_THREAD,
+    EVENT_DUMP_SYSTEM_CALL,
+    EVENT_DUMP_LOCK,
+    EVENT_DUMP_THREADS_END,
+    EVENT_DUMP_TASK,
+    EVENT_DUMP_ASYNC_WITH,
+    EVENT_DUMP_TASKS_END,
 };
 
 struct call_identity {
@@ -78,6 +85,9 @@ struct log_header {
     _Atomic uint64_t written, read; /* bytes since the start */
     _Atomic uint64_t lost_events, reader_pid;
     _Atomic uint64_t fatal_signal, is_delivered; /* the reader sets the second once it has uploaded a crash */
+    _Atomic uint64_t dump_request;               /* the reader sets a new number, and then wakes the sampling thread */
+    _Atomic uint64_t wants_routine_dumps;        /* set by the reader, see `dumps.c` */
+    alignas(8) atomic_int is_sampler_woken;      /* a futex */
     _Atomic uint64_t call_slots;                 /* slots in use are below this index */
     struct call_slot calls[MAX_RUNNING_CALLS];
     _Atomic int64_t sampler_cpu_ns; /* used by the profiler's threads since the log was opened */
@@ -88,6 +98,9 @@ struct log_header {
 
 extern struct log_header *log_header; /* NULL while the log is closed; changes only under the lock */
 extern atomic_bool is_recording;
+/* `is_sampler_woken` of the current log, at an address that stays valid without the lock. Set by the first `log_open`.
+ */
+extern atomic_int *sampler_futex;
 extern uint32_t log_generation; /* changes with each new log, whose reader knows nothing of the earlier ones */
 
 /* Signal handlers use `log_try_lock`. Unlocking publishes the appended events. */

@@ -209,6 +209,14 @@ FUNCTION(encode_tables) {
     return encode_tables(arguments);
 }
 
+FUNCTION(wake_futex) {
+    Py_buffer word;
+    if (!PyArg_ParseTuple(arguments, "w*", &word)) return nullptr;
+    if (word.len >= (Py_ssize_t)sizeof(atomic_int)) wake_futex(word.buf);
+    PyBuffer_Release(&word);
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(count_threads) {
     return PyLong_FromLong(sampling_thread.exists + task_thread.exists + relay_thread.exists);
 }
@@ -489,6 +497,7 @@ static PyMethodDef methods[] = {
     METHOD(stop, METH_NOARGS),
     METHOD(expect_spans, METH_NOARGS),
     METHOD(encode_tables, METH_VARARGS),
+    METHOD(wake_futex, METH_VARARGS),
     METHOD(count_threads, METH_NOARGS),
     METHOD(register_thread, METH_NOARGS),
     METHOD(name_thread, METH_VARARGS),

@@ -13,11 +13,13 @@
 #include "counted.h"
 #include "cpu.h"
 #include "crowding.h"
+#include "dumps.h"
 #include "memory.h"
 #include "missed.h"
 #include "phase_lock.h"
 #include "stacks.h"
 #include "stalls.h"
+#include "tasks.h"
 #include "wall.h"
 
 /* Wall time is sampled less often where it would use more than this share of a core, in a busy or an idle process. */
@@ -60,6 +62,7 @@ static struct {
     uint64_t calls_begun, calls_ended; /* at the last cycle */
     uint64_t bytes_read;
     int unread_intervals;
+    struct dump_pace routine_dumps;
     void (*on_abandoned)(void);
 } state;
 
@@ -213,6 +216,19 @@ static int64_t poll_threads(int64_t now) {
     return jittered(pause_ns);
 }
 
+static void take_dumps(int64_t now) {
+    uint64_t request = requested_dump();
+    if (request) {
+        bool has_tasks = can_dump_tasks();
+        dump_threads(request, has_tasks);
+        if (has_tasks) request_task_dump(request);
+    }
+    if (now < state.routine_dumps.due) return;
+    int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
+    if (wants_routine_dumps() || has_long_lock_wait(now)) dump_threads(0, can_dump_tasks());
+    pace_dumps(&state.routine_dumps, now, read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns);
+}
+
 static void *sample_until_stopped(void *) {
     pthread_setname_np(pthread_self(), "phlare-sampler");
     register_this_thread(true);
@@ -242,6 +258,7 @@ static void *sample_until_stopped(void *) {
         /* A wake-up costs more than its work, so a cycle joins a poll of the loops that is due at about its time. */
         if (llabs(loops_due - cycle_due) <= Py_MIN(pause_ns, MAX_PAUSE_NS) / 4) cycle_due = loops_due;
         int64_t locked_due = poll_locked_threads(now);
+        take_dumps(now);
         due = Py_MIN(Py_MIN(cycle_due, loops_due), locked_due);
         if (is_budgeted) due = Py_MIN(due, state.background_due);
         if (!is_budgeted || !state.has_dozed) due = Py_MIN(due, threads_due);
@@ -254,5 +271,6 @@ bool scheduler_start(int64_t wall_period_ns, void (*on_abandoned)(void)) {
     state.period_ns = state.pause_ns = Py_MIN(wall_period_ns, INTERVAL_NS);
     state.cycle_at = state.interval_start = state.idle_since = read_clock(CLOCK_MONOTONIC);
     state.on_abandoned = on_abandoned;
+    sampling_thread.shared_futex = sampler_futex;
     return start_hidden_thread(&sampling_thread, sample_until_stopped);
 }

@@ -130,6 +130,10 @@ void add_frame(const char *frame) {
     };
 }
 
+void add_position(uintptr_t code, uintptr_t instruction) {
+    *frame_at(depth++) = (struct frame){.code = code, .instruction = instruction};
+}
+
 bool add_frames_from(uintptr_t at) {
     char frame[MAX_FRAME_LOCALS + sizeof at];
     for (int steps = 0; at && depth < MAX_DEPTH; at = word_at(frame, layout.frame_previous)) {
@@ -377,7 +381,8 @@ static bool may_be_torn(pid_t thread) {
 
 /* The other events are logged by a hook that the frame has called, or by a thread that waits. */
 static bool may_interrupt_jit(enum event_kind kind) {
-    return kind == EVENT_CPU || kind == EVENT_WALL || kind == EVENT_STALL || kind == EVENT_ALLOCATION;
+    return kind == EVENT_CPU || kind == EVENT_WALL || kind == EVENT_STALL || kind == EVENT_ALLOCATION ||
+           kind == EVENT_DUMP_THREAD;
 }
 
 struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state, enum access access) {

@@ -56,9 +56,10 @@ struct event *log_stack(enum event_kind kind, pid_t thread, PyThreadState *state
 
 /* The steps of `log_stack`, for stacks that are not a thread's. */
 void begin_stack(enum access access);
-void add_frame(const char *frame);     /* the caller of the frame that was added last */
-bool add_frames_from(uintptr_t frame); /* with all its callers */
-void add_link(struct stack_link link); /* the callers of the outermost frame */
+void add_frame(const char *frame);                        /* the caller of the frame that was added last */
+void add_position(uintptr_t code, uintptr_t instruction); /* likewise, of a frame that may no longer exist */
+bool add_frames_from(uintptr_t frame);                    /* with all its callers */
+void add_link(struct stack_link link);                    /* the callers of the outermost frame */
 struct event *end_stack(enum event_kind kind, pid_t thread, uintptr_t context);
 uint64_t hash_of_sample(const struct event *event); /* of its labels and stack, which must be the one read last */
 bool has_application_frame(void);                   /* in the stack that was logged last, apart from its link */

@@ -207,6 +207,15 @@ enum loop_phase loop_phase_of(PyThreadState *state, uintptr_t context) {
     return NO_LOOP;
 }
 
+int64_t callback_time(PyThreadState *state) {
+    for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
+        const struct callback *callback = &loop->callback;
+        if (loop->tid && loop->state == state && callback->tid && callback->version == read_context(state).version)
+            return callback->elapsed_ns;
+    }
+    return 0;
+}
+
 bool is_running_loop(PyObject *object) {
     for (struct loop *loop = loops; loop < loops + loop_slots; loop++)
         if (loop->tid && loop->object == object && !loop->has_stopped) return true;

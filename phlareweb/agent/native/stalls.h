@@ -14,6 +14,8 @@ enum loop_phase { NO_LOOP, BETWEEN_CALLBACKS, IN_CALLBACK };
 
 /* Of a thread whose current context is `context`. Needs `begin_peeking`. */
 enum loop_phase loop_phase_of(PyThreadState *state, uintptr_t context);
+int64_t callback_time(
+    PyThreadState *state); /* for which its loop has been seen in the running callback; sampling thread only */
 void stalls_reset(void);
 /* The following need the GIL. The caller keeps the objects alive until it replaces or unwatches the loop. `is_running`
  * is NULL, or a compiled function of a loop that may stop without `unwatch_loop`. `tasks` is NULL, or the set of a

@@ -9,12 +9,13 @@
 #include <sys/uio.h>
 
 /* From <linux/futex.h>, which musl does not ship. */
-enum { FUTEX_WAIT_PRIVATE = 128, FUTEX_WAKE_PRIVATE = 129 };
+enum { FUTEX_WAIT = 0, FUTEX_WAKE = 1 };
 
 /* The default is usually 8 MiB, which counts towards the program's limit on its address space. */
 constexpr size_t HIDDEN_STACK_BYTES = 1 << 20;
 
 pid_t process_id;
+int64_t process_began_at;
 
 static _Atomic uint64_t random_state;
 
@@ -23,6 +24,7 @@ pid_t current_tid(void) {
 }
 
 void system_reset(void) {
+    if (process_id && process_id != getpid()) process_began_at = read_clock(CLOCK_MONOTONIC);
     process_id = getpid();
     random_state = (uint64_t)read_clock(CLOCK_MONOTONIC);
 }
@@ -107,16 +109,24 @@ bool start_hidden_thread(struct hidden_thread *thread, void *(*function)(void *)
     return thread->exists = (errno = error) == 0;
 }
 
+static atomic_int *futex_of(struct hidden_thread *thread) {
+    return thread->shared_futex ? thread->shared_futex : &thread->is_woken;
+}
+
 bool sleep_unless_stopped(struct hidden_thread *thread, int64_t duration_ns) {
     struct timespec timeout = {duration_ns / SECOND, duration_ns % SECOND};
-    if (duration_ns > 0) syscall(SYS_futex, &thread->is_woken, FUTEX_WAIT_PRIVATE, 0, &timeout, nullptr, 0);
-    thread->is_woken = false;
+    if (duration_ns > 0) syscall(SYS_futex, futex_of(thread), FUTEX_WAIT, 0, &timeout, nullptr, 0);
+    *futex_of(thread) = false;
     return !thread->is_stopping;
 }
 
+void wake_futex(atomic_int *futex) {
+    *futex = true;
+    syscall(SYS_futex, futex, FUTEX_WAKE, 1, nullptr, nullptr, 0);
+}
+
 void wake_hidden_thread(struct hidden_thread *thread) {
-    thread->is_woken = true;
-    syscall(SYS_futex, &thread->is_woken, FUTEX_WAKE_PRIVATE, 1, nullptr, nullptr, 0);
+    wake_futex(futex_of(thread));
 }
 
 void end_doze(struct hidden_thread *thread) {

@@ -56,6 +56,7 @@ static inline int64_t read_clock(clockid_t clock) {
 }
 
 extern pid_t process_id;
+extern int64_t process_began_at; /* the time of the fork, or 0 in a process that has loaded the extension itself */
 
 void system_reset(void); /* once per process, before any other function */
 pid_t current_tid(void);
@@ -76,11 +77,13 @@ struct hidden_thread {
     pthread_t handle;
     bool exists;
     atomic_int is_stopping, is_woken;
-    atomic_bool is_dozing; /* it skips cycles, because the process is idle */
+    atomic_int *shared_futex; /* replaces `is_woken` if another process must be able to wake the thread */
+    atomic_bool is_dozing;    /* it skips cycles, because the process is idle */
 };
 
 bool start_hidden_thread(struct hidden_thread *thread, void *(*function)(void *));
 bool sleep_unless_stopped(struct hidden_thread *thread, int64_t duration_ns); /* returns false if it must end */
+void wake_futex(atomic_int *futex); /* sets it, and wakes its waiter in any process */
 void wake_hidden_thread(struct hidden_thread *thread);
 void end_doze(struct hidden_thread *thread);
 void join_hidden_thread(struct hidden_thread *thread);

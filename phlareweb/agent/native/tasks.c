@@ -8,6 +8,7 @@
 
 #include "awaits.h"
 #include "budget.h"
+#include "dumps.h"
 #include "memory.h"
 #include "paths.h"
 #include "queries.h"
@@ -26,6 +27,8 @@ constexpr int64_t MAX_PAUSE_NS = 500 * MILLISECOND;
 constexpr int64_t BACKGROUND_PAUSE_NS = SECOND;     /* under a budget, between two samples of the tasks outside calls */
 constexpr size_t DECLARED_STACK_BYTES = 512 * 1024; /* of the thread's stack, for Python's check of recursion */
 constexpr int SCRIPT_RATE_FACTOR = 3;
+constexpr int MAX_ROUTINELY_DUMPED_TASKS = 1024;
+constexpr int MAX_ASYNC_BLOCKS = 20; /* of one frame, as in Python's compiler */
 constexpr int MAX_BUSY_CALLS = 512;
 constexpr int MAX_LINK_DEPTH = 8; /* as in `stack_links.py` */
 
@@ -35,6 +38,8 @@ constexpr int MAX_THREAD_STATE_SIZE = 2048;
 constexpr int TASK_TAIL_WORDS = IS_FREE_THREADED ? 3 : 2;
 
 enum { WAITS_FOR_TASKS = 1, HAS_BUSY_THREAD = 2 }; /* bits of a sample's `detail`, as in `decoding/events.py` */
+
+enum { AWAITS_ONE_TASK = 1, AWAITS_TASKS, IS_READY, IS_GREENLET }; /* a dumped task's, as in `decoding/dumps.py` */
 
 static int64_t period_ns;
 static PyTypeObject *future_type;
@@ -55,6 +60,10 @@ static int (*declare_stack)(PyThreadState *, void *start, size_t size); /* NULL 
 static atomic_bool has_state;
 /* Of the task without a link that was sampled last, which is usually a loop's main task. Only compared. */
 static PyObject *main_task_context;
+
+static _Atomic uint64_t dump_request;
+static struct dump_pace routine_dumps;
+static int64_t dumped_tasks;
 
 static struct {
     int64_t at, background_at;               /* the last cycle, and the last that sampled the tasks outside calls */
@@ -352,6 +361,116 @@ static void for_each_task(task_visitor function, uint64_t stride) {
     }
 }
 
+/* Needs the lock. */
+static void log_async_blocks(const char *frame) {
+    PyObject *managers[MAX_ASYNC_BLOCKS];
+    int count = find_async_blocks(frame, managers, MAX_ASYNC_BLOCKS);
+    for (int index = 0; index < count; index++) {
+        begin_stack(READ_DIRECTLY);
+        add_frame(frame);
+        struct event *event = end_stack(EVENT_DUMP_ASYNC_WITH, 0, 0);
+        if (!event) return;
+        event->reference = (uintptr_t)managers[index];
+        event->value = index;
+        event->count = count;
+    }
+}
+
+/* Ends the stack of a task or greenlet. Needs the lock. Returns NULL if the log is full. */
+static struct event *log_dumped_task(PyObject *task, PyObject *context, PyObject *name) {
+    dumped_tasks++;
+    if (!log_string(EVENT_NAME, name && PyUnicode_CheckExact(name) ? (uintptr_t)name : 0)) return nullptr;
+    struct event *event = end_stack(EVENT_DUMP_TASK, 0, (uintptr_t)context);
+    if (!event) return nullptr;
+    event->reference = (uintptr_t)context;
+    event->value = (int64_t)(uintptr_t)task;
+    return event;
+}
+
+static void dump_task(PyObject *task, [[maybe_unused]] uint64_t drawn) {
+    if (is_done(task)) return;
+    struct task_fields fields = fields_of(task);
+    if (!fields.is_in_running_loop || !fields.coroutine) return;
+    PyObject *generator = generator_in(fields.coroutine);
+    if (generator && is_executing(generator)) return; /* it is in its thread's stack */
+    PyObject *future = task_attribute(task, waiter_descriptor, names._fut_waiter);
+    uintptr_t greenlet_frame = 0;
+    int depth = find_awaiting_frames(generator, chain, MAX_DEPTH, &greenlet_frame);
+    log_lock();
+    begin_stack(READ_DIRECTLY);
+    add_frames_from(greenlet_frame);
+    for (int index = depth - 1; index >= 0; index--)
+        add_frame(chain[index]);
+    /* A task that has yet to start awaits nothing. */
+    if (!depth && !future && generator) add_frame((const char *)generator + layout.generator_frame);
+    struct event *event =
+        log_dumped_task(task, fields.context, Py_TYPE(task) == python.task_type ? fields.name : nullptr);
+    if (event) {
+        bool awaits_task = future && is_asyncio_task(future);
+        uintptr_t innermost_self = depth ? reference_at(chain[depth - 1], layout.frame_locals) : 0;
+        event->count = (int64_t)(awaits_task ? (uintptr_t)future : innermost_self);
+        event->detail = awaits_task ? AWAITS_ONE_TASK : represents_tasks(future) ? AWAITS_TASKS : 0;
+        if (!future && python.task_type && Py_TYPE(task) == python.task_type) event->detail = IS_READY;
+        for (int index = 0; index < depth; index++)
+            log_async_blocks(chain[index]);
+    }
+    log_unlock();
+}
+
+static void dump_greenlet(PyObject *greenlet, [[maybe_unused]] uint64_t drawn) {
+    PyObject *frame = attribute(greenlet, names.gr_frame), *name = nullptr;
+    if (!frame || Py_TYPE(frame) != python.frame_type) return;
+    PyObject *context = attribute(greenlet, names.gr_context);
+    visit_referents(greenlet, find_greenlet_name, &name);
+    log_lock();
+    begin_stack(READ_DIRECTLY);
+    add_frames_from(word_at(frame, FRAME_OBJECT_FRAME));
+    struct event *event = log_dumped_task(greenlet, context, name);
+    if (event) event->detail = IS_GREENLET;
+    log_unlock();
+}
+
+/* Needs the GIL, with the other threads stopped. */
+static void dump_tasks(uint64_t request) {
+    int64_t began = read_clock(CLOCK_MONOTONIC);
+    dumped_tasks = 0;
+    for_each_task(dump_task, 1);
+    for_each_in_set(greenlet_set, dump_greenlet, 1);
+    log_lock();
+    struct event *event = log_append(EVENT_DUMP_TASKS_END, 0, 0);
+    if (event) {
+        event->reference = request;
+        event->value = began;
+        event->count = dumped_tasks;
+    }
+    log_unlock();
+}
+
+static void dump_tasks_routinely(void) {
+    if (cycle.at < routine_dumps.due || cycle.tasks > MAX_ROUTINELY_DUMPED_TASKS || !wants_routine_dumps()) return;
+    int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
+    dump_tasks(0);
+    pace_dumps(&routine_dumps, cycle.at, read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns);
+}
+
+static void serve_dump_request(PyThreadState *state) {
+    PyEval_RestoreThread(state);
+    stop_other_threads();
+    check_loops();
+    dump_tasks(atomic_exchange(&dump_request, 0)); /* the latest, if the GIL was held for long */
+    resume_other_threads();
+    PyEval_SaveThread();
+}
+
+bool can_dump_tasks(void) {
+    return task_thread.exists && (has_loops() || has_suspended_greenlets());
+}
+
+void request_task_dump(uint64_t request) {
+    dump_request = request;
+    wake_hidden_thread(&task_thread);
+}
+
 static void note_running_task(const struct thread *thread) {
     struct running_callback running = skip_running_task(thread, cycle.at);
     if (running.call && cycle.callback_count < MAX_BUSY_CALLS) cycle.callbacks[cycle.callback_count++] = running;
@@ -411,25 +530,39 @@ static void run_cycle(PyThreadState *state) {
     bool reads_all = calls_begun != calls_ended || (cycle.is_of_script && !cycle.known_main_tasks.count);
     for_each_task(sample_task, reads_all ? 1 : cycle.stride);
     for_each_in_set(greenlet_set, sample_greenlet, 1);
+    dump_tasks_routinely();
     cycle.at += held_ns;
     cycle.background_at += held_ns;
     resume_other_threads();
     PyEval_SaveThread();
 }
 
+/* Like `sleep_unless_stopped`. A dump does not end the sleep, so it does not move a sample. */
+static bool sleep_and_dump(PyThreadState *state, int64_t duration_ns) {
+    int64_t due = read_clock(CLOCK_MONOTONIC) + duration_ns;
+    bool was_dozing = task_thread.is_dozing;
+    while (sleep_unless_stopped(&task_thread, due - read_clock(CLOCK_MONOTONIC))) {
+        if (!dump_request) return true;
+        serve_dump_request(state);
+        if (task_thread.is_stopping) break;
+        if (was_dozing != task_thread.is_dozing || read_clock(CLOCK_MONOTONIC) >= due) return true;
+    }
+    return false;
+}
+
 /* Returns false if the thread must end. After a call has ended a doze, the next cycle is when it would have been
  * without the doze. A cycle at a fixed delay would always hit or miss the same part of a request. */
-static bool sleep_until_cycle(int64_t pause_ns, int64_t idle_ns) {
+static bool sleep_until_cycle(PyThreadState *state, int64_t pause_ns, int64_t idle_ns) {
     int64_t now = read_clock(CLOCK_MONOTONIC), due = now + jittered(pause_ns);
     int64_t doze_ns = begin_pause(&task_thread, pause_ns, idle_ns);
     cycle.dozed_ns = 0;
     if (doze_ns > pause_ns) {
-        if (!sleep_unless_stopped(&task_thread, jittered(doze_ns))) return false;
+        if (!sleep_and_dump(state, jittered(doze_ns))) return false;
         for (now = read_clock(CLOCK_MONOTONIC); due < now; due += jittered(pause_ns))
             cycle.dozed_ns = due - cycle.at;
         if (atomic_exchange(&task_thread.is_dozing, false)) return true;
     }
-    return sleep_unless_stopped(&task_thread, due - now);
+    return sleep_and_dump(state, due - now);
 }
 
 /* A script has no further calls whose samples would even out the errors. */
@@ -467,8 +600,9 @@ static void *sample_until_stopped(void *) {
     int64_t idle_since = cycle.at = cycle.background_at = read_clock(CLOCK_MONOTONIC), idle_ns = 0;
     uint64_t previous_calls = calls_ended;
     cycle.is_of_script = is_script();
-    cycle.tasks = 0;
-    for (int64_t pause_ns = shortest_pause(); sleep_until_cycle(pause_ns, idle_ns);) {
+    cycle.tasks = dump_request = 0;
+    routine_dumps = (struct dump_pace){};
+    for (int64_t pause_ns = shortest_pause(); sleep_until_cycle(state, pause_ns, idle_ns);) {
         int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
         uint64_t previous_hash = cycle.stacks_hash;
         run_cycle(state);

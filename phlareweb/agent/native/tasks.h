@@ -15,3 +15,6 @@ PyObject *run_linked(PyObject *arguments, PyObject *keywords);
 /* Both change the calling thread's `task_wait`, and return the previous one. */
 struct task_wait begin_task_wait(void);
 struct task_wait swap_task_wait(struct task_wait wait);
+/* Has the task thread dump all suspended tasks once it gets the GIL. It must be running, see `can_dump_tasks`. */
+void request_task_dump(uint64_t request);
+bool can_dump_tasks(void);

@@ -6,8 +6,9 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from phlareweb.agent.delivery.profiles import Frame, Stack
-from phlareweb.agent.delivery.run_profile import MAX_SAMPLES
 from phlareweb.common.profiles.call_sites import CallSite, is_dispatcher, is_own_file
+
+_MAX_CACHED_STACKS = 20_000
 
 #: Lines of code, outermost first.
 LinePath = tuple[CallSite, ...]
@@ -32,7 +33,7 @@ class OwnCode(NamedTuple):
         return own_lines(stack, self.packages) or own_lines(stack, (*self.packages, self.command_package))
 
 
-@lru_cache(maxsize=MAX_SAMPLES)  # the program's exit waits for several passes over all stacks
+@lru_cache(maxsize=_MAX_CACHED_STACKS)  # the program's exit waits for several passes over all stacks
 def own_lines(stack: Stack, packages: tuple[str, ...]) -> LinePath:
     """Return the application's lines, by the rule of ``site_nodes.nearest_own``. A comprehension is in its line."""
     lines: list[CallSite] = []

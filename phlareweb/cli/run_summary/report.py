@@ -11,7 +11,7 @@ from typing import Final
 from phlareweb.agent.delivery.cell_texts import CellTexts
 from phlareweb.agent.delivery.profiles import ProcessProfile
 from phlareweb.agent.delivery.reporter import EndedProcess
-from phlareweb.agent.delivery.source_files import SourceRequest
+from phlareweb.agent.delivery.source_files import SourceFile, SourceRequest
 from phlareweb.cli.run_summary.call_tree import is_spread_out, main_callers
 from phlareweb.cli.run_summary.conditions import RunConditions
 from phlareweb.cli.run_summary.handler_totals import handler_totals
@@ -57,9 +57,13 @@ class RunReport:
         if process.is_root and self._root is None:
             self._root = process
 
+    def source_file(self, path: str) -> SourceFile | None:
+        """Return a file or cell of the program, or None if it is not known or has changed since the start."""
+        return self.cells.read_source(self._source, path)
+
     def function_at(self, site: CallSite) -> dict[int, str]:
         """Return the text of a line by its number, or nothing if it is not known."""
-        file = self.cells.read_source(self._source, site.file)
+        file = self.source_file(site.file)
         return {} if file is None else {site.line: file.line(site.line)}
 
     def saved_run(self, service: str, history_key: str, now_ns: int) -> SavedRun:
@@ -110,7 +114,7 @@ class RunReport:
         numbers: defaultdict[str, list[int]] = defaultdict(list)
         for line in sorted({line for column in paths for path in column for line in path}):
             numbers[line.file].append(line.line)
-        files = {path: self.cells.read_source(self._source, path) for path in numbers}
+        files = {path: self.source_file(path) for path in numbers}
         return {
             path: SavedSource({line: file.line(line) for line in numbers[path]}, file.checksums(), _modified_ns(path))
             for path, file in files.items()

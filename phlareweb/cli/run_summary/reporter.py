@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import urlencode
 
+from phlareweb.agent.delivery.dumps import ProcessDump
 from phlareweb.agent.delivery.profiles import ProcessProfile
 from phlareweb.agent.delivery.push_client import NoOwnServerError, PushError
 from phlareweb.agent.delivery.reporter import EndedProcess, Reporter, RunOptions, say
@@ -17,6 +18,7 @@ from phlareweb.agent.delivery.run_profile import RunProfile, cache_path, prune_c
 from phlareweb.agent.delivery.source_files import SourceRequest
 from phlareweb.agent.delivery.spool import spool_folder
 from phlareweb.agent.schemas import HEARTBEATS
+from phlareweb.cli.dump_view.interruption import InterruptionView
 from phlareweb.cli.run_summary import run_history
 from phlareweb.cli.run_summary.comparison import Comparison, compare_runs
 from phlareweb.cli.run_summary.layout import comparison_lines, report_lines
@@ -52,6 +54,7 @@ class RunReporter(Reporter):
         self._has_report = self._is_report_wanted or not options.is_server
         self._started = time.monotonic()
         self._report = RunReport(options.start_ns, options.command_package)
+        self._interruption = InterruptionView()
         self._baseline: SavedRun | None = None
         if options.against:
             with suppress(SavedRunError):  # now, because this run may be saved to the same file
@@ -64,6 +67,9 @@ class RunReporter(Reporter):
 
     def has_report(self) -> bool:
         return self._has_report
+
+    def prints_report(self) -> bool:
+        return self._prints_report
 
     def record(self, labels: Mapping[str, str], profiles: Sequence[ProcessProfile], source: SourceRequest) -> None:
         """Merge the profiles into the profile of the whole run."""
@@ -79,6 +85,9 @@ class RunReporter(Reporter):
 
     def record_end(self, process: EndedProcess) -> None:
         self._report.add_end(process)
+
+    def record_interruption(self, dump: ProcessDump, is_root: bool) -> None:
+        self._interruption.add(dump, is_root, time.monotonic_ns())
 
     def record_cell(self, path: str, text: str) -> None:
         self._report.cells.add(path, text)
@@ -118,6 +127,7 @@ class RunReporter(Reporter):
                     return
                 if lines := report_lines(run) if comparison is None else comparison_lines(comparison):
                     # The program's last line may be unfinished, as after Ctrl-C.
+                    lines[:0] = self._interruption.lines(self._report.source_file, run.own_code)
                     say("", *lines, *files, *self._delivery_lines(paths, is_complete, is_spooled))
                 else:
                     say(f"phlare: {self.options.service} ended before the first sample.")

@@ -27,4 +27,4 @@ def test_no_file_needs_the_kernel_headers_that_musl_lacks() -> None:
 def test_the_decoder_has_the_same_event_kinds() -> None:
     names = re.findall(r"EVENT_(\w+),", SOURCES[FOLDER / "log.h"])
 
-    assert [getattr(events, name) for name in names] == list(range(events.CRASH + 1))
+    assert [getattr(events, name) for name in names] == list(range(events.DUMP_TASKS_END + 1))
