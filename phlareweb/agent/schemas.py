@@ -118,7 +118,9 @@ RUN_STATES = THREAD_STATES._replace(name="run_states")
 CELLS = ProfileSchema("cells", (("cells", _COUNT),))
 #: The only frame is a test's function. The times are those of the test itself, and of its setup and teardown.
 TEST_TIMES = ProfileSchema("test_times", (("cases", _COUNT), ("call", _NS), ("fixtures", _NS)))
-NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, TIMELINE, RUN_STATES, CELLS, TEST_TIMES)
+#: The frames are a line, and two whose line numbers are the first and the last column of an expression in it.
+EXPRESSIONS = ProfileSchema("expressions", (("time", _NS),))
+NEVER_UPLOADED = (IMPORTS, WALL_RESIDUAL, RUN_PATH, TIMELINE, RUN_STATES, CELLS, TEST_TIMES, EXPRESSIONS)
 
 #: The label of samples that are sent while their call is still running. ``CALL_BACKLOG`` repeats them at its end.
 STILL_RUNNING: LabelPairs = (("call_state", "running"),)

@@ -8,6 +8,7 @@ import os
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
@@ -52,12 +53,23 @@ def _parser() -> argparse.ArgumentParser:
         "name",
         nargs="?",
         metavar="FUNCTION",
-        help="Show the callers and callees of a function or a line: parse, Parser.parse, job.py:main or job.py:12.",
+        help="Show the callers, callees and costly expressions of a function or a line: parse, Parser.parse, job.py:main or job.py:12.",
     )
     add(
         "--against",
         metavar="FILE",
         help="Compare with another saved run. With last, that is the run of the same command before the shown one.",
+    )
+    add(
+        "--tree",
+        action=argparse.BooleanOptionalAction,
+        help="Begin with the tree of your lines. Default: only if no few lines dominate.",
+    )
+    add(
+        "--packages",
+        metavar="NAME,...",
+        default=os.environ.get("PHLARE_AGENT_PACKAGES", ""),
+        help="Count these installed packages as your code (PHLARE_AGENT_PACKAGES).",
     )
     add("--html", metavar="FILE", help="Also save tables and flame graphs; with --against, differential ones.")
     add("--json", action="store_true", help="Print JSON.")
@@ -66,7 +78,9 @@ def _parser() -> argparse.ArgumentParser:
 
 def _output(options: argparse.Namespace) -> list[str] | Document:
     """Return the lines or the document to print. Raises SavedRunError and NoMatchError."""
-    run = _read(_latest_path() if options.run == LAST else Path(options.run))
+    run = _read(_latest_path() if options.run == LAST else Path(options.run), options.packages)
+    if options.tree is not None:
+        run = replace(run, has_tree=options.tree)
     if options.name:
         found = find_neighbours(run, options.name)
         return neighbours_document(run, found) if options.json else neighbour_lines(run, found)
@@ -75,7 +89,7 @@ def _output(options: argparse.Namespace) -> list[str] | Document:
         path = run_history.preceding(run.history_key, run.start_ns) if options.against == LAST else options.against
         if path is None:
             raise SavedRunError(f"no earlier run of this command is saved, so {run.title} has no baseline")
-        comparison = compare_runs(run, _read(Path(path)))
+        comparison = compare_runs(run, _read(Path(path), options.packages))
     if options.html:
         try:
             write_output(Path(options.html), run_page(run, comparison).encode(), "html")
@@ -86,10 +100,10 @@ def _output(options: argparse.Namespace) -> list[str] | Document:
     return run_document(run) if options.json else report_lines(run) or [f"{run.title} ended before the first sample."]
 
 
-def _read(path: Path) -> SavedRun:
-    """Read a run, and count the packages that are configured now as the user's code, if any are."""
+def _read(path: Path, package_list: str) -> SavedRun:
+    """Read a run, and count the packages in the comma-separated list as the user's code, if it has any."""
     run = read_run(path)
-    packages = tuple(filter(None, map(str.strip, os.environ.get("PHLARE_AGENT_PACKAGES", "").split(","))))
+    packages = tuple(filter(None, map(str.strip, package_list.split(","))))
     return with_own_code(run, run.own_code._replace(packages=packages)) if packages else run
 
 

@@ -21,6 +21,7 @@ from phlareweb.agent.decoding.events import (
     Interval,
     SamplerEvent,
 )
+from phlareweb.agent.decoding.expressions import add_expressions
 from phlareweb.agent.decoding.heap import SampledHeap
 from phlareweb.agent.decoding.latest_stacks import LatestStacks
 from phlareweb.agent.decoding.ring import CallSlot
@@ -56,6 +57,7 @@ class EventAggregator:
     def __init__(self, settings: SamplingSettings, random_bytes: Callable[[int], bytes], budget: StackBudget) -> None:
         """The workers of a service share ``budget``."""
         self.is_in_run = False  #: a run collects this process's samples
+        self.has_report = False  #: `phlare run` will show or save that run
         self.dumps = DumpLog()
         self._budget = budget
         self._settings, self._decoder = settings, EventDecoder(settings.has_free_text)
@@ -198,6 +200,9 @@ class EventAggregator:
         if self.is_in_run:
             self._add_timeline(by_kind[events.WALL] + by_kind[events.TASK], interval.end_ns)
             self._add_time_beside_path(by_kind[events.WALL], interval)
+        if self.is_in_run and self.has_report:
+            timed = by_kind[events.CPU] + by_kind[events.WALL] + by_kind[events.TASK]
+            add_expressions(self._profiles[schemas.EXPRESSIONS], timed)
         self._add_stalls(by_kind[events.STALL])
         self._add_allocations(by_kind[events.ALLOCATION])
         self._add_locks(by_kind[events.LOCK_WAIT] + by_kind[events.LOCK_HOLD])

@@ -243,6 +243,7 @@ class EventDecoder:
             if len(self._sites) > _MAX_SITES:
                 self._sites.popitem(last=False)
         elif kind == RESET:
+            self._symbols.retire()
             self._symbols = SymbolTable(self.definitions, self._sites, self._has_free_text)
 
     def _add_event(self, header: Header, payload: bytes) -> None:

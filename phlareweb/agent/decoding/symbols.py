@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from phlareweb.agent.decoding.line_tables import line_at
+from phlareweb.agent.decoding.line_tables import columns_at, line_at
 from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.agent.redaction import public_code
 from phlareweb.agent.schemas import CHILD_TASK, TRUNCATED, UNKNOWN_LINE, WORKER_THREAD
@@ -30,6 +30,8 @@ class HashedStack(tuple[Frame, ...]):
     """A stack that computes its hash only once. It is a key in several dictionaries on its way to the server."""
 
     is_in_coroutine = False
+    #: For :meth:`SymbolTable.expressions`. Equal stacks may be at different instructions of their lines.
+    origin: tuple[SymbolTable, bytes] | None = None
 
     def __init__(self, _frames: Iterable[Frame] = ()) -> None:
         self._hash = tuple.__hash__(self)
@@ -57,12 +59,15 @@ def is_profiler_frame(frame: Frame) -> bool:
 class SymbolTable(dict[int, Frame | None]):
     """Maps the locations that ``native/stacks.c`` describes to frames, or to None for the profiler's own frames."""
 
+    __hash__, __eq__ = object.__hash__, object.__eq__  # type: ignore[assignment]  # a part of `HashedStack.origin`
+
     def __init__(self, definitions: Mapping[int, Any], sites: Mapping[int, Stack], has_free_text: bool) -> None:
         self.functions: dict[int, CodeInfo] = {}
         self._definitions, self._sites, self._has_free_text = definitions, sites, has_free_text
         self._in_coroutines: set[int] = set()
         self._in_task_runners: set[int] = set()
         self._stacks: dict[bytes, HashedStack] = {}
+        self._expressions: dict[int, Stack] = {}  #: by location
 
     def stack(self, payload: bytes) -> HashedStack:
         """Return a stack without the profiler's wrappers. A leaf always stays, so that the profiler's cost is shown."""
@@ -70,11 +75,39 @@ class SymbolTable(dict[int, Frame | None]):
             if len(self._stacks) >= _MAX_CACHED_STACKS:
                 self._stacks.clear()
             stack = self._stacks[payload] = self._decode(payload, is_site=False)
+            stack.origin = self, payload
         return stack
+
+    def retire(self) -> None:
+        """Drop the cached stacks, which refer to this table, so that it is freed without the garbage collector."""
+        self._stacks.clear()
 
     def site(self, payload: bytes) -> HashedStack:
         """Like :meth:`stack`, for a stack that a hook has captured."""
         return self._decode(payload, is_site=True)
+
+    def expressions(self, payload: bytes) -> Iterable[Stack]:
+        """Return a stack of ``schemas.EXPRESSIONS`` for each line of a sample, without those of its linked site.
+
+        In a recursion, the innermost frame counts. A generator expression or a lambda counts for what has called it.
+        """
+        by_line: dict[tuple[str, int], Stack] = {}
+        for location in memoryview(payload).cast("Q").tolist():
+            if (expression := self._expressions.get(location)) is None:
+                expression = self._expressions[location] = self._expression(location)
+            if expression:
+                inner = by_line.get(line := expression[0][1:])
+                if inner is None or inner[0][0].endswith(">"):
+                    by_line[line] = expression
+        return by_line.values()
+
+    def _expression(self, location: int) -> Stack:
+        function, offset = divmod(location, 1 << 32)
+        code = self.functions.get(function)
+        if code is None or code.template or offset == _UNKNOWN_OFFSET or (frame := self[location]) is None:
+            return ()
+        columns = columns_at(code.line_table, offset)
+        return () if columns is None else (frame, ("", "", columns.start), ("", "", columns.end))
 
     def _decode(self, payload: bytes, is_site: bool) -> HashedStack:
         locations = memoryview(payload).cast("Q").tolist()

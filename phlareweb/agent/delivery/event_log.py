@@ -60,9 +60,9 @@ class EventLog:
         """The signal with which the process has crashed, or 0."""
         return 0 if self._ring is None else self._ring.fatal_signal
 
-    def set_in_run(self, is_in_run: bool) -> None:
-        """Say whether a run collects the process's samples, and needs their timeline."""
-        self._aggregator.is_in_run = is_in_run
+    def set_in_run(self, is_in_run: bool, has_report: bool = False) -> None:
+        """Say whether a run collects the process's samples and needs their timeline, and a report their expressions."""
+        self._aggregator.is_in_run, self._aggregator.has_report = is_in_run, has_report
 
     def acknowledge_crash(self) -> None:
         """See :meth:`RingReader.acknowledge_crash`."""

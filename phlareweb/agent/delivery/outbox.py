@@ -46,6 +46,7 @@ _STEADY_READ_SECONDS = 2.0
 #: Below the default body limit of nginx, and small enough for the server's deadline. That is about 20 web workers.
 _MAX_REQUEST_BYTES = 1_000_000
 _MIN_CUT_OFF_AGE_NS = 2 * 10**9
+_ONLY_FOR_REPORT = (schemas.TEST_TIMES, schemas.EXPRESSIONS)
 
 
 @dataclass(slots=True)
@@ -91,14 +92,14 @@ class Outbox:
                 self._reporter.record_cell(path, text)
                 if table := self.tables.get(process.message.origin_pid):
                     table.add_cell(path, text)
-        if tests := [profile for profile in profiles if profile.schema == schemas.TEST_TIMES]:
-            self._reporter.record(dict(process.labels), tests, process.source)
+        if for_report := [profile for profile in profiles if profile.schema in _ONLY_FOR_REPORT]:
+            self._reporter.record(dict(process.labels), for_report, process.source)
         residual = next((profile.samples for profile in profiles if profile.schema == schemas.WALL_RESIDUAL), {})
         if process.run is not None:
             message = process.message
             process.run.add(profiles, message.pid, not message.sampling.is_wall_clock, message.packages)
         if process.log is not None:
-            process.log.set_in_run(process.run is not None and process.run.is_open)
+            process.log.set_in_run(process.run is not None and process.run.is_open, self._reporter.has_report())
         profiles = [
             profile for profile in profiles if not (profile.schema.is_gauge or profile.schema in schemas.NEVER_UPLOADED)
         ]

@@ -99,6 +99,10 @@ class SourceFile:
                     found += [item.context_expr.lineno for item in node.items]
         return found
 
+    def comprehensions_in(self, line: int) -> list[tuple[int, int]]:
+        """Return the first and the last column of each comprehension that is wholly in a line, in bytes."""
+        return self._comprehensions.get(line, [])
+
     def checksums(self) -> bytes:
         """Return ``CHECKSUM_BYTES`` for each line, which ignore its indentation."""
         values = list(map(zlib.crc32, map(bytes.strip, self._content.splitlines())))
@@ -120,6 +124,14 @@ class SourceFile:
                 return ast.parse("\n".join(self._lines))
         except (SyntaxError, ValueError, RecursionError, MemoryError):
             return ast.Module([], [])
+
+    @cached_property
+    def _comprehensions(self) -> dict[int, list[tuple[int, int]]]:
+        found: dict[int, list[tuple[int, int]]] = {}
+        for node in ast.walk(self._tree):
+            if isinstance(node, ast.ListComp | ast.SetComp | ast.DictComp) and node.lineno == node.end_lineno:
+                found.setdefault(node.lineno, []).append((node.col_offset, node.end_col_offset or 0))
+        return found
 
     @cached_property
     def _function_names(self) -> set[str]:

@@ -92,7 +92,10 @@ def neighbours_document(run: SavedRun, found: Neighbours) -> Document:
         "duration_ns": found.duration_ns,
         "cpu_ns": found.cpu_ns,
         "callers": listed(found.callers),
-        "lines": listed(found.lines),
+        "lines": [
+            line | {"expressions": [part._asdict() for part in run.expressions.get((site.file, site.line), ())]}
+            for line, site in zip(listed(found.lines), found.lines, strict=False)
+        ],
         "callees": listed(found.callees),
     }
 

@@ -12,6 +12,7 @@ from phlareweb.cli.run_summary.handler_totals import HandlerDifference
 from phlareweb.cli.run_summary.line_paths import line_paths
 from phlareweb.cli.run_summary.memory_changes import MemoryComparison, MemoryLine
 from phlareweb.cli.run_summary.neighbours import Neighbours
+from phlareweb.cli.run_summary.parallel_rows import is_mostly_parallel, parallel_row
 from phlareweb.cli.run_summary.saved_run import SavedRun
 from phlareweb.cli.run_summary.source_edits import place_of, text_of
 from phlareweb.cli.run_summary.tables import Table
@@ -141,7 +142,9 @@ def neighbour_lines(run: SavedRun, found: Neighbours) -> list[str]:
         if sites:
             lines.append(f"{title}:")
         for site, (duration_ns, cpu_ns) in list(sites.items())[:_MAX_NEIGHBOURS]:
-            lines += RowText(_time(duration_ns), place_of(site), _cpu(cpu_ns), text_of(run, site), []).lines()
+            parts = run.expressions.get((site.file, site.line), ()) if sites is found.lines else ()
+            details = [f"{100 * share:3.0f} % {text}" for text, share in parts]
+            lines += _site_row(site, duration_ns, cpu_ns, text_of(run, site), details).lines()
         if (hidden := len(sites) - _MAX_NEIGHBOURS) > 0:
             lines.append(f"  and {hidden} smaller")
     return lines
@@ -152,9 +155,20 @@ def caller_detail(caller: CallSite, time_ns: int) -> str:
     return f"{_time(time_ns)} called from {place_of(caller)}"
 
 
+def library_detail(line: CallSite, cpu_ns: int, text: str) -> str:
+    """Word a library's line, with the path under which an editor opens it."""
+    return f"{_cpu(cpu_ns)} at {line.file}:{line.line}{inline_source(text)}"
+
+
 def inline_source(text: str) -> str:
     """Word source text that follows its place on the same line."""
     return f" | {text[:_MAX_TEXT_CHARS]}{'…' * (len(text) > _MAX_TEXT_CHARS)}" if text else ""
+
+
+def _site_row(site: CallSite, duration_ns: int, cpu_ns: int, text: str, details: list[str]) -> RowText:
+    if is_mostly_parallel(duration_ns, cpu_ns):
+        return parallel_row(RowText("", place_of(site), "", text, details), duration_ns, cpu_ns)
+    return RowText(_time(duration_ns), place_of(site), _cpu(cpu_ns), text, details)
 
 
 def _tree_lines(run: SavedRun) -> Iterator[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -14,8 +14,10 @@ from phlareweb.agent.delivery.reporter import EndedProcess
 from phlareweb.agent.delivery.source_files import SourceFile, SourceRequest
 from phlareweb.cli.run_summary.call_tree import is_spread_out, main_callers
 from phlareweb.cli.run_summary.conditions import RunConditions
+from phlareweb.cli.run_summary.expressions import ExpressionTimes, LineKey
 from phlareweb.cli.run_summary.handler_totals import handler_totals
-from phlareweb.cli.run_summary.layout import caller_detail
+from phlareweb.cli.run_summary.layout import caller_detail, library_detail
+from phlareweb.cli.run_summary.library_lines import hot_library_lines, large_library_lines
 from phlareweb.cli.run_summary.line_paths import PathTimes, line_paths
 from phlareweb.cli.run_summary.program_costs import ProgramCosts
 from phlareweb.cli.run_summary.saved_run import SavedRun, SavedSource
@@ -40,7 +42,7 @@ class RunReport:
         """``start_ns`` is the Unix time at which the program started. A file that has changed since has no text."""
         self._start_ns, self._program = start_ns, ProgramCosts(command_package)
         self._source = SourceRequest(start_ns, 0, 0)
-        self._tests = SlowTests()
+        self._tests, self._expressions = SlowTests(), ExpressionTimes()
         self._root: EndedProcess | None = None
         self._peak_resident_bytes = 0
         self.cells = CellTexts()
@@ -48,6 +50,7 @@ class RunReport:
     def add(self, profiles: Sequence[ProcessProfile], source: SourceRequest) -> None:
         """Add the profiles of a process."""
         self._program.add(profiles, source.packages)
+        self._expressions.add(profiles)
         self._tests.add(profiles, self._program.own_code)
         self._source = source._replace(loaded_after_ns=self._start_ns)
 
@@ -72,6 +75,10 @@ class RunReport:
         handlers, stacks = program_times(program)
         calls = [program.calls[handler] for handler in handlers]
         paths = line_paths(stacks, program.own_code)
+        inside_libraries = {
+            caller: [library_detail(site, cpu_ns, self._text_at(site.file, site.line)) for site, cpu_ns in lines]
+            for caller, lines in hot_library_lines(stacks, program.own_code).items()
+        }
 
         def is_whole(table: Table) -> bool:
             """A table of the only route has the mean of its calls, and the stacks have their sum."""
@@ -80,7 +87,10 @@ class RunReport:
         def summary(size: SummarySize) -> Summary:
             tables, notes = summarize(program, self, size)
             tables += self._tests.tables(self, size.handlers)
-            return Summary([_with_callers(one, paths.duration) if is_whole(one) else one for one in tables], notes)
+            detailed = [
+                _with_details(one, paths.duration, inside_libraries) if is_whole(one) else one for one in tables
+            ]
+            return Summary(detailed, notes)
 
         long_summary = summary(_PAGE_SIZE)
         has_tree = any(map(is_whole, long_summary.tables[:1])) and is_spread_out(paths.duration)
@@ -108,7 +118,17 @@ class RunReport:
             handlers=handler_totals(program),
             peak_resident_bytes=self._peak_resident_bytes,
             saved_ns=now_ns,
+            library_texts=self._library_texts(large_library_lines(stacks, program.own_code)),
+            expressions=self._expressions.split_lines(self.source_file),
         )
+
+    def _text_at(self, path: str, line: int) -> str:
+        file = self.source_file(path)
+        return "" if file is None else file.line(line).strip()
+
+    def _library_texts(self, lines: Sequence[LineKey]) -> dict[LineKey, str]:
+        files = {path: self.source_file(path) for path in {path for path, _ in lines}}
+        return {(path, line): file.line(line) for path, line in lines if (file := files[path]) is not None}
 
     def _sources(self, paths: Sequence[PathTimes]) -> dict[str, SavedSource]:
         numbers: defaultdict[str, list[int]] = defaultdict(list)
@@ -122,12 +142,16 @@ class RunReport:
         }
 
 
-def _with_callers(table: Table, paths: PathTimes) -> Table:
-    """Add the main callers to the row of each shared helper. ``paths`` must have the same time as the table."""
+def _with_details(table: Table, paths: PathTimes, inside_libraries: Mapping[CallSite, Sequence[str]]) -> Table:
+    """Add the hottest lines of a library to its caller's row, and the main callers to the row of each shared helper.
+
+    ``paths`` must have the same time as the table.
+    """
     min_ns = _MIN_CALLER_SHARE * sum(paths.values())
 
     def details(line: CallSite) -> Sequence[str]:
-        return [caller_detail(*caller) for caller in main_callers(paths, line, min_ns)[:_MAX_CALLERS]]
+        callers = main_callers(paths, line, min_ns)[:_MAX_CALLERS]
+        return [*inside_libraries.get(line, ()), *(caller_detail(*caller) for caller in callers)]
 
     rows = zip(table.rows, table.sites, strict=True)
     return table._replace(rows=[row._replace(details=[*row.details, *details(site)]) for row, site in rows])

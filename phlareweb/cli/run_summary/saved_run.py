@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.cli.run_summary import run_history
 from phlareweb.cli.run_summary.conditions import RunConditions
+from phlareweb.cli.run_summary.expressions import Expression, LineKey
 from phlareweb.cli.run_summary.handler_totals import HandlerTotals
 from phlareweb.cli.run_summary.own_code import OwnCode
 from phlareweb.cli.run_summary.stack_times import StackTime
@@ -79,6 +80,8 @@ class SavedRun:
     peak_resident_bytes: int = 0  #: of the largest process
     #: The Unix time at which it was saved. Its duration lacks the start of the interpreter, and that of a wrapper.
     saved_ns: int = 0
+    library_texts: Mapping[LineKey, str] = field(default_factory=dict)  #: of the libraries' largest lines
+    expressions: Mapping[LineKey, Sequence[Expression]] = field(default_factory=dict)
 
     @property
     def stacks_duration_ns(self) -> int:
@@ -122,6 +125,8 @@ def encode_run(run: SavedRun) -> bytes:
         "handlers": run.handlers,
         "peak_resident_bytes": run.peak_resident_bytes,
         "saved_ns": run.saved_ns,
+        "library_texts": [[*key, text] for key, text in run.library_texts.items()],
+        "expressions": [[*key, parts] for key, parts in run.expressions.items()],
     }
     return gzip.compress(json.dumps(document, separators=(",", ":")).encode(), compresslevel=1, mtime=0)
 
@@ -207,6 +212,13 @@ def _decode_version_1(document: Mapping[str, Any]) -> SavedRun:
         handlers={title: _decode_handler(*fields) for title, fields in document.get("handlers", {}).items()},
         peak_resident_bytes=_of(int, document.get("peak_resident_bytes", 0)),
         saved_ns=_of(int, document.get("saved_ns", 0)),
+        library_texts={
+            (_of(str, file), _of(int, line)): _of(str, text) for file, line, text in document.get("library_texts", ())
+        },
+        expressions={
+            (_of(str, file), _of(int, line)): [Expression(_of(str, text), _share(share)) for text, share in parts]
+            for file, line, parts in document.get("expressions", ())
+        },
     )
 
 
@@ -234,6 +246,12 @@ def _decode_summary(document: Mapping[str, Any]) -> Summary:
         for table in document["tables"]
     ]
     return Summary(tables, _texts(document["notes"]))
+
+
+def _share(value: float) -> float:
+    if not 0 <= value <= 1:
+        raise ValueError(f"{value!r} is not a share")
+    return value
 
 
 def _texts(values: Sequence[object]) -> list[str]:

@@ -76,7 +76,8 @@ def place_of(site: CallSite) -> str:
 def text_of(run: SavedRun, line: CallSite) -> str:
     """Return the source text of a sampled line, or an empty string."""
     source = run.sources.get(line.file)
-    return "" if source is None else source.texts.get(line.line, "").strip()
+    text = "" if source is None else source.texts.get(line.line, "")
+    return (text or run.library_texts.get((line.file, line.line), "")).strip()
 
 
 class _SampledTexts:

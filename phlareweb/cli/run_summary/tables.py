@@ -11,6 +11,7 @@ from phlareweb.cli.run_summary import program_costs as names
 from phlareweb.cli.run_summary.handler_rows import handler_rows
 from phlareweb.cli.run_summary.line_paths import line_paths
 from phlareweb.cli.run_summary.own_code import OwnCode
+from phlareweb.cli.run_summary.parallel_rows import is_mostly_parallel, parallel_row
 from phlareweb.cli.run_summary.program_costs import (
     HandlerCalls,
     HandlerLabels,
@@ -22,7 +23,7 @@ from phlareweb.cli.run_summary.stack_sums import Quota, StackSums
 from phlareweb.cli.run_summary.stack_times import StackTime, stack_times
 from phlareweb.common.line_costs.breakdown import NOT_SAMPLED, weighted_wall
 from phlareweb.common.line_costs.call_costs import CallCosts
-from phlareweb.common.line_costs.costs import CostKind, StackCost, mean_sample_value, with_sample_counts
+from phlareweb.common.line_costs.costs import MIN_SAMPLES, CostKind, StackCost, mean_sample_value, with_sample_counts
 from phlareweb.common.line_costs.row_documents import share_document, size_document, time_document
 from phlareweb.common.line_costs.rows import LineRow, SourceTexts, has_own_code, paired_rows
 from phlareweb.common.line_costs.wait_reasons import state_fractions
@@ -168,7 +169,7 @@ class _TableBuilder(NamedTuple):
             }
             title = f"{handler.title}: {call_figures(figures, None)}"
         parts = costs.breakdown(divisor, duration_ns).costs
-        table = self._table(title, parts, lambda row: time_row(time_document(row), duration_ns))
+        table = self._table(title, parts, lambda row: _time_row(row, duration_ns))
         return table._replace(handler=handler)
 
     def of_handlers(
@@ -197,10 +198,23 @@ class _TableBuilder(NamedTuple):
 
     def _table(self, title: str, costs: Sequence[StackCost], word: Callable[[LineRow], RowText]) -> Table:
         rows = paired_rows(costs, [], has_own_code(costs), lambda _costs: self.sources, max_rows=self.max_rows)
-        rows.sort(key=lambda row: not row.now.site.file)  # the start of a test runner must not hide the user's lines
+        # The start of a test runner must not hide the user's lines, so the remainders stay last.
+        rows.sort(key=lambda row: (False, -_figure(row)) if row.now.site.file else (True, 0))
         whole = sum(row.now.total for row in rows) or 1
         shares = [max(row.now.total, 0) / whole for row in rows]
         return Table(title, list(map(word, rows)), shares, [row.now.site for row in rows])
+
+
+def _figure(row: LineRow) -> float:
+    return row.now.cpu if is_mostly_parallel(row.now.total, row.now.cpu) else row.now.total
+
+
+def _time_row(row: LineRow, duration_ns: float) -> RowText:
+    text, line = time_row(time_document(row), duration_ns), row.now
+    if not is_mostly_parallel(line.total, line.cpu):
+        return text
+    variance = sum(cost.value * cost.sample_value for cost in line.costs if cost.kind is CostKind.CPU)
+    return parallel_row(text, line.total, line.cpu, has_few_samples=line.cpu**2 < (MIN_SAMPLES - 0.5) * variance)
 
 
 def _call_costs(groups: Sequence[HandlerSamples], duration_ns: int, calls: int) -> CallCosts:
