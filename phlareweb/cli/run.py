@@ -62,7 +62,7 @@ def run(arguments: Sequence[str]) -> NoReturn:
         url = options.url or _variable("PHLARE_URL") or _variable("PHLARE_AGENT_URL")
         settings = _settings(options, service, url)
         files = {
-            name: _writable_path(path, name) for name in ("output", "html", "save") if (path := getattr(options, name))
+            name: writable_path(path, name) for name in ("output", "html", "save") if (path := getattr(options, name))
         }
         history_key = run_history.history_key(os.path.abspath(os.curdir), command)
         against = _baseline_path(options.against, history_key) if options.against else ""
@@ -213,7 +213,7 @@ def _local_url() -> str:
         raise ValueError(str(error)) from error
 
 
-def _writable_path(output: str, option: str) -> str:
+def writable_path(output: str, option: str) -> str:
     """Return the absolute path of the file that an option names.
 
     Raises ValueError if the path is not writable, so that the problem is found before a long run and not after it.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 import threading
@@ -17,6 +18,7 @@ from click.testing import CliRunner
 from phlareweb.attach.permission import may_inspect
 from phlareweb.attach.sampler import find_program
 from phlareweb.cli.main import cli
+from phlareweb.cli.run_summary.saved_run import read_run
 from phlareweb.common.proto import profile_pb2
 
 PROGRAM = """
@@ -101,3 +103,20 @@ def test_nonexistent_pid_is_reported(url: str) -> None:
 
     assert done.exit_code == 1
     assert f"There is no process {process.pid}" in done.output
+
+
+@pytest.mark.skipif(not may_inspect(os.getppid()), reason="no right to look into processes")
+def test_without_a_server_the_report_is_printed_and_saved(tmp_path, monkeypatch, capfd) -> None:
+    monkeypatch.delenv("PHLARE_URL")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setattr("phlareweb.cli.context.is_own", lambda _url: False)
+    (script := tmp_path / "job.py").write_text(
+        "import time\nprint(flush=True)\nwhile time.process_time() < 0.6: sum(range(100_000))\n"
+    )
+    with subprocess.Popen([sys.executable, script], stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        done = CliRunner().invoke(cli, ["attach", str(process.pid), f"--save={tmp_path / 'job.run'}"])
+
+    assert done.exit_code == 0, done.output
+    assert re.search(r"phlare: job: .* of CPU time in .*\n  .* % <module> \(job.py:3\)", capfd.readouterr().err)
+    assert max(read_run(tmp_path / "job.run").stacks, key=lambda time: time.cpu_ns).stack[0][2] == 3
