@@ -23,6 +23,7 @@ Usage: phlare COMMAND       profile programs; push and query profiles
 
   phlare run      run a Python program and profile it
   phlare show     print or compare the runs that it has saved
+  phlare dump     show what a running program is doing, and why it is stuck
   phlareweb up    start the server
 """
 
@@ -58,7 +59,7 @@ def require_client() -> None:
     ]
     if missing:
         command = shlex.join([sys.executable, "-m", "pip", "install", *missing])
-        _exit(f"Commands other than `phlare run` and `phlare show` need the extra [client]:\n  {command}")
+        _exit(f"Commands other than `phlare run`, `show` and `dump` need the extra [client]:\n  {command}")
 
 
 def _exit(instructions: str) -> NoReturn:

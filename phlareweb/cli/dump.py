@@ -69,7 +69,7 @@ def _only_program() -> int:
     if len(programs) == 1:
         return programs[0][0]
     rows = [
-        f"  {pids[0]}  {shlex.join(command_of(pids[0]))[:_MAX_COMMAND_CHARS]}{f' ({len(pids)} processes)' * (len(pids) > 1)}"
-        for pids in programs
+        f"  {first}  {shlex.join(command_of(first))[:_MAX_COMMAND_CHARS]}" + f" (and {len(rest)} more)" * bool(rest)
+        for first, *rest in programs
     ]
     raise DumpError("\n".join(["Several programs are being profiled. Give the PID of one:", *rows]))

@@ -12,7 +12,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn
 
-from phlareweb.common.text.terminal import printable_lines
 from phlareweb.cli.run_summary import run_history
 from phlareweb.cli.run_summary.comparison import compare_runs
 from phlareweb.cli.run_summary.documents import Document, comparison_document, neighbours_document, run_document
@@ -22,6 +21,7 @@ from phlareweb.cli.run_summary.page import run_page
 from phlareweb.cli.run_summary.regrouping import with_own_code
 from phlareweb.cli.run_summary.run_history import LAST
 from phlareweb.cli.run_summary.saved_run import SavedRun, SavedRunError, read_run
+from phlareweb.common.text.terminal import printable_lines
 from phlareweb.host.output_files import write_output
 
 SUMMARY = "Print a run that phlare run has saved, or compare two: phlare show last"
@@ -53,7 +53,8 @@ def _parser() -> argparse.ArgumentParser:
         "name",
         nargs="?",
         metavar="FUNCTION",
-        help="Show the callers, callees and costly expressions of a function or a line: parse, Parser.parse, job.py:main or job.py:12.",
+        help="Show the callers, callees and costly expressions of a function or a line: parse, "
+        "Parser.parse, job.py:main or job.py:12.",
     )
     add(
         "--against",

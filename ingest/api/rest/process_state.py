@@ -62,12 +62,23 @@ class CodeStackResponse(serializers.Serializer):
     )
 
 
+class LockHoldingResponse(serializers.Serializer):
+    """Who holds the lock that a call has been waiting for."""
+
+    holder = serializers.CharField(help_text="A route, a task or a thread of the same process.")
+    held_seconds = serializers.IntegerField(help_text="Rounded down to two significant digits.")
+    taken_in = serializers.CharField(help_text="The function and line that took the lock. Empty if unknown.")
+    now_in = serializers.CharField(help_text="The function and line at which the holder is. Empty if unknown.")
+
+
 class RunningLineResponse(serializers.Serializer):
     """The running calls at one line. The age, the process and the stack are those of the oldest."""
 
     calls = serializers.IntegerField()
     age_seconds = serializers.IntegerField()
     process = TitledLabelsResponse()
+    pid = serializers.IntegerField(allow_null=True, help_text="For phlare dump, on that host or in that container.")
+    lock = LockHoldingResponse(allow_null=True, help_text="Null unless it waits for a lock whose holder is known.")
     stack = CodeStackResponse()
 
 

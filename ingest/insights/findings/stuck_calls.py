@@ -7,6 +7,7 @@ from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Finding, Link, endpoint, service_page
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
 from ingest.insights.findings.scope import CheckResult, CheckScope
+from ingest.insights.process_state.call_notes import CallNotes
 from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.reader import ProcessStateReader, of_service
 from ingest.insights.process_state.running import MAX_SNAPSHOTS_READ, RunningCalls, read_running, with_lines
@@ -59,6 +60,9 @@ def _finding(handlers: Sequence[RunningCalls]) -> Finding:
         usual = "No call of this route has finished in the last days."
     else:
         usual = f"Its calls usually end within {quantity(round(first.limit.usual_ns), 'nanoseconds')}."
+    notes = first.lines[0].notes if first.lines else CallNotes()
+    pid = "" if notes.pid is None else f" (pid {notes.pid})"
+    lock = "" if notes.lock is None else f" {notes.lock.sentence}"
     from_ms = first.since_ms - MS_PER_HOUR // 2
     return Finding(
         kind=FindingKind.STUCK,
@@ -69,7 +73,7 @@ def _finding(handlers: Sequence[RunningCalls]) -> Finding:
         # The subject names the oldest call, which changes.
         condition=Condition(kind=SymptomKind.STUCK, cause=Cause(site=stack.site), key=stack.title),
         subject=f"{first.service}\0{first.handler.title}",
-        text=f"{counted(count, 'call')} of {subject} in {first.service} {state}. {usual}",
+        text=f"{counted(count, 'call')} of {subject} in {first.service} {state}{pid}.{lock} {usual}",
         path=endpoint(first.service, first.handler, None, from_ms),
         more=(Link("All running calls", service_page(first.service, from_ms)),),
         since_ms=first.since_ms,

@@ -1,6 +1,6 @@
 """The running calls, deaths and runs of a selection as JSON documents, for the REST API, ``phlare`` and MCP."""
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any
 
 from ingest.insights.calls.kinds import CallKind
@@ -85,6 +85,8 @@ def _running(calls: RunningCalls) -> Document:
                 "calls": line.calls,
                 "age_seconds": line.age_seconds,
                 "process": _process(line.process),
+                "pid": line.notes.pid,
+                "lock": line.notes.lock and asdict(line.notes.lock),
                 "stack": _stack(line.stack),
             }
             for line in calls.lines

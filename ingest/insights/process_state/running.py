@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
+from ingest.insights.process_state.call_notes import CallNotes
 from ingest.insights.process_state.history import DurationHistory
 from ingest.insights.process_state.reader import ProcessStateReader, upload_at
 from ingest.insights.process_state.snapshots import RunningGroup, read_snapshots
@@ -31,6 +32,7 @@ class RunningLine:
     calls: int
     age_seconds: int  #: of the oldest call
     process: Labels  #: of the oldest call
+    notes: CallNotes  #: of the oldest call
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +106,7 @@ def with_lines(
         snapshot = upload_at(sel, process, time_ms, (*running[index].handler.exact_matchers, kind))
         for counted in reader.stacks(snapshot, RUNNING_CALLS):
             if (age := age_seconds(counted.leaf)) is not None:
-                lines[index].append(RunningLine(counted.stack, counted.value, age, process))
+                lines[index].append(RunningLine(counted.stack, counted.value, age, process, counted.notes))
     return [replace(calls, lines=_by_line(lines[index])) for index, calls in enumerate(running)]
 
 

@@ -6,6 +6,7 @@ from typing import Final
 
 import numpy as np
 
+from ingest.insights.process_state.call_notes import CallNotes, split_notes
 from ingest.profiles.stacks.columns import StackProfile
 from ingest.profiles.stacks.site_nodes import nearest_own, node_sites
 from ingest.profiles.stacks.source_listings import listings_of_function
@@ -54,6 +55,7 @@ class CountedStack:
     stack: CodeStack
     leaf: str  #: an age, an ending or the class of an exception
     value: int
+    notes: CallNotes = CallNotes()  # noqa: RUF009
 
 
 def counted_stacks(profile: StackProfile) -> list[CountedStack]:
@@ -76,7 +78,8 @@ def counted_stacks(profile: StackProfile) -> list[CountedStack]:
         while node > 0:
             frames.append(sites[node])
             node = parents[node]
+        frames, notes = split_notes(frames)
         site = sites[own[leaf]] if own[leaf] else next((frame for frame in frames if frame.file), NO_SITE)
         stack = CodeStack(tuple(frames) if site != NO_SITE else (), site, text_of(site))
-        stacks.append(CountedStack(stack, sites[leaf].function, int(profile.node_self[leaf])))
+        stacks.append(CountedStack(stack, sites[leaf].function, int(profile.node_self[leaf]), notes))
     return stacks

@@ -25,7 +25,7 @@ from phlareweb.agent.delivery.dumps import (
     ProcessDump,
 )
 from phlareweb.agent.delivery.profiles import Stack
-from phlareweb.agent.labels import suspended_task_name, without_numbers
+from phlareweb.agent.labels import suspended_task_name
 
 # Bits and values of `detail`, as in native/dumps.c and native/tasks.c.
 HOLDS_GIL, RUNS_LOOP, IS_IN_CALLBACK = 8, 16, 32
@@ -229,12 +229,10 @@ class _DumpBuilder:
         }
 
     def _task_name(self, task: SamplerEvent) -> str:
-        """A name may be made from a variable, so this is the part that a profile would show, with any numbers."""
+        """A name may be made from a variable, so this is the part that a profile would show."""
         pairs, is_task_name = self._definitions.get(task.labels & ~events.ENCLOSES_CALL) or ((), False)
         name = suspended_task_name(task.name, dict(pairs).get("task", "") if is_task_name else "") if task.name else ""
-        if name in ("Task-_", "Greenlet-_"):
-            return ""
-        return task.name if name == without_numbers(task.name) else name
+        return "" if name in ("Task-_", "Greenlet-_") else name
 
 
 def _threads_of(part: DumpPart) -> Iterable[SamplerEvent]:

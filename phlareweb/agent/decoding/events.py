@@ -278,7 +278,7 @@ class EventDecoder:
         self.current.events.append(event)
 
     def _add_dump_event(self, event: SamplerEvent) -> None:
-        """A thread gets its name. If it is on a core or waits for the GIL, ``value`` becomes its arrival at its line."""
+        """A thread gets its name. If it runs or waits for the GIL, ``value`` becomes its arrival at its line."""
         if event.kind == DUMP_THREAD:
             event = event._replace(name=self._thread_names.get(event.thread, "unnamed"))
             last = self._last_wall.get(event.thread)

@@ -8,8 +8,8 @@ from typing import Protocol
 from phlareweb.agent.delivery.accumulator import add_samples
 from phlareweb.agent.delivery.cell_texts import CellTexts
 from phlareweb.agent.delivery.profiles import ProcessProfile, Samples
-from phlareweb.common.text.terminal import printable_lines
 from phlareweb.agent.delivery.source_files import SourceRequest
+from phlareweb.common.text.terminal import printable_lines
 
 
 class Report(Protocol):

@@ -18,7 +18,7 @@ from phlareweb.agent.delivery.procfs import is_stopped, start_time
 from phlareweb.agent.delivery.protocol import peer_uid
 
 #: How long a process may take, by what it has logged so far. A sampler that could not be woken may doze for 3 s.
-_WAIT_SECONDS = {DumpProgress.NOTHING: 3.5, DumpProgress.NEEDS_HELD_GIL: 0.15, DumpProgress.NEEDS_TASKS: 3.5}
+_WAIT_SECONDS = {DumpProgress.NOTHING: 3.5, DumpProgress.NEEDS_HELD_GIL: 0.1, DumpProgress.NEEDS_TASKS: 3.5}
 _POLL_SECONDS = 0.002
 #: After this time, new requests wait until the uploader has done its other work.
 _MAX_BATCH_SECONDS = 0.3

@@ -111,8 +111,14 @@ class EventLog:
         self._aggregator.dumps.threads = self._aggregator.dumps.tasks = None
         slots = [] if self._ring is None else self._ring.running_calls()
         self.read(min_bytes=1)
-        missing = "Suspended tasks are not shown, because a thread does not release the GIL."
+        missing = "Suspended tasks are not shown, because a thread did not release the GIL in time."
         return None if threads is None else self._build_dump(threads, tasks, slots, missing)
+
+    def recent_threads(self, since_ns: int) -> ProcessDump | None:
+        """Return the threads of the last routine dump, unless it is older. Call :meth:`running_calls` first."""
+        routine = self._aggregator.dumps.routine_threads
+        is_recent = routine and routine[-1].end.value >= since_ns
+        return self._build_dump(routine[-1], None, self._slots, "Tasks are left out.") if is_recent else None
 
     def last_routine_dump(self, traceback: Stack = ()) -> ProcessDump | None:
         """See :meth:`DumpLog.before_interruption`. Call :meth:`running_calls` first."""

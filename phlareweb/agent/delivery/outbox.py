@@ -307,10 +307,10 @@ class Outbox:
         for process, gauges in sorted(self._processes.snapshots(processes), key=lambda item: item[0].first_seen_ns):
             if not gauges or process.has_called_exec:
                 continue
-            calls = process.running_calls()
+            calls = process.running_calls_with_holders()
             if calls:
                 process.note_calls()
-            snapshots = {schemas.RUNNING_CALLS: running_samples(calls, time.monotonic_ns())}
+            snapshots = {schemas.RUNNING_CALLS: running_samples(calls, process.message.pid, time.monotonic_ns())}
             if process.cgroup is not None and (key := (process.cgroup, process.message.service)) not in reported:
                 reported.add(key)
                 snapshots[schemas.MEMORY_LIMIT] = process.cgroup.limit_samples()

@@ -15,6 +15,7 @@ from phlareweb.agent.delivery.edits import CheckoutReleases
 from phlareweb.agent.delivery.endings import Ending
 from phlareweb.agent.delivery.event_log import EventLog
 from phlareweb.agent.delivery.exit_watch import ExitWatch
+from phlareweb.agent.delivery.lock_notes import with_lock_notes
 from phlareweb.agent.delivery.process_slots import ProcessSlots
 from phlareweb.agent.delivery.procfs import (
     ProcessState,
@@ -53,6 +54,8 @@ _MAX_PORT_SEARCH_NS = 30 * 10**9
 _MAX_UNPROFILED_ANCESTORS = 8
 #: A master that gives up first waits for its other workers, in gunicorn for up to 30 s.
 _MASTER_EXIT_NS = 40 * 10**9
+#: A process in which a call has long been waiting for a lock takes a dump about once per second.
+_MAX_DUMP_AGE_NS = 4 * 10**9
 
 
 @dataclass(slots=True, eq=False)
@@ -125,6 +128,15 @@ class ProfiledProcess:
     def running_calls(self) -> list[RunningCall]:
         """Return the calls that are running, with their latest stacks."""
         return self.reported_calls if self.log is None else list(self.log.running_calls().values())
+
+    def running_calls_with_holders(self) -> list[RunningCall]:
+        """Like :meth:`running_calls`, with notes on the locks for which they have long been waiting."""
+        if self.log is None:
+            return self.reported_calls
+        calls = self.log.running_calls()
+        if calls and (dump := self.log.recent_threads(time.monotonic_ns() - _MAX_DUMP_AGE_NS)) is not None:
+            calls = with_lock_notes(calls, dump, self.message.packages)
+        return list(calls.values())
 
     def set_rollup(self, descriptor: int | None) -> None:
         """Take ownership of ``descriptor``, and close the previous one."""

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from phlareweb.agent.delivery.call_profiles import CallTotals
 from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Samples, Stack
 from phlareweb.agent.schemas import SamplesBySchema
+from phlareweb.common.profiles.call_notes import CallNote, note_frame
 
 
 class RunningCall(NamedTuple):
@@ -20,26 +21,33 @@ class RunningCall(NamedTuple):
     labels: LabelPairs
     start_ns: int  #: monotonic
     stack: Stack  #: the latest
+    notes: Stack = ()  #: see ``common.profiles.call_notes``
+
+
+def rounded_seconds(age_ns: int) -> int:
+    """Return whole seconds, rounded down to two significant digits."""
+    seconds = max(age_ns, 0) // 10**9
+    return int(seconds - seconds % 10 ** max(len(str(seconds)) - 2, 0))
 
 
 def age_frame(age_ns: int) -> Frame:
-    """Return the frame that names an age: whole seconds, rounded down to two significant digits."""
-    seconds = max(age_ns, 0) // 10**9
-    return f">= {seconds - seconds % 10 ** max(len(str(seconds)) - 2, 0)} s", "", 0
+    """Return the frame that names an age."""
+    return f">= {rounded_seconds(age_ns)} s", "", 0
 
 
-def running_samples(calls: Iterable[RunningCall], now_ns: int) -> Samples:
+def running_samples(calls: Iterable[RunningCall], pid: int, now_ns: int) -> Samples:
     """Return the samples of ``RUNNING_CALLS``."""
     samples: Samples = {}
-    for labels, start_ns, stack in calls:
-        samples.setdefault(((age_frame(now_ns - start_ns), *stack), labels), [0])[0] += 1
+    for labels, start_ns, stack, notes in calls:
+        frames = age_frame(now_ns - start_ns), *stack, *notes, note_frame(CallNote.PID, pid)
+        samples.setdefault((frames, labels), [0])[0] += 1
     return samples
 
 
 def cut_off_calls(calls: Mapping[int, RunningCall], failures: Mapping[int, Stack], now_ns: int) -> SamplesBySchema:
     """Return the profiles that count ``calls`` as ending now. ``failures`` has the keys of those that failed."""
     totals = CallTotals()
-    for key, (labels, start_ns, _) in calls.items():
+    for key, (labels, start_ns, *_) in calls.items():
         totals.add(labels, [now_ns - start_ns])
         if key in failures:
             totals.add_failure(labels, now_ns - start_ns, failures[key])

@@ -89,7 +89,7 @@ class SourceFile:
         return _shortened(self._lines[number - 1]) if 0 < number <= len(self._lines) else ""
 
     def async_with_lines(self, line: int) -> list[int]:
-        """Return the line of each manager of the ``async with`` blocks around a line in its function, outermost first."""
+        """Return the line of each ``async with`` manager around a line in its function, the outermost first."""
         found: list[int] = []
         for node in ast.walk(self._tree):  # parents come before their children
             if isinstance(node, ast.stmt) and node.lineno <= line <= (node.end_lineno or 0):

@@ -1,7 +1,8 @@
 /* Dumps of all threads, with the locks that they wait for. They are taken without the GIL; `tasks.c` adds the tasks.
  *
  * The reader requests a dump through the log's header. A process that SIGTERM kills cannot respond, so one whose
- * report will be printed also takes routine dumps, within a small share of a core.
+ * report will be printed also takes routine dumps, within a small share of a core. So does one in which a call has long
+ * been waiting for a lock, so that the uploader can send the holder.
  *
  * The threads are not stopped, so they are read at different instants. Only waits and holds that began before the dump
  * are logged. They were all in progress when it began, so a cycle among them is real.
@@ -54,7 +55,7 @@ bool has_long_lock_wait(int64_t now) {
     struct hold hold;
     log_lock();
     FOR_EACH_THREAD(thread) {
-        uintptr_t lock = thread->lock_wait.lock;
+        uintptr_t lock = thread->wall.has_call ? thread->lock_wait.lock : 0;
         is_found = is_found || (lock && now - thread->lock_wait.since >= LONG_LOCK_WAIT_NS && copy_hold(lock, &hold));
     }
     log_unlock();

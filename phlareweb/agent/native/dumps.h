@@ -12,5 +12,5 @@ void pace_dumps(struct dump_pace *pace, int64_t now, int64_t cpu_ns); /* after a
 /* These take the lock. `request` is the reader's number, or 0. */
 uint64_t requested_dump(void);
 bool wants_routine_dumps(void);
-bool has_long_lock_wait(int64_t now);
+bool has_long_lock_wait(int64_t now); /* of a call, for a lock whose holder is known */
 void dump_threads(uint64_t request, bool tasks_follow);

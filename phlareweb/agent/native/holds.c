@@ -35,18 +35,21 @@ static struct hold *free_slot_for(uintptr_t lock) {
     return oldest;
 }
 
-void begin_hold(PyObject *lock, struct hold hold) {
-    hold.state = PyThreadState_Get();
-    hold.context = word_at(hold.state, layout.thread_context);
-    const char *frame = own_frame();
-    for (int count = 0; frame && count < HOLD_FRAMES; frame = (const char *)word_at(frame, layout.frame_previous)) {
+struct hold *begin_hold(PyObject *lock, PyThreadState *state, pid_t tid, int64_t since, bool has_block) {
+    struct hold *hold = free_slot_for((uintptr_t)lock);
+    hold->since = since, hold->depth = 1, hold->has_block = has_block;
+    hold->tid = tid, hold->state = state, hold->context = word_at(state, layout.thread_context);
+    const char *frame = (const char *)word_at(state, layout.thread_frame);
+    if (layout.cframe_frame >= 0) frame = (const char *)word_at(frame, layout.cframe_frame);
+    int count = 0;
+    for (; frame && count < HOLD_FRAMES; frame = (const char *)word_at(frame, layout.frame_previous)) {
         if (frame[layout.frame_owner] >= OWNED_BY_INTERPRETER) continue;
-        hold.frames[count++] =
-            (struct code_position){reference_at(frame, layout.frame_code), word_at(frame, layout.frame_instruction)};
+        hold->frames[count].code = reference_at(frame, layout.frame_code);
+        hold->frames[count++].instruction = word_at(frame, layout.frame_instruction);
     }
-    struct hold *slot = free_slot_for((uintptr_t)lock);
-    *slot = hold;
-    atomic_store_explicit(&locks[slot - holds], (uintptr_t)lock, memory_order_release);
+    if (count < HOLD_FRAMES) hold->frames[count].code = 0;
+    atomic_store_explicit(&locks[hold - holds], (uintptr_t)lock, memory_order_release);
+    return hold;
 }
 
 void end_hold(struct hold *hold) {

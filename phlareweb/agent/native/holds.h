@@ -20,8 +20,9 @@ struct hold {
 };
 
 /* These need the GIL. */
-struct hold *find_hold(PyObject *lock);            /* NULL if the lock is free, or was taken unseen */
-void begin_hold(PyObject *lock, struct hold hold); /* adds the calling thread's state, context and frames */
+struct hold *find_hold(PyObject *lock); /* NULL if the lock is free, or was taken unseen */
+/* The calling thread has taken a lock that has no entry. The caller sets `is_timed` of the result. */
+struct hold *begin_hold(PyObject *lock, PyThreadState *state, pid_t tid, int64_t since, bool has_block);
 void end_hold(struct hold *hold);
 
 /* Needs no GIL. Returns false if the holder is unknown, or has changed meanwhile. */

@@ -55,22 +55,20 @@ static PyObject *release(enum operation operation, method original, PyObject *lo
     return result;
 }
 
-/* `hold.since` is 0 if the lock is to have no known holder. */
-static void note_acquisition(enum operation operation, PyObject *lock, struct hold hold) {
+/* Returns whether the calling thread has only entered a reentrant lock again. Otherwise any entry is outdated. */
+static bool is_reentry(enum operation operation, PyObject *lock, PyThreadState *state) {
     struct hold *known = find_hold(lock);
-    if (known && operation & REENTRANT && known->state == PyThreadState_Get()) {
-        known->depth++;
-        return;
-    }
+    if (known && operation & REENTRANT && known->state == state) return ++known->depth;
     if (known) end_hold(known);
-    if (hold.since) begin_hold(lock, hold);
+    return false;
 }
 
 static PyObject *acquire(enum operation operation, method original, PyObject *lock, void *a, void *b, void *c) {
-    if (!is_in_profiled_interpreter()) return original(lock, a, b, c);
+    PyThreadState *state = PyThreadState_Get();
+    if (word_at(state, THREAD_INTERPRETER) != (uintptr_t)profiled_interpreter) return original(lock, a, b, c);
     if (!is_recording) {
         PyObject *result = original(lock, a, b, c);
-        if (result == Py_True) note_acquisition(operation, lock, (struct hold){});
+        if (result == Py_True) is_reentry(operation, lock, state);
         return result;
     }
     bool is_timed = is_caller_timed();
@@ -84,12 +82,12 @@ static PyObject *acquire(enum operation operation, method original, PyObject *lo
     if (IS_FREE_THREADED || !result) return result;
 
     /* The other locks that `threading` acquires are signals, which another thread releases. */
-    int64_t end = is_timed || operation & OF_BLOCK ? read_clock(CLOCK_MONOTONIC) : 0;
-    if (result == Py_True) {
-        struct hold hold = {.since = end, .depth = 1, .is_timed = is_timed, .has_block = operation & OF_BLOCK};
-        hold.tid = thread ? thread->tid : current_tid();
-        note_acquisition(operation, lock, hold);
-    }
+    bool has_holder = is_timed || operation & OF_BLOCK;
+    /* A hold that is not timed needs only an age, for which the much cheaper clock of the kernel's tick suffices. */
+    int64_t end = has_holder ? read_clock(is_timed ? CLOCK_MONOTONIC : CLOCK_MONOTONIC_COARSE) : 0;
+    if (end < start) end = start;
+    if (result == Py_True && !is_reentry(operation, lock, state) && has_holder)
+        begin_hold(lock, state, thread ? thread->tid : current_tid(), end, operation & OF_BLOCK)->is_timed = is_timed;
     if (is_timed && end - start >= MIN_WAIT_NS) record_duration(EVENT_LOCK_WAIT, &wait_budget, end - start);
     return result;
 }

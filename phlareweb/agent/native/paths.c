@@ -5,6 +5,8 @@
  * strand's trail. A strand that wakes or starts another one of the same call hands its trail over, which cuts off the
  * samples of the other's wait. A timer, a socket or another call has no such trail, so that wait stays on the path.
  *
+ * A task or a pool's job begins with the trail of the code that started it, or of the job behind which it was queued.
+ *
  * The uploader follows the numbers back from the strand that ends the call, see `decoding/paths.py`. A wake-up is never
  * logged, so the log grows only with the samples.
  *

@@ -2,7 +2,7 @@
  *
  * The period of a loop on a fixed schedule is often a multiple of half a tick: 10 ms, 100 ms, 1 s. The ticks then hit
  * the same one or two points of each burst of work (`tick_pattern.c`), or none, even on an idle machine. Such a thread
- * is sampled by polls at random times instead.
+ * is sampled by polls at random times instead, 100 times per second, or 50 under the budget.
  */
 #include "phase_lock.h"
 

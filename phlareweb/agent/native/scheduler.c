@@ -42,6 +42,8 @@ constexpr int64_t BUDGETED_DOZE_NS = 30 * SECOND;
 constexpr int64_t BACKGROUND_PAUSE_NS = INTERVAL_NS;
 constexpr int64_t IDLE_BACKGROUND_PAUSE_NS = 3 * INTERVAL_NS;
 constexpr double MAX_BUDGETED_IDLE_UTILIZATION = 0.05;
+/* The uploader needs a recent dump to name a lock's holder, also in a process with hundreds of threads. */
+constexpr int STUCK_DUMP_BUDGET_FACTOR = 10;
 
 /* The period over which the load is measured. */
 struct window {
@@ -225,8 +227,10 @@ static void take_dumps(int64_t now) {
     }
     if (now < state.routine_dumps.due) return;
     int64_t began_ns = read_clock(CLOCK_THREAD_CPUTIME_ID);
-    if (wants_routine_dumps() || has_long_lock_wait(now)) dump_threads(0, can_dump_tasks());
-    pace_dumps(&state.routine_dumps, now, read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns);
+    bool is_stuck = has_long_lock_wait(now);
+    if (is_stuck || wants_routine_dumps()) dump_threads(0, can_dump_tasks());
+    int64_t cpu_ns = read_clock(CLOCK_THREAD_CPUTIME_ID) - began_ns;
+    pace_dumps(&state.routine_dumps, now, is_stuck ? cpu_ns / STUCK_DUMP_BUDGET_FACTOR : cpu_ns);
 }
 
 static void *sample_until_stopped(void *) {

@@ -19,7 +19,7 @@ _RESPONSE_SECONDS = 10.0
 
 def profiled_programs() -> list[list[int]]:
     """Return the pids of each profiled program that this user may see, its first process first."""
-    pids = {pid for pid in profiled_pids() if _user(pid) is not None and _is_own(pid)}
+    pids = {pid for pid in _other_profiled_pids() if _user(pid) is not None and _is_own(pid)}
     programs: dict[int, list[int]] = {}
     for pid in sorted(pids):
         root = [pid, *(ancestor for ancestor in _ancestors(pid) if ancestor in pids)][-1]
@@ -31,7 +31,7 @@ def collect_dumps(pid: int) -> list[ProcessDump]:
     """Return the dumps of a process and of its Python descendants. Raises DumpError."""
     if not processes.is_running(pid):
         raise DumpError(f"There is no process {pid}. Inside a container, only the container's own are visible.")
-    profiled = [other for other in sorted(profiled_pids()) if other == pid or pid in _ancestors(other)]
+    profiled = [other for other in sorted(_other_profiled_pids()) if other == pid or pid in _ancestors(other)]
     profiled.sort(key=lambda other: other != pid)
     if not profiled:
         from phlareweb.cli.dump_view.unprofiled import read_program
@@ -45,6 +45,11 @@ def collect_dumps(pid: int) -> list[ProcessDump]:
         note = f"{missing} more of its processes did not respond, or belong to another user."
         dumps[0] = dumps[0]._replace(notes=[*dumps[0].notes, note])
     return dumps
+
+
+def _other_profiled_pids() -> set[int]:
+    """In a shell below ``phlare run``, this command is profiled itself."""
+    return profiled_pids() - {os.getpid()}
 
 
 def _request(pids: Sequence[int]) -> list[ProcessDump]:

@@ -10,14 +10,14 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from phlareweb.agent.delivery.dumps import DumpedLock, DumpEntry, EntryKind, EntryState, LockHolder, ProcessDump
-from phlareweb.agent.delivery.profiles import Frame, LabelPairs, Stack
+from phlareweb.agent.delivery.profiles import Frame, Stack
 from phlareweb.agent.delivery.source_files import SourceFile
 from phlareweb.cli.dump_view.activities import CHILD_WAIT, describe_activity
 from phlareweb.cli.dump_view.peers import Peers
 from phlareweb.cli.dump_view.system_calls import KernelWait, SystemCall, parse_system_call
 from phlareweb.cli.run_summary.own_code import OwnCode
 from phlareweb.common.profiles.call_sites import NO_SITE, CallSite, is_own_file
-from phlareweb.common.text.route_patterns import handler_title
+from phlareweb.common.text.route_patterns import call_title
 
 #: The callers of these frames have only started the worker, in another thread or before a fork.
 _WORKER_ROOTS = ("_bootstrap", "_launch", "spawn_worker")
@@ -71,7 +71,7 @@ class ViewEntry:
     @property
     def call_title(self) -> str:
         """The name of its request or job; empty if it has none."""
-        return _call_title(self.entry.call)
+        return call_title(self.entry.call)
 
 
 class DumpView:
@@ -196,10 +196,3 @@ def _is_signal(dump: ProcessDump, entry: DumpEntry, place: StackPlace) -> bool:
     (holder,) = holders
     has_no_other_holder = not holder.is_from_parent if holder.entry is None else dump.entries[holder.entry] is entry
     return has_no_other_holder and not holder.has_block
-
-
-@cache
-def _call_title(pairs: LabelPairs) -> str:
-    labels = dict(pairs)
-    route = labels.get("route", "")
-    return labels.get("task") or handler_title("route", route, labels.get("method", ""), labels.get("variant", ""))

@@ -26,7 +26,18 @@ def running_lines(document: _Document) -> Iterator[str]:
         yield f"{name}: {calls}{stuck}, the oldest for {elapsed(entry['age_seconds'])}{usual}"
         for line in entry["lines"]:
             yield f"  {line['calls']} for up to {elapsed(line['age_seconds'])} {_position(line['stack'])}"
+            if pid := line.get("pid"):  # a server of the preceding release has neither field
+                yield ", in ".join(filter(None, (f"    the oldest has pid {pid}", line["process"]["title"])))
+            if lock := line.get("lock"):
+                yield f"    {lock_sentence(**lock)}"
             yield from _frames(line["stack"]) if entry["stuck"] else ()
+
+
+def lock_sentence(holder: str, held_seconds: int, taken_in: str, now_in: str) -> str:
+    """Word the holder of the lock that a call waits for. Unknown places are empty."""
+    taken = f", taken in {taken_in}" if taken_in else ""
+    now = f" The holder is now in {now_in}." if now_in else ""
+    return f"The call waits for a lock that {holder} has held for {elapsed(held_seconds)}{taken}.{now}"
 
 
 def death_lines(document: _Document) -> Iterator[str]:

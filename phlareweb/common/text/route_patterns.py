@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 _IS_EXPRESSION = re.compile(r"\A/\^|\(\?|\\.|\$\Z")
 #: An escape, a character class, the start of a group, a path converter or one character, with its quantifier.
@@ -46,3 +47,10 @@ def handler_title(label: str, name: str, method: str, variant: str) -> str:
     """Return the display name of a route or task. ``label`` is the label whose value is ``name``."""
     shown = readable_route(name) if label == "route" else name
     return " ".join(filter(None, (method, shown, variant and f"({variant})")))
+
+
+def call_title(pairs: Iterable[tuple[str, str]]) -> str:
+    """Return the display name of the call that has these labels, or an empty string if they are no call's."""
+    labels = dict(pairs)
+    route, method, variant = (labels.get(name, "") for name in ("route", "method", "variant"))
+    return labels.get("task") or handler_title("route", route, method, variant)

@@ -9,6 +9,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
+from phlareweb.common.profiles.call_notes import CallNote, note_frame
 from phlareweb.common.profiles.call_types import PROFILER_COST, PROFILER_LOSSES
 from phlareweb.common.profiles.process_state import (
     EARLIER_SAMPLE,
@@ -43,6 +44,26 @@ def test_running_calls_are_shown_with_their_lines_even_if_none_has_finished(tmp_
     pay = document["running"][0]
     assert (document["calls"], pay["calls"], pay["stuck"], pay["age_seconds"]) == (5, 4, 3, 200)
     assert [(line["stack"]["line"]["line"], line["calls"]) for line in pay["lines"]] == [(12, 3), (15, 1)]
+
+
+def test_a_waiting_call_has_its_pid_and_the_holder_of_its_lock(tmp_path: Path) -> None:
+    notes = {
+        CallNote.PID: 4711,
+        CallNote.LOCK_HOLDER: f"GET /{MARKUP}export",
+        CallNote.LOCK_SECONDS: 120,
+        CallNote.LOCK_TAKEN_IN: "refresh (cache.py:3)",
+    }
+    waiting = Call(-100, stack=(*(note_frame(*note) for note in notes.items()), *at_line(12)))
+    invalid = Call(-20, labels=REPORT, stack=(added("[pid: many]"), added("[lock holder: x]"), *at_line(40)))
+    with site_with(tmp_path, process(0).serve(-600, 0, [*steady(-600, -300), waiting, invalid])) as site:
+        panel, document = section(site.page("/service", service="shop"), "running"), site.api("running")
+
+    sentence = f"The call waits for a lock that GET /{MARKUP}export has held for 120 s, taken in refresh (cache.py:3)."
+    assert f"(pid 4711) {sentence}" in panel
+    assert f"    {sentence}" in running_lines(document)
+    (line,), (other,) = (calls["lines"] for calls in document["running"])
+    assert (line["pid"], line["lock"]["held_seconds"], other["pid"], other["lock"]) == (4711, 120, None, None)
+    assert [frame["function"] for frame in line["stack"]["frames"]] == ["acquire", "pay", "handle"]
 
 
 def test_the_service_page_sums_the_cost_of_the_profiler(tmp_path: Path) -> None:

@@ -135,6 +135,25 @@ def test_one_stuck_worker_of_gunicorn_is_named_with_its_request_and_the_idle_one
         assert f"process {worker}: 1 thread" in programs.dump(worker)
 
 
+def test_a_running_call_is_uploaded_with_its_pid_and_the_holder_of_its_lock(programs, receiver):
+    pid = programs.start(
+        *receiver.phlare_run(), sys.executable, STUCK, "contended_jobs", PHLARE_AGENT_UPLOAD_SECONDS="1"
+    ).pid
+
+    def notes(task):
+        samples = receiver.select("samples", __name__="running_calls", task=task)
+        return " ".join(name for sample in samples[-1:] for name in sample.functions if name.startswith("["))
+
+    wait_for(lambda: "holder" in notes("checkout"), 60, "the holder")
+
+    place = r"contended_jobs.<locals>.refresh \(stuck.py:(\d+)\)"
+    lock = rf"\[lock holder: refresh] \[lock held, seconds: \d+] \[lock taken in: {place}] \[lock holder in: {place}]"
+    lines = Path(STUCK).read_text("utf-8").splitlines()
+    found = re.fullmatch(rf"{lock} \[pid: {pid}]", notes("checkout"))
+    assert [lines[int(number) - 1].strip() for number in found.groups()] == ["with accounts:", "time.sleep(1000)"]
+    assert notes("refresh") == f"[pid: {pid}]"
+
+
 def test_json_has_the_holder_with_the_line_that_took_the_lock(programs):
     pid = programs.stuck("handed_over_lock").pid
     programs.await_dump(pid, ["holder is sleeping"])

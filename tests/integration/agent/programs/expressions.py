@@ -1,6 +1,5 @@
 """Five lines with two costly expressions each. Prints the share of each line's first expression, as it measured it."""
 
-import difflib
 import hashlib
 import json
 import re
@@ -44,19 +43,11 @@ def waits():
     return mark(time.sleep(0.031)), mark(time.sleep(0.093))  # split: time.sleep(0.031)
 
 
-def library_call():
-    return difflib.SequenceMatcher(None, TEXT[:900], TEXT[1:700], autojunk=False).ratio()
-
-
-if sys.argv[2:] == ["library"]:
-    while time.thread_time() < SECONDS:
-        library_call()
-    sys.exit()
 shares = {}
 for function in (nested_c_calls, sibling_calls, python_calls, comprehensions, waits):
     clock = time.monotonic if function is waits else time.thread_time
     first = total = 0.0
-    while total < SECONDS * (4 if function is waits else 1):
+    while total < SECONDS * (3 if function is waits else 1):
         marks[:] = [clock()]
         function()
         first, total = first + marks[1] - marks[0], total + clock() - marks[0]

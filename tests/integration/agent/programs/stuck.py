@@ -105,6 +105,21 @@ def application(environ, start_response):
     return [b""]
 
 
+def contended_jobs():
+    from phlareweb import agent
+
+    @agent.call("refresh")
+    def refresh():
+        with accounts:
+            both_hold.wait()
+            time.sleep(1000)
+
+    threading.Thread(target=refresh).start()
+    both_hold.wait()
+    with agent.call("checkout"), accounts:
+        pass
+
+
 def forgotten_task_done():
     def consume():
         while True:

@@ -50,6 +50,16 @@ def test_a_deadlock_is_a_finding_within_90_seconds_and_until_it_ends() -> None:
     assert {findings[0].since_ms for findings in results.values()} == {NOW_MS - 399_000}
 
 
+def test_a_stuck_call_is_reported_with_its_pid_and_the_holder_of_its_lock() -> None:
+    notes = (added("[pid: 12]"), added("[lock holder: GET /export]"), added("[lock held, seconds: 99]"))
+    hung = Call(-100, stack=(*notes, *at_line(12)))
+    [finding] = findings_at([0], SimulatedProcess().serve(-900, 0, [*steady(-900, -400), hung]))[0]
+    assert finding.text.startswith(
+        "1 call of POST /pay in shop is stuck in pay (views.py:12) for 100 s (pid 12). "
+        "The call waits for a lock that GET /export has held for 99 s. Its calls"
+    )
+
+
 def test_snapshots_are_added_over_processes_but_not_over_time_and_one_line_is_one_finding() -> None:
     first = SimulatedProcess().serve(-900, 0, [*steady(-900, -400), *steady(-900, -400, labels=JOB), Call(-200)])
     second = SimulatedProcess(SECOND_PROCESS, NOW_MS - 3333).serve(-900, 0, [Call(-150), Call(-100, labels=JOB)])

@@ -116,3 +116,14 @@ def test_only_the_newest_runs_are_retained() -> None:
         run_history.store("key", start_ns, b"")
 
     assert (run_history.preceding("key", 1), run_history.preceding("key", 2) is not None) == (None, True)
+
+
+def test_the_tree_and_the_packages_are_options(capsys: pytest.CaptureFixture[str]) -> None:
+    library = ("parse", "/env/site-packages/sqlglot/parser.py", 5)
+    Path("job.run").write_bytes(
+        encode_run(saved_run_of(finished_run({(library, STOCK): SECOND, (API, PRICES): SECOND})))
+    )
+
+    assert "Lines with all that they call" not in shown(capsys, "job.run")
+    assert "Lines with all that they call" in shown(capsys, "job.run", "--tree")
+    assert "1 s parse (parser.py:5)" in shown(capsys, "job.run", "--packages", "sqlglot")
