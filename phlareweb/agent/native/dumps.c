@@ -32,7 +32,9 @@ enum { TASKS_FOLLOW = 1, LACKS_HOLDS = 2 }; /* of the end */
 void pace_dumps(struct dump_pace *pace, int64_t now, int64_t cpu_ns) {
     if (!pace->first_at) pace->first_at = now;
     int64_t by_age_ns = Py_MIN((now - pace->first_at) / AGE_PER_PAUSE, MAX_ROUTINE_PAUSE_NS);
-    int64_t affordable_ns = (int64_t)((double)cpu_ns / MAX_ROUTINE_CPU_SHARE);
+    /* A single slow dump, as the first with its page faults, must not leave a gap of seconds. */
+    int64_t affordable_ns = (int64_t)((double)Py_MIN(cpu_ns, pace->cpu_ns) / MAX_ROUTINE_CPU_SHARE);
+    pace->cpu_ns = cpu_ns;
     pace->due = now + Py_MAX(Py_MAX(by_age_ns, MIN_ROUTINE_PAUSE_NS), affordable_ns);
 }
 

@@ -5,6 +5,7 @@
 /* Decides when the next of a series of dumps that nothing has requested is affordable. */
 struct dump_pace {
     int64_t first_at, due;
+    int64_t cpu_ns; /* of the previous dump */
 };
 
 void pace_dumps(struct dump_pace *pace, int64_t now, int64_t cpu_ns); /* after a dump that took `cpu_ns` */

@@ -127,11 +127,11 @@ def test_one_stuck_worker_of_gunicorn_is_named_with_its_request_and_the_idle_one
     with socket.create_connection(("127.0.0.1", port)) as client:
         client.sendall(b"GET /export HTTP/1.0\r\n\r\n")
         patterns = [r"Still at work: thread MainThread of process \d+ in GET", r"sleeping, .* at application"]
-        text = programs.await_dump(server.pid, patterns)
+        # A worker that is still starting is not idle.
+        text = programs.await_dump(server.pid, [*patterns, r"\n  Idle: .*15 threads in gunicorn.workers.sync"], 10)
         worker = re.search(r"of process (\d+)", text)[1]
 
-        assert re.search(r"\n  Idle: .*15 threads in gunicorn.workers.sync", text)
-        assert len(text.splitlines()) <= 10
+        assert absent(patterns, text, 5) == []
         assert f"process {worker}: 1 thread" in programs.dump(worker)
 
 

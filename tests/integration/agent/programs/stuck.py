@@ -7,6 +7,7 @@ import multiprocessing
 import os
 import queue
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -262,5 +263,7 @@ def busy():
     assert counts[2] == counts[3] > 0
 
 
-if __name__ == "__main__" and asyncio.iscoroutine(result := globals()[sys.argv[1]]()):
-    asyncio.run(result)
+if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job inherits SIG_IGN
+    if asyncio.iscoroutine(result := globals()[sys.argv[1]]()):
+        asyncio.run(result)
