@@ -369,7 +369,7 @@ print(sum(os.times()[2:4]))
 
     rows = {row.place: row for row in rows_of(done.lines, "job.py took")}
     assert 0.5 <= rows["Interpreter exit"].parts["CPU"] < 0.8
-    assert rows["Subprocesses"].value == 0
+    assert rows["Subprocesses"].parts == {"CPU": rows["Subprocesses"].value}, "none of it is a part of the duration"
     assert rows["Subprocesses"].parts["CPU"] == pytest.approx(float(done.stdout), abs=0.1)
 
 

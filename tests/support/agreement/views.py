@@ -54,6 +54,7 @@ WITHOUT_FIGURES: Mapping[str, Sequence[str]] = {
         "phlare run",
         "phlare show",
         "phlare attach",
+        "phlare dump",
         "phlare push",
         "/upload",
     ),
