@@ -2,7 +2,9 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import astuple
 
+from ingest.alerting.rules.templates import Piece
 from ingest.insights.findings.causes import Cause
 from ingest.insights.findings.findings import Condition, Finding, Link, endpoint, service_page
 from ingest.insights.findings.kinds import FindingKind, SymptomKind
@@ -18,6 +20,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.querier.types import Selection
 from phlareweb.common.profiles.call_sites import NO_SITE, CallSite
 from phlareweb.common.profiles.process_state import RUNNING_CALLS, age_seconds
+from phlareweb.common.text.process_state_lines import lock_pieces
 from phlareweb.common.text.units import counted, elapsed, quantity
 from phlareweb.common.time_units import MS_PER_HOUR
 
@@ -49,6 +52,14 @@ def _stack_of(calls: RunningCalls) -> CodeStack:
     return calls.lines[0].stack if calls.lines else CodeStack()
 
 
+def _note(notes: CallNotes) -> tuple[Piece, ...]:
+    """Return what an incident's message adds about the oldest call."""
+    pieces = [] if notes.pid is None else [(f"The oldest call has pid {notes.pid}.", True)]
+    if notes.lock is not None:
+        pieces += [*[(" ", True)] * bool(pieces), *lock_pieces(*astuple(notes.lock))]
+    return tuple(map(Piece._make, pieces))
+
+
 def _finding(handlers: Sequence[RunningCalls]) -> Finding:
     first, count = min(handlers, key=lambda calls: calls.since_ms), sum(calls.stuck for calls in handlers)
     others = len(handlers) - 1
@@ -71,7 +82,7 @@ def _finding(handlers: Sequence[RunningCalls]) -> Finding:
         change=f"{counted(count, 'call')}, up to {age}",
         cause=stack.title,
         # The subject names the oldest call, which changes.
-        condition=Condition(kind=SymptomKind.STUCK, cause=Cause(site=stack.site), key=stack.title),
+        condition=Condition(kind=SymptomKind.STUCK, cause=Cause(site=stack.site), key=stack.title, note=_note(notes)),
         subject=f"{first.service}\0{first.handler.title}",
         text=f"{counted(count, 'call')} of {subject} in {first.service} {state}{pid}.{lock} {usual}",
         path=endpoint(first.service, first.handler, None, from_ms),

@@ -35,9 +35,16 @@ def running_lines(document: _Document) -> Iterator[str]:
 
 def lock_sentence(holder: str, held_seconds: int, taken_in: str, now_in: str) -> str:
     """Word the holder of the lock that a call waits for. Unknown places are empty."""
-    taken = f", taken in {taken_in}" if taken_in else ""
-    now = f" The holder is now in {now_in}." if now_in else ""
-    return f"The call waits for a lock that {holder} has held for {elapsed(held_seconds)}{taken}.{now}"
+    return "".join(text for text, _ in lock_pieces(holder, held_seconds, taken_in, now_in))
+
+
+def lock_pieces(holder: str, held_seconds: int, taken_in: str, now_in: str) -> Iterator[tuple[str, bool]]:
+    """Yield the parts of :func:`lock_sentence`, each with False if it is a name from a profile."""
+    yield from (("The call waits for a lock that ", True), (holder, False))
+    yield f" has held for {elapsed(held_seconds)}", True
+    for words, place in ((", taken in ", taken_in), (". The holder is now in ", now_in)):
+        yield from ((words, True), (place, False)) if place else ()
+    yield ".", True
 
 
 def death_lines(document: _Document) -> Iterator[str]:

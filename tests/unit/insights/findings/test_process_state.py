@@ -55,9 +55,11 @@ def test_a_stuck_call_is_reported_with_its_pid_and_the_holder_of_its_lock() -> N
     hung = Call(-100, stack=(*notes, *at_line(12)))
     [finding] = findings_at([0], SimulatedProcess().serve(-900, 0, [*steady(-900, -400), hung]))[0]
     assert finding.text.startswith(
-        "1 call of POST /pay in shop is stuck in pay (views.py:12) for 100 s (pid 12). "
+        "1 call of POST /pay in shop is stuck in pay (views.py:12) for 90 s (pid 12). "
         "The call waits for a lock that GET /export has held for 99 s. Its calls"
     )
+    assert [piece.text for piece in finding.condition.note if not piece.is_written] == ["GET /export"]
+    assert finding.condition.note[0].text == "The oldest call has pid 12."
 
 
 def test_snapshots_are_added_over_processes_but_not_over_time_and_one_line_is_one_finding() -> None:
