@@ -40,7 +40,7 @@ def comprehensions():
 
 
 def waits():
-    return mark(time.sleep(0.031)), mark(time.sleep(0.093))  # split: time.sleep(0.031)
+    return mark(time.sleep(0.31)), mark(time.sleep(0.93))  # split: time.sleep(0.31)
 
 
 shares = {}
