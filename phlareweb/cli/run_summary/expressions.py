@@ -45,14 +45,15 @@ class ExpressionTimes:
             self._lines = defaultdict(Counter, self._largest(self._lines, _MAX_LINES // 2))
 
     def split_lines(self, source_file: Callable[[str], SourceFile | None]) -> dict[LineKey, list[Expression]]:
-        """Return the expressions of the largest lines that have more than one costly part."""
+        """Return the expressions of the largest lines that have samples in more than one part."""
         with_several = {key: times for key, times in self._lines.items() if len(times) > 1}
         found = {}
         for (path, line), times in self._largest(with_several, _MAX_SAVED_LINES):
             if times.total() >= _MIN_LINE_NS and (file := source_file(path)) is not None:
                 text = file.line(line)
                 comprehensions = file.comprehensions_in(line) if " for " in text else []
-                if len(expressions := split_line(text, times, comprehensions)) > 1:
+                expressions = split_line(text, times, comprehensions)
+                if any(expression.text != text.strip() for expression in expressions):
                     found[path, line] = expressions
         return found
 

@@ -6,10 +6,12 @@ import argparse
 import difflib
 from collections import Counter
 from dataclasses import replace
-from types import CodeType
+from types import CodeType, SimpleNamespace
 
+from phlareweb.agent import schemas
 from phlareweb.agent.decoding.line_tables import BEYOND_LINE, ColumnRange, columns_at
-from phlareweb.cli.run_summary.expressions import Expression, split_line
+from phlareweb.agent.delivery.profiles import ProcessProfile
+from phlareweb.cli.run_summary.expressions import Expression, ExpressionTimes, split_line
 from phlareweb.cli.run_summary.layout import neighbour_lines, report_lines
 from phlareweb.cli.run_summary.neighbours import find_neighbours
 from phlareweb.cli.run_summary.saved_run import decode_run, encode_run
@@ -48,6 +50,17 @@ def test_an_expression_is_shown_without_the_listed_ones_inside_it():
     times = Counter({ColumnRange(5, 34): 30, ColumnRange(12, 25): 69, ColumnRange(0, 2): 1})
 
     assert split_line(text, times, []) == [("X[:, columns]", 0.69), ("np.all(…, axis=1)", 0.3)]
+
+
+def test_a_part_that_has_nearly_all_of_the_time_is_named_unless_it_is_the_whole_line():
+    def split(indexing_ns, reduction_ns):
+        parts = {(7, 20): indexing_ns, (0, 21): reduction_ns}
+        samples = {((MAIN, ("", "", start), ("", "", end)), ()): [ns] for (start, end), ns in parts.items()}
+        (times := ExpressionTimes()).add([ProcessProfile(schemas.EXPRESSIONS, 0, SECOND, samples)])
+        return list(times.split_lines(lambda _: SimpleNamespace(line=lambda _: "np.all(X[:, columns])")).values())
+
+    assert split(99 * SECOND, SECOND) == [[("X[:, columns]", 0.99)]]
+    assert split(SECOND, 99 * SECOND) == []
 
 
 def test_the_instructions_of_a_comprehension_are_one_expression():
