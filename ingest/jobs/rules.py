@@ -42,11 +42,13 @@ from ingest.operations.periodic import PeriodicRunner
 from ingest.polling_thread import PollingThread
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.promql.evaluate import Range, Value
+from ingest.promql.nodes import Expression
 from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, Series
 from ingest.querier.profile_metrics import METRICS
 from ingest.querier.samples import joined
 from ingest.querier.types import UnavailableError
+from ingest.scheduling.bounded_cache import bounded_cache
 from ingest.wiring import processes
 from ingest.wiring.metrics import get_metrics, store_samples
 from ingest.wiring.queries import background_account
@@ -54,8 +56,11 @@ from ingest.wiring.singleton import singleton
 
 #: How long to cache the list of metrics that the rules read. The list expires because rules and metrics change.
 _LEARNT_SECONDS = 3600
-#: Cached, because every evaluation parses the same expressions.
-_parsed = lru_cache(10_000)(parse)
+
+
+@bounded_cache(8 << 20)  # every evaluation parses the same expressions
+def _parsed(expr: str) -> Expression:
+    return parse(expr)
 
 
 def evaluate_due() -> float | None:

@@ -7,7 +7,7 @@ interval. One query evaluates all missed timestamps, from raw profiles where rol
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import cache, lru_cache
+from functools import cache
 from typing import Final, NamedTuple
 
 import msgspec
@@ -22,6 +22,7 @@ from ingest.promql.evaluate import Range, Value
 from ingest.promql.parser import parse
 from ingest.promql.series import STALE, Labels, QueryError, Series, Vector
 from ingest.promql.syntax import metric_name, selectors
+from ingest.scheduling.bounded_cache import bounded_cache
 
 #: How far back missed evaluations are repeated. Ingesters accept samples up to 30 minutes old, and the query offset
 #: uses up part of those 30 minutes.
@@ -168,7 +169,7 @@ def _names_of(alert: Alert) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*alert.former_names, dict(alert.labels)["alertname"])))
 
 
-@lru_cache(maxsize=10_000)
+@bounded_cache(16 << 20)
 def _metrics_read(rule: Rule) -> frozenset[str]:
     """Return the names of the metrics that a rule reads. An empty name means any metric."""
     has_template_queries = any("query" in text for _, text in (*rule.labels, *rule.annotations))

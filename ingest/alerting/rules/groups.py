@@ -3,7 +3,6 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from functools import lru_cache
 from hashlib import blake2b
 from typing import Any, Final
 
@@ -16,6 +15,7 @@ from ingest.promql.formatting import duration_text
 from ingest.promql.parser import parse
 from ingest.promql.series import QueryError, QuerySyntaxError
 from ingest.promql.syntax import reads_profiles
+from ingest.scheduling.bounded_cache import bounded_cache
 from ingest.text.bounded_yaml import MAX_NODES
 from ingest.text.plain_yaml import NO_BREAK_HINT, NO_BREAK_SPACE, InvalidYamlError, compose
 from ingest.text.regex import RegexBudget
@@ -106,7 +106,7 @@ class Group(msgspec.Struct, frozen=True, omit_defaults=True):
         return keys
 
 
-@lru_cache(10_000)
+@bounded_cache(8 << 20)
 def _reads_profiles(expr: str) -> bool:
     try:
         return reads_profiles(parse(expr))

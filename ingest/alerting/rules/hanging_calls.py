@@ -6,7 +6,6 @@ left alone, and only it can start an alert. A second expression, derived here, s
 
 import re
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import Final
 
 from ingest.alerting.rules.groups import Rule
@@ -15,6 +14,7 @@ from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
 from ingest.profiles.labels.selector import METRIC_NAME_LABEL, Matcher, selector_text
 from ingest.promql.parser import parse
 from ingest.promql.syntax import conditions, selectors
+from ingest.scheduling.bounded_cache import bounded_cache
 from phlareweb.common.profiles.call_types import WALL_TIME
 
 #: The label by which the rules of the alert form (static/phlare/pages/alerts/alert_presets.js) name what they measure.
@@ -32,7 +32,7 @@ _FORM_EXPRESSIONS: Final = {
 _TAILS: Final = {"0.5": 0.5, "0.95": 0.05, "0.99": 0.01}
 
 
-@lru_cache(maxsize=10_000)
+@bounded_cache(16 << 20)
 def hanging_expression(rule: Rule) -> str:
     """Return PromQL for the routes and tasks whose alerts must stay active, or "" if the form did not write the rule.
 

@@ -8,7 +8,6 @@ import inspect
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -28,6 +27,7 @@ from ingest.alerting.rules.template_syntax import (
     parse_template,
 )
 from ingest.alerting.rules.template_times import METHODS
+from ingest.scheduling.bounded_cache import bounded_cache
 
 #: Limits per expansion: executed nodes, and queries.
 _MAX_STEPS: Final = 20_000
@@ -91,7 +91,7 @@ def expand_pieces(text: str, subject: Subject) -> tuple[Piece, ...]:
         return (Piece(f"<error expanding template: {str(error)[:500]}>", is_written=False),)
 
 
-@lru_cache(maxsize=10_000)
+@bounded_cache(8 << 20)
 def compile_template(text: str) -> Template:
     """Parse a template, with caching. Raises TemplateSyntaxError."""
     return parse_template(text, list(_VARIABLES), _check_call)

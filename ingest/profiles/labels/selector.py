@@ -16,11 +16,11 @@ import json
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 
 from ingest.profiles.labels.relabel import Labels
 from ingest.profiles.labels.string_literal import QUOTES, TextSyntaxError, read_string
 from ingest.profiles.reasons import Reason, Rejection
+from ingest.scheduling.bounded_cache import bounded_cache
 from ingest.text.regex import RegexBudget, compile_regex
 
 MAX_SELECTOR_CHARS = 131_072
@@ -156,7 +156,7 @@ def matchers_to_json(matchers: Sequence[Matcher]) -> str:
     return json.dumps([[matcher.name, matcher.op, matcher.value] for matcher in matchers])
 
 
-@lru_cache(maxsize=256)  # a query decodes its matchers once per block
+@bounded_cache(4 << 20)  # a query decodes its matchers once per block
 def matchers_from_json(text: str) -> tuple[Matcher, ...]:
     """Decode the result of :func:`matchers_to_json`. Raises ``ValueError`` for invalid input."""
     rows = json.loads(text)

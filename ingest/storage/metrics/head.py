@@ -7,7 +7,6 @@ import threading
 from array import array
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from operator import is_
 from typing import Any, Final
 
@@ -18,6 +17,7 @@ from numpy.typing import NDArray
 from ingest.profiles.labels.selector import Matcher
 from ingest.profiles.stacks.byte_strings import ByteStrings, Numbering
 from ingest.profiles.stacks.columns import I64, U32, Labels
+from ingest.scheduling.bounded_cache import bounded_cache
 from ingest.storage.head.head import AppendOutcome
 from ingest.storage.head.states import HeadState, HeadTransition, HeadTransitionError, step
 from ingest.storage.metrics.head_histograms import HeadHistograms
@@ -32,7 +32,7 @@ from phlareweb.common.time_units import NS_PER_MS
 CHUNK_SAMPLES: Final = 1 << 17
 
 #: Caches the identities of frequently queried series.
-_identity = lru_cache(1 << 14)(identity_of)
+_identity = bounded_cache(16 << 20)(identity_of)
 
 #: The series number, timestamp and value of each sample.
 _Columns = tuple[I64, I64, F64]
