@@ -22,6 +22,7 @@ from tests.integration.contracts.player import (
     RELEASES,
     SERVER_SETTINGS,
     Player,
+    expected_reads,
     unpack_data,
 )
 from tests.integration.contracts.steps import querier, request
@@ -131,6 +132,13 @@ def store_cases_of_options(cluster: ManualCluster) -> list[Step]:
     ]
 
 
+def reads_of_both_releases(release: Path) -> list[Step]:
+    """Leave out pages, which need each release's static files, and the results that today's code has corrected."""
+    recorded = Transcript.load(release / "reads.json.xz").steps
+    pairs = zip(recorded, expected_reads(release).steps, strict=True)
+    return [step for step, expected in pairs if step == expected and step.output != "any"]
+
+
 def assert_results(cluster: ManualCluster, steps: Sequence[Step]) -> None:
     player = Player(Cluster(cluster.folder, cluster.port), CURRENT_PROGRAMS)
     found = [line for step in steps for line in unexplained(PRECEDING_VERSION, player.breaks(step))[:3]]
@@ -154,8 +162,7 @@ def under_load(webs: Sequence[ManualCluster], ledger: PushLedger, name: str) -> 
 def test_no_push_is_lost_and_no_result_is_wrong(checkout: Path, tmp_path: Path, server: Server) -> None:  # noqa: F811
     release, url, ledger = RELEASES / PRECEDING_VERSION, f"unix://{server.socket}", PushLedger()
     folder = unpack_data(release, tmp_path)
-    # Pages are left out, because they need each release's static files.
-    reads = [step for step in Transcript.load(release / "reads.json.xz").steps if step.output != "any"]
+    reads = reads_of_both_releases(release)
 
     with (
         closing(PrecedingCluster(checkout, folder, url, **SETTINGS)) as old,
