@@ -81,7 +81,9 @@ def _fork(wait_seconds: float, keeps_group: bool, imitates_program: bool) -> _so
     on_child = signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the kernel discards the status
     if program := os.fork():
         if keeps_group:
-            os.setpgid(0, 0)
+            # With a parent in another group of its session, the program's exit could orphan the caller's group. If a
+            # member of that is stopped, the kernel then sends SIGHUP to all.
+            os.setsid()
         if imitates_program:  # the other end of a pipe must notice when the program closes it
             os.closerange(0, uploader.fileno())
             os.closerange(uploader.fileno() + 1, os.sysconf("SC_OPEN_MAX"))

@@ -68,6 +68,13 @@ def test_the_program_stays_in_its_group_and_dies_with_the_parent(receiver: Profi
     wait_for(lambda: not is_running(program), 30, "the program is killed too")
 
 
+def test_a_caller_with_a_stopped_child_gets_no_hangup(receiver: ProfileReceiver, tmp_path: Path) -> None:
+    job = shlex.join([*receiver.phlare_run("--save", str(tmp_path / "run")), sys.executable, "-c", "pass"])
+    script = f"sleep 200 & kill -STOP $!; {job}; kill -KILL $!"
+
+    assert subprocess.run(["sh", "-c", script], env=environment(), start_new_session=True).returncode == 0
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can create a PID namespace everywhere")
 @pytest.mark.parametrize("init", [(), ("tini", "--")])
 def test_a_killed_job_below_an_entry_script_has_its_run(receiver: ProfileReceiver, init: tuple[str, ...]) -> None:
