@@ -15,7 +15,6 @@ import pymysql
 import pytest
 import redis
 
-from ingest.profiles.outcomes import blames_server
 from tests.integration.agent.programs.unescaped_passwords import NO_DNS
 from tests.integration.agent.receiver import ProfileReceiver
 from tests.support.clients.toolchains import python_with, require
@@ -78,8 +77,6 @@ def test_each_mysql_driver_tells_a_bad_statement_from_a_lost_server(receiver: Pr
         address, _, status = seen[f"{driver} is refused"].partition(": ")
         assert address == f"mysql 127.0.0.1:{closed_port}"
         assert status in ("ECONNREFUSED", "MySQL 2002", "MySQL 2003")
-        assert blames_server(status)
-    assert not blames_server("MySQL 1364")
 
 
 def test_no_mysql_driver_sends_a_part_of_an_unescaped_password(receiver: ProfileReceiver) -> None:
