@@ -177,7 +177,7 @@ class Watchdog:
 
 
 def _measure(thread: _WatchedThread, native_id: int | None, frame: FrameType | None) -> ThreadUsage:
-    """Return what a thread has used for its request since the last measurement."""
+    """Return a thread's CPU time and page faults for its request since the last measurement."""
     earlier = thread.usage
     if native_id is None:  # it has exited
         return _NO_USAGE

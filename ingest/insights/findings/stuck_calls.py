@@ -53,7 +53,7 @@ def _stack_of(calls: RunningCalls) -> CodeStack:
 
 
 def _note(notes: CallNotes) -> tuple[Piece, ...]:
-    """Return what an incident's message adds about the oldest call."""
+    """Return the sentences of an incident's message with the oldest call's pid and lock holder."""
     pieces = [] if notes.pid is None else [(f"The oldest call has pid {notes.pid}.", True)]
     if notes.lock is not None:
         pieces += [*[(" ", True)] * bool(pieces), *lock_pieces(*astuple(notes.lock))]

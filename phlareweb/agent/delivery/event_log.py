@@ -106,7 +106,7 @@ class EventLog:
         return DumpProgress.NEEDS_HELD_GIL if is_stuck else DumpProgress.NEEDS_TASKS
 
     def requested_dump(self, request: int) -> ProcessDump | None:
-        """Return what has arrived of the dump with this number, or None if not even its threads have."""
+        """Return the dump for a request number, possibly without tasks. None until its threads are logged."""
         threads, tasks = self._parts_of(request)
         self._aggregator.dumps.threads = self._aggregator.dumps.tasks = None
         slots = [] if self._ring is None else self._ring.running_calls()

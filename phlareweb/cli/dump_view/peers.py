@@ -17,7 +17,7 @@ class Peers:
     """Reads ``/proc``, so it is only for processes that are still running."""
 
     def describe(self, pid: int, call: SystemCall | None, waits_for_child: bool) -> str:
-        """Return what a thread of ``pid`` is doing, or an empty string if that involves no other process."""
+        """Describe a thread's wait for another process. Return an empty string for any other activity."""
         if waits_for_child or (call is not None and call.kind is KernelWait.CHILD):
             has_target = call is not None and call.kind is KernelWait.CHILD and call.target > 0
             return self._child_wait(pid, [call.target] if call and has_target else self._children(pid))
