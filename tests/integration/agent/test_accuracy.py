@@ -157,7 +157,9 @@ def test_each_process_reports_its_own_memory(receiver: ProfileReceiver) -> None:
     scenario(receiver, "hold_in_forks", "--memory", PHLARE_AGENT_UPLOAD_SECONDS="300")
 
     def by_series() -> dict[frozenset[tuple[str, str]], int]:
-        return {frozenset(one.labels.items()): one.value for one in receiver.select("inuse_space", "hold")}
+        # A small allocation in the barrier's wait is sometimes sampled too, and has `hold` as its caller.
+        samples = [one for one in receiver.select("inuse_space", "hold") if one.functions[0] == "hold"]
+        return {frozenset(one.labels.items()): one.value for one in samples}
 
     wait_for(lambda: len(by_series()) == 3, 30, "three series arrive")
     assert sum(by_series().values()) / MIB == pytest.approx(90, rel=0.02)
