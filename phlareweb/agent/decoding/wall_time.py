@@ -74,8 +74,9 @@ class WallAttribution:
         them. Concurrent calls are sampled at the same instants, so their errors add up instead of cancelling out.
         Of short calls, one upload shows only a large deficit, so it is also summed over uploads (a CUSUM test).
         """
-        count = sum([count for _, count in self.sampled[labels].values()])
-        weight_ns = max(self._periods_ns[labels], _PERIOD_NS, sampled_ns // (count or 1))
+        # Heavy samples cause most of the error, so many light ones of a thread must not hide the few of its tasks.
+        squared_ns = sum([weight * weight // (count or 1) for weight, count in self.sampled[labels].values()])
+        weight_ns = max(self._periods_ns[labels], _PERIOD_NS, squared_ns // (sampled_ns or 1))
         deficit_ns = max(0, self._unexplained_ns[labels] + duration_ns - round(_CUSUM_SLACK * sampled_ns))
         self._unexplained_ns[labels] = min(deficit_ns, 2 * _CUSUM_SAMPLES * weight_ns)
         calls = self._calls[labels]

@@ -16,7 +16,7 @@
 
 #include <dlfcn.h>
 
-/* One cycle samples about this many tasks at most, and these represent the others. */
+/* One cycle samples about this many tasks in calls at most, and as many outside. These represent the others. */
 constexpr int MAX_TASKS = 50;
 /* A run has only one path, so rare cycles that cover all its tasks err less than frequent ones that cover a few. */
 constexpr int MAX_SCRIPT_TASKS = 1024;
@@ -68,8 +68,9 @@ static int64_t dumped_tasks;
 static struct {
     int64_t at, background_at;               /* the last cycle, and the last that sampled the tasks outside calls */
     int64_t call_weight_ns, other_weight_ns; /* of a task in a call and outside; 0 if this cycle skips them */
-    int64_t dozed_ns; /* the time since the previous cycle in which cycles were skipped and no call ran */
-    uint64_t tasks, stride;
+    int64_t dozed_ns;       /* the time since the previous cycle in which cycles were skipped and no call ran */
+    uint64_t tasks, stride; /* all tasks, and how many of those outside calls one sample stands for */
+    uint64_t call_tasks, call_stride; /* likewise, for the tasks in calls; counted only if `stride` exceeds 1 */
     bool is_of_script;
 
     struct {
@@ -144,12 +145,16 @@ static bool is_drawn(uint64_t key, uint64_t seed, uint64_t stride) {
     return stride == 1 || hash_bits(hash_bits(key, 64) ^ seed, 32) % stride == 0;
 }
 
-/* All tasks of a call are chosen together, because they share its wall time. */
-static bool is_chosen(PyObject *task, PyObject *context, uint64_t stride) {
+static uint64_t call_of(PyObject *context) {
     log_lock();
     begin_peeking(READ_DIRECTLY);
     uint64_t call = peek_call((uintptr_t)context).identity.id;
     log_unlock();
+    return call;
+}
+
+/* All tasks of a call are chosen together, because they share its wall time. */
+static bool is_chosen(PyObject *task, uint64_t call, uint64_t stride) {
     if (!(call ? cycle.call_weight_ns : cycle.other_weight_ns)) return false;
     return is_drawn(call ? call : (uintptr_t)task, (uint64_t)cycle.at, stride);
 }
@@ -160,14 +165,9 @@ static bool is_busy(uint64_t call) {
     return false;
 }
 
-/* Returns what an event loop is running for the context's call or run. */
-static struct running_callback find_running_callback(PyObject *context) {
+/* Returns what an event loop is running for a call or, if `call` is 0, for the run. */
+static struct running_callback find_running_callback(uint64_t call) {
     struct running_callback found = {0};
-    if (!cycle.callback_count) return found;
-    log_lock();
-    begin_peeking(READ_DIRECTLY);
-    uint64_t call = peek_call((uintptr_t)context).identity.id;
-    log_unlock();
     for (int index = 0; index < cycle.callback_count && !found.blocked_thread; index++)
         if (cycle.callbacks[index].call == (call ? call : RUN_ID)) found = cycle.callbacks[index];
     return found;
@@ -225,8 +225,9 @@ static void sample_task(PyObject *task, uint64_t drawn) {
     if (is_done(task)) return;
     struct task_fields fields = fields_of(task);
     if (!fields.is_in_running_loop || !fields.coroutine) return;
-    uint64_t stride = drawn > 1 ? drawn : stride_of(task, fields.context);
-    if (!is_chosen(task, fields.context, stride / drawn)) return;
+    uint64_t call = call_of(fields.context);
+    uint64_t stride = drawn > 1 ? drawn : call ? cycle.call_stride : stride_of(task, fields.context);
+    if (!is_chosen(task, call, stride / drawn)) return;
     PyObject *generator = generator_in(fields.coroutine);
     if (generator && is_executing(generator)) return;
     PyObject *future = task_attribute(task, waiter_descriptor, names._fut_waiter);
@@ -235,7 +236,7 @@ static void sample_task(PyObject *task, uint64_t drawn) {
     /* A compiled coroutine has no frames, so its task's stack is only its link. */
     bool is_suspended = depth || future, waits_for_tasks = represents_tasks(future);
     /* A task that has yet to start matters only to a path on which it waits for the blocked loop. */
-    struct running_callback running = find_running_callback(fields.context);
+    struct running_callback running = find_running_callback(call);
     if (!is_suspended && !running.blocked_thread) return;
     log_lock();
     begin_stack(READ_DIRECTLY);
@@ -277,7 +278,7 @@ static void sample_greenlet(PyObject *greenlet, [[maybe_unused]] uint64_t drawn)
     bool is_main = !attribute(greenlet, names.parent);
     uint64_t stride = is_main ? 1 : cycle.stride;
     PyObject *context = attribute(greenlet, names.gr_context), *name = is_main ? names.main_greenlet : nullptr;
-    if (!is_chosen(greenlet, context, stride)) return;
+    if (!is_chosen(greenlet, call_of(context), stride)) return;
     if (!name) visit_referents(greenlet, find_greenlet_name, &name);
     log_lock();
     begin_peeking(READ_SAFELY); /* a thread's state may be stale */
@@ -303,6 +304,10 @@ static bool has_suspended_greenlets(void) {
 
 static void count_task(PyObject *task, uint64_t drawn) {
     if (!is_done(task)) cycle.tasks += drawn;
+}
+
+static void count_task_in_call(PyObject *task, uint64_t drawn) {
+    if (!is_done(task) && call_of(fields_of(task).context)) cycle.call_tasks += drawn;
 }
 
 static uint64_t new_seed(void) {
@@ -507,7 +512,7 @@ static void begin_cycle(int64_t now) {
     cycle.at = now;
     cycle.is_of_script = is_script();
     cycle.known_main_tasks = cycle.main_tasks;
-    cycle.tasks = cycle.main_tasks.count = cycle.busy_count = cycle.callback_count = 0;
+    cycle.tasks = cycle.call_tasks = cycle.main_tasks.count = cycle.busy_count = cycle.callback_count = 0;
 }
 
 static void run_cycle(PyThreadState *state) {
@@ -526,8 +531,12 @@ static void run_cycle(PyThreadState *state) {
     for_each_task(count_task, cycle.stride / COUNTED_PER_SAMPLED + 1); /* by the stride of the previous cycle */
     for_each_in_set(greenlet_set, count_task, 1);
     cycle.stride = cycle.tasks / (cycle.is_of_script ? MAX_SCRIPT_TASKS : MAX_TASKS) + 1;
+    /* Idle connections and other background tasks must not thin the samples of a few calls. */
+    bool has_calls = calls_begun != calls_ended;
+    if (has_calls && cycle.stride > 1) for_each_task(count_task_in_call, cycle.stride / COUNTED_PER_SAMPLED + 1);
+    cycle.call_stride = Py_MIN(cycle.call_tasks / MAX_TASKS + 1, cycle.stride);
     /* Each task must be read to find the tasks of a call, or a script's main task. */
-    bool reads_all = calls_begun != calls_ended || (cycle.is_of_script && !cycle.known_main_tasks.count);
+    bool reads_all = has_calls || (cycle.is_of_script && !cycle.known_main_tasks.count);
     for_each_task(sample_task, reads_all ? 1 : cycle.stride);
     for_each_in_set(greenlet_set, sample_greenlet, 1);
     dump_tasks_routinely();

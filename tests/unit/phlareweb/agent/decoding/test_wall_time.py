@@ -56,6 +56,21 @@ def test_concurrent_calls_get_a_gap_for_an_unseen_wait_but_not_for_their_common_
     assert gaps_of_long_calls(seed, concurrency, visible_share=0.5) == 50
 
 
+def test_the_error_of_rare_task_samples_is_no_gap_beside_frequent_samples_of_a_thread():
+    rng, gaps, calls = Random(1), 0, 40
+    fetch = ((("fetch", "views.py", 9),), LABELS)
+    for _ in range(500):
+        wall, samples = WallAttribution(), {}
+        wall.add_calls(LABELS, calls, calls * 900 * MS, 900 * MS, 0)
+        wall.sampled[LABELS][RENDER] = [calls * 300 * MS, calls * 300 // PERIOD_MS]
+        count = sum(rng.random() < 0.6 for _ in range(calls))  # a sample per second, of waits of 600 ms
+        wall.sampled[LABELS][fetch] = [count * 1000 * MS, count]
+        wall.settle(samples, UPLOAD_MS * MS)
+        gaps += samples.keys() != {RENDER, fetch}
+
+    assert gaps == 0
+
+
 def test_a_smaller_wait_without_a_stack_shows_over_many_uploads():
     assert shares(WallAttribution(), 1500, 1050)["render"] == pytest.approx(0.7, abs=0.05)
 
