@@ -112,7 +112,7 @@ static PyObject *call_soon(PyObject *self, PyObject *const *arguments, size_t fl
         if (Py_TYPE(context) == python.context_type) {
             share_variables(context);
             bool is_join = count == 3 && is_asyncio_task(arguments[2]);
-            if (has_task_step(arguments + 1, count - 1) || (count == 3 && is_owned_by_future(context, arguments[2])))
+            if ((count == 3 && is_owned_by_future(context, arguments[2])) || has_task_step(arguments + 1, count - 1))
                 wake_context(context, is_join);
             else
                 lease = (struct lease){(uintptr_t)context, wake_callback(context, is_join)};
