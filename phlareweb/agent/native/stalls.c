@@ -7,14 +7,23 @@
  * The loops of a process that has long been idle are polled less often. A call or CPU work ends that at once, but a
  * callback that sleeps is seen late. Such a callback usually recurs, so the first one restores the rate for good.
  *
+ * A poll costs mostly its wake-up. Since Python 3.14, a context watcher can note when each callback begins, so a poll
+ * that finds one also knows its age. Under a budget, the loops are then polled just often enough to find every stall
+ * before it reaches the threshold. Its beginning has only one stack, so a stall restores the full rate for a while.
+ *
  * Wrapping callbacks is slow and misses uvloop; a heartbeat cannot distinguish a blocked loop from a busy one.
  */
 #include "stalls.h"
 
+#include "budget.h"
 #include "stacks.h"
+
+#include <dlfcn.h>
 
 constexpr int MAX_LOOPS = 256;
 constexpr int PERIODS_PER_IDLE_POLL = 4; /* `schemas.POLLS_PER_THRESHOLD`, so that a stall is still seen */
+constexpr int PERIODS_PER_BUDGETED_POLL = PERIODS_PER_IDLE_POLL - 1;
+constexpr int64_t FULL_RATE_AFTER_STALL_NS = 60 * SECOND;
 
 /* `stalls.StallCause` has the same values. */
 enum stall_cause { CAUSE_CODE, CAUSE_GARBAGE_COLLECTION, CAUSE_GIL };
@@ -32,8 +41,9 @@ static struct loop {
     PyObject *object, *is_running, *tasks;
     atomic_bool has_stopped;
     _Atomic uintptr_t idle_context; /* the thread's context between callbacks */
+    _Atomic int64_t switched_at;    /* the thread's latest context switch under a budget, up to a tick early */
 
-    /* The sampling thread's record of the running callback. */
+    /* The sampling thread's record of the running callback. Without one, `tid` is 0. */
     struct callback {
         pid_t tid;
         uint64_t version;
@@ -48,8 +58,33 @@ atomic_bool is_polling_loops;
 
 static _Atomic int64_t period_ns;
 static int64_t polled_at;
+static int64_t pause_ns;           /* from the last poll to the next */
+static int64_t full_rate_until;    /* under a budget */
 static bool has_running_callback;  /* at the last poll */
+static bool has_long_callback;     /* likewise, one that has run for a period */
 static bool has_slept_in_callback; /* without ending the idle time */
+
+static atomic_bool has_context_watcher;
+static THREAD_LOCAL struct loop *own_loop; /* the slot that this thread had last */
+
+static int note_context_switch([[maybe_unused]] int event, [[maybe_unused]] PyObject *context) {
+    if (is_budgeted && own_loop && own_loop->state == PyThreadState_Get())
+        atomic_store_explicit(&own_loop->switched_at, read_clock(CLOCK_MONOTONIC_COARSE), memory_order_relaxed);
+    return 0;
+}
+
+/* An interpreter has few slots for watchers. Without one, the loops are polled at the full rate. */
+static void add_context_watcher(void) {
+    static atomic_bool is_attempted;
+    if (atomic_exchange(&is_attempted, true)) return;
+    int (*add_watcher)(typeof(note_context_switch) *) = dlsym(RTLD_DEFAULT, "PyContext_AddWatcher");
+    has_context_watcher = add_watcher && add_watcher(note_context_switch) >= 0;
+    PyErr_Clear();
+}
+
+static bool knows_callback_ages(void) {
+    return is_budgeted && has_context_watcher;
+}
 
 static struct context_state read_context(PyThreadState *state) {
     struct context_state found;
@@ -71,7 +106,8 @@ static bool is_asleep(enum thread_activity activity) {
 /* Adds the time since the last poll. Time in which the machine did not run the program is not the callback's fault. */
 static void add_blocked_time(struct callback *callback, const struct callback *now, enum thread_activity activity) {
     int64_t elapsed_ns = now->seen_at - callback->seen_at, cpu_ns = now->cpu_ns - callback->cpu_ns, waited_ns = 0;
-    if (elapsed_ns > 2 * period_ns) elapsed_ns = Py_MAX(period_ns, cpu_ns); /* the process may have been stopped */
+    if (elapsed_ns > pause_ns + period_ns)
+        elapsed_ns = Py_MAX(period_ns, cpu_ns); /* the process may have been stopped */
     if (is_asleep(activity)) waited_ns = elapsed_ns;
     /* The holder of the GIL may be waiting for a core, so only the CPU time of the other threads counts. */
     if (activity == ACTIVITY_WAITS_FOR_GIL) waited_ns = now->process_cpu_ns - callback->process_cpu_ns - cpu_ns;
@@ -97,27 +133,55 @@ static void log_stall(struct loop *loop, enum thread_activity activity) {
     log_unlock();
 }
 
+/* Begins the record of a callback that a poll sees for the first time. Returns whether it has time to add already. */
+static bool begin_callback(struct loop *loop, struct callback now) {
+    struct callback previous = loop->callback;
+    int64_t switched_at = loop->switched_at;
+    loop->callback = now;
+    /* A switch of greenlets counts as a new callback too, but is not reported to watchers. */
+    if (!knows_callback_ages() || switched_at < previous.seen_at - period_ns) {
+        loop->callback.seen_at = read_clock(CLOCK_MONOTONIC);
+        return false;
+    }
+    /* `decoding/stalls.py` adds the half period by which a poll at the full rate is late on average. */
+    loop->callback.seen_at = switched_at + period_ns / 2;
+    if (now.seen_at - switched_at < period_ns) return false;
+    /* These clocks include earlier callbacks, but `add_blocked_time` adds no more than the elapsed time. */
+    loop->callback.cpu_ns = Py_MIN(previous.cpu_ns, now.cpu_ns); /* the slot may have been another thread's */
+    loop->callback.process_cpu_ns = previous.process_cpu_ns;
+    return true;
+}
+
 static void poll_loop(struct loop *loop, pid_t tid, bool is_long_idle) {
-    /* The clock is read first here and last below, so that the measured interval lies within the callback. */
-    int64_t before = read_clock(CLOCK_MONOTONIC);
+    /* The clock is read before the context, and after it when a record begins, so a measured interval lies within the
+     * callback. */
+    struct callback now = {.seen_at = read_clock(CLOCK_MONOTONIC)}, *callback = &loop->callback;
     struct context_state found = read_context(loop->state);
-    if (!is_in_callback(loop, found.context)) {
-        loop->callback.tid = 0;
+    bool is_running = is_in_callback(loop, found.context);
+    if (is_running || knows_callback_ages()) {
+        now.cpu_ns = read_clock(cpu_clock_of(tid));
+        now.process_cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
+    }
+    if (!is_running) {
+        *callback = now;
         return;
     }
     has_running_callback = true;
-    struct callback now = {.tid = tid, .version = found.version, .seen_at = before};
-    now.cpu_ns = read_clock(cpu_clock_of(tid));
-    now.process_cpu_ns = read_clock(CLOCK_PROCESS_CPUTIME_ID);
-    if (loop->callback.tid != tid || loop->callback.version != found.version) {
-        now.seen_at = read_clock(CLOCK_MONOTONIC);
-        loop->callback = now;
-        return;
-    }
+    now.tid = tid;
+    now.version = found.version;
+    if ((callback->tid != tid || callback->version != found.version) && !begin_callback(loop, now)) return;
+    has_long_callback = true;
     enum thread_activity activity = activity_or_state_of(tid);
-    add_blocked_time(&loop->callback, &now, activity);
+    add_blocked_time(callback, &now, activity);
     if (is_long_idle && is_asleep(activity)) has_slept_in_callback = true;
-    if (loop->callback.blocked_ns > loop->callback.logged_ns) log_stall(loop, activity);
+    if (callback->blocked_ns >= PERIODS_PER_IDLE_POLL * period_ns)
+        full_rate_until = now.seen_at + FULL_RATE_AFTER_STALL_NS;
+    if (callback->blocked_ns > callback->logged_ns) log_stall(loop, activity);
+}
+
+static int periods_until_poll(bool is_long_idle) {
+    if (is_long_idle && !has_running_callback && !has_slept_in_callback) return PERIODS_PER_IDLE_POLL;
+    return knows_callback_ages() && !has_long_callback && polled_at >= full_rate_until ? PERIODS_PER_BUDGETED_POLL : 1;
 }
 
 bool has_loops(void) {
@@ -129,7 +193,7 @@ bool has_loops(void) {
 int64_t poll_loops(int64_t now, bool is_long_idle) {
     if (now - polled_at >= period_ns) {
         polled_at = now;
-        has_running_callback = false;
+        has_running_callback = has_long_callback = false;
         for (struct loop *loop = loops; loop < loops + loop_slots; loop++) {
             pid_t tid = loop->tid;
             if (tid && !loop->has_stopped) poll_loop(loop, tid, is_long_idle);
@@ -137,8 +201,8 @@ int64_t poll_loops(int64_t now, bool is_long_idle) {
         is_polling_loops = false; /* first, so that a loop that starts meanwhile is not missed */
     }
     if (has_loops()) is_polling_loops = true;
-    bool is_quiet = is_long_idle && !has_running_callback && !has_slept_in_callback;
-    return is_polling_loops ? polled_at + period_ns * (is_quiet ? PERIODS_PER_IDLE_POLL : 1) : now + NEVER;
+    pause_ns = period_ns * periods_until_poll(is_long_idle);
+    return is_polling_loops ? polled_at + pause_ns : now + NEVER;
 }
 
 static struct loop *find_loop(pid_t tid) {
@@ -165,6 +229,8 @@ void watch_loop(PyObject *object, PyObject *is_running, PyObject *tasks, int64_t
     loop->has_stopped = false;
     period_ns = poll_period_ns;
     loop->tid = current_tid();
+    own_loop = loop;
+    add_context_watcher();
 }
 
 void unwatch_loop(pid_t tid) {
@@ -225,4 +291,5 @@ bool is_running_loop(PyObject *object) {
 void stalls_reset(void) {
     loop_slots = 0;
     has_slept_in_callback = false;
+    full_rate_until = 0;
 }

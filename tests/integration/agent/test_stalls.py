@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections import Counter
 
 import pytest
 
+from tests.integration.agent.programs import planned_stall
 from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.agent.interpreters import PYTHONS
 from tests.support.cluster.cluster import wait_for
@@ -49,3 +51,12 @@ def test_an_idle_saturated_or_stopped_loop_has_no_stall(receiver: ProfileReceive
     wait_for(lambda: receiver.total("wall", "run") > 0 and receiver.cpu_seconds() > 0.4, 30, "the samples arrive")
 
     assert receiver.select("stall") == []
+
+
+def test_a_steady_loop_is_polled_less_often_but_its_stall_has_its_length(receiver: ProfileReceiver) -> None:
+    threshold_ms = 4 * planned_stall.PERIOD_MS
+    done = receiver.profile([sys.executable, "planned_stall.py"], PHLARE_AGENT_STALL_MS=str(threshold_ms))
+    report = json.loads(done.stdout)
+
+    assert report["shown_ms"] == pytest.approx(report["true_ms"], abs=1.25 * planned_stall.PERIOD_MS)
+    assert (report["wakeups_per_period"] < 0.7) == (sys.version_info >= (3, 14)), report
