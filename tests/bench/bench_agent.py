@@ -191,10 +191,17 @@ class Server:
 
 class _Accept(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
+        self._accept(b"")
+
+    def do_PUT(self) -> None:
+        self._accept(b"{}")  # ddtrace's tracer expects JSON
+
+    def _accept(self, response: bytes) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
         self.send_response(200)
-        self.send_header("Content-Length", "0")
+        self.send_header("Content-Length", str(len(response)))
         self.end_headers()
+        self.wfile.write(response)
 
     def log_message(self, *_arguments: object) -> None:
         pass

@@ -10,8 +10,9 @@ uploader's CPU time is included.
 Each start is measured in its first minute. It then ages while the next ones are measured, and is measured again in its
 steady state. That takes about two minutes per start and comparison. The default is the fleet's Django application.
 
-``peers`` compares the steady state of ``default`` with pyroscope-io and ddtrace, which must be installed beside the
-application. They have no warm-up, so their starts are measured while those of ``phlare run`` age.
+``peers`` measures only the steady state of ``default``, and adds four instances: pyroscope-io and ddtrace with their
+defaults, the first with its signal sampler, and the second with its tracer. Both must be installed beside the
+application. Each of the seven instances then gets about a seventh of its capacity.
 
 ``tasks`` is no web application, but a script with 100 000 live asyncio tasks.
 """
@@ -59,7 +60,13 @@ _COMPARISONS = ("default", "source", "peers", "memory", "tasks")
 _FLEET = Path(__file__).with_name("fleet")
 _MEMORY_OPTIONS = ("--memory", "--native-memory")
 #: The code that starts another profiler in a worker.
-_STARTS = OTHER_PROFILERS | {
+_PEERS = OTHER_PROFILERS | {
+    "pyroscope-io, signal sampler": OTHER_PROFILERS["pyroscope-io"].replace(
+        ")", ", cpu_implementation=pyroscope.ProfilerImplementation.Signal)"
+    ),
+    "ddtrace, with tracer": OTHER_PROFILERS["ddtrace"].replace('"TRACE", ', "") + "import ddtrace.auto",
+}
+_STARTS = _PEERS | {
     "memray": "import memray, os; worker.tracker = memray.Tracker(os.path.expanduser('~/memray.bin')).__enter__()"
 }
 #: Code is still being loaded during this time.
@@ -88,6 +95,10 @@ class _Start:
         self._instances, self._paths, self._rng = instances, paths, random.Random(seed)
         self.send(0)  # the first response waits for the start
         self.started = time.monotonic()
+
+    def beside(self, instances: dict[str, _Instance], seed: int) -> _Start:
+        """Return a start with further instances."""
+        return _Start(self._instances | instances, self._paths, seed)
 
     def send(self, seconds: float) -> int:
         """Return how many requests each instance has served, which is at least one."""
@@ -139,37 +150,34 @@ def _profilers(options: argparse.Namespace, comparison: str) -> tuple[str, ...]:
 
 
 @contextmanager
-def _started(
-    options: argparse.Namespace, comparison: str, profilers: Iterable[str], paths: list[str], url: str, seed: int
-) -> Iterator[_Start]:
+def _all_served(
+    options: argparse.Namespace, comparison: str, profilers: Iterable[str], url: str, seed: int
+) -> Iterator[dict[str, _Instance]]:
     with ExitStack() as running:
-        names = (_PLAIN, *profilers)
-        instances = {name: running.enter_context(_served(options, comparison, name, url, seed)) for name in names}
-        yield _Start(instances, paths, seed)
+        yield {name: running.enter_context(_served(options, comparison, name, url, seed)) for name in profilers}
 
 
 def _compare(options: argparse.Namespace, comparison: str, paths: list[str], url: str) -> None:
-    seeds, ageing, young, of_peers, steady = range(1, options.starts + 1), [], [], [], []
+    ageing, young, steady = {}, [], []
+    peers, seconds = (_PEERS, _DDTRACE_UPLOAD_SECONDS) if comparison == "peers" else ((), options.seconds)
     with ExitStack() as running:
-        for seed in seeds:
-            start = running.enter_context(
-                _started(options, comparison, _profilers(options, comparison), paths, url, seed)
-            )
-            ageing.append(start)
-            if comparison != "peers":
-                young.append(start.measure(_LOADING_SECONDS, options.seconds))
+        for seed in range(1, options.starts + 1):
+            names = (_PLAIN, *_profilers(options, comparison))
+            instances = running.enter_context(_all_served(options, comparison, names, url, seed))
+            ageing[seed] = _Start(instances, paths, seed)
+            if not peers:
+                young.append(ageing[seed].measure(_LOADING_SECONDS, options.seconds))
         if young:
             _report(comparison, YOUNG, young)
-        for seed in seeds if comparison == "peers" else ():  # one by one, because they use CPU time while they wait
-            with _started(options, comparison, OTHER_PROFILERS, paths, url, seed) as start:
-                of_peers.append(start.measure(_LOADING_SECONDS, _DDTRACE_UPLOAD_SECONDS))
-        peers = _report(comparison, STEADY, of_peers) if of_peers else {}
-        for start in ageing:
+        for seed, start in ageing.items():
             wait_for_warm_up(start.started)
-            steady.append(start.measure(SETTLING_SECONDS, options.seconds))
-    own = _report(comparison, STEADY, steady)
+            # The peers have no warm-up, and would use CPU time while they wait.
+            with _all_served(options, comparison, peers, url, seed) as instances:
+                steady.append(start.beside(instances, seed).measure(SETTLING_SECONDS, seconds))
+    added = _report(comparison, STEADY, steady)
     if peers:
-        show("peers: overhead relative to the better peer", own[PHLARE] / min(peers.values()), "x", "<= 0.75")
+        best_default = min(added[name] for name in OTHER_PROFILERS)
+        show("peers: overhead relative to the better peer's default", added[PHLARE] / best_default, "x", "<= 1")
 
 
 def _script_cpu_seconds(checkout: Path | None, launcher: list[str]) -> float:
