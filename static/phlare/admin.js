@@ -67,9 +67,15 @@ document.addEventListener('keydown', (event) => {
     const { menu, opener } = opened;
     opened = null;
     (menu.querySelector('#changelist-filter-close') ?? opener).click();
-    opener.focus();
+    focusWhenClosed(menu, opener);
   }
 });
+
+/** The filter sheet traps the focus until it has closed, and then returns it to an element of its own. */
+function focusWhenClosed(menu, opener) {
+  if (!menu.checkVisibility()) opener.focus();
+  else if (!opened) requestAnimationFrame(() => focusWhenClosed(menu, opener));
+}
 
 // Opening a menu by keyboard moves the focus into it.
 document.addEventListener(
