@@ -132,7 +132,7 @@ def test_alerts_are_created_sent_silenced_and_deleted(page: Page) -> None:
 
         button(page, "Delete CPU above 2 cores").click()
         button(page, "Delete").click()
-        assert re.match(r"Resolved after \w+: CPU above", messages(6)[5])
+        assert messages(6)[5].startswith("Closed, because its rule was deleted or changed: CPU above")
         expect(page.locator("#silences")).to_contain_text("CPU above 2 cores")
         button(page, "Expire silence").click()
         expect(page.locator("#silences")).to_be_hidden()
