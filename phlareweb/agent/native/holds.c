@@ -15,9 +15,11 @@ static size_t first_slot_of(uintptr_t lock) {
     return WAYS * hash_bits(lock, SET_BITS);
 }
 
-static struct hold *find_in_set(size_t first_slot, uintptr_t lock) {
-    for (size_t slot = first_slot; slot < first_slot + WAYS; slot++)
-        if (atomic_load_explicit(&locks[slot], memory_order_acquire) == lock) return &holds[slot];
+static inline struct hold *find_in_set(size_t first_slot, uintptr_t lock) {
+#pragma GCC unroll WAYS
+    for (size_t way = 0; way < WAYS; way++)
+        if (atomic_load_explicit(&locks[first_slot + way], memory_order_acquire) == lock)
+            return &holds[first_slot + way];
     return nullptr;
 }
 

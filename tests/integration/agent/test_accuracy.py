@@ -126,6 +126,18 @@ def test_lock_wait_and_hold_times_are_close_to_the_measured_times(receiver: Prof
     assert locks == {f"resources.py:{source.index('        with lock:') + 1}"}
 
 
+def test_each_way_to_acquire_a_lock_has_its_wait_and_its_hold(receiver: ProfileReceiver) -> None:
+    durations_ns = json.loads(receiver.profile([sys.executable, "acquisitions.py"]).stdout)
+    wait_for(lambda: receiver.total("delay", "wait_for_release") and receiver.total("hold"), 30, "the locks arrive")
+
+    for name in ("hold_without_blocking", "hold_without_arguments", "fail_without_blocking", "time_out"):
+        assert 0.1e9 <= receiver.total("hold", name) <= durations_ns[name], name
+    for name in ("time_out", "wait_for_release"):
+        assert 0.1e9 <= receiver.total("delay", name) <= durations_ns[name], name
+    for name in ("hold_without_blocking", "hold_without_arguments"):
+        assert receiver.total("delay", name) == 0, name
+
+
 def test_each_kind_of_leak_is_attributed_to_its_function_and_other_resident_memory_is_shown(
     receiver: ProfileReceiver,
 ) -> None:
