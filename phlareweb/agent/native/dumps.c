@@ -113,12 +113,12 @@ static void log_thread(struct thread *thread, int64_t began) {
     enum loop_phase phase = loop_phase_of(thread->state, event->reference);
     event->value = read_clock(cpu_clock_of(thread->tid)) == thread->cpu_ns ? thread->active_at : began;
     event->count = phase == IN_CALLBACK ? callback_time(thread->state) : 0;
-    event->detail = (uint16_t)activity_or_state_of(thread->tid);
+    char text[160] = {0};
+    bool has_text = read_thread_file(thread->tid, "/syscall", text, sizeof text - 1);
+    event->detail = (uint16_t)(has_text ? activity_in(text) : activity_or_state_of(thread->tid));
     if (!IS_FREE_THREADED && holds_gil(thread->state)) event->detail |= HOLDS_GIL;
     if (phase != NO_LOOP) event->detail |= phase == IN_CALLBACK ? RUNS_LOOP | IS_IN_CALLBACK : RUNS_LOOP;
-    char text[160] = {0};
-    if (read_thread_file(thread->tid, "/syscall", text, sizeof text - 1))
-        log_bytes(EVENT_DUMP_SYSTEM_CALL, thread->tid, text, strlen(text));
+    if (has_text) log_bytes(EVENT_DUMP_SYSTEM_CALL, thread->tid, text, strlen(text));
     log_lock_wait(thread, began);
 }
 

@@ -145,8 +145,12 @@ unsigned long native_id_of(PyThreadState *state) {
 }
 
 enum thread_activity activity_of(pid_t tid) {
-    char text[48] = {0}, *end;
-    if (!read_thread_file(tid, "/syscall", text, sizeof text - 1)) return ACTIVITY_UNKNOWN;
+    char text[48] = {0};
+    return read_thread_file(tid, "/syscall", text, sizeof text - 1) ? activity_in(text) : ACTIVITY_UNKNOWN;
+}
+
+enum thread_activity activity_in(const char *text) {
+    char *end;
     /* "running", "-1 ..." during a page fault, or the number of a system call and its arguments. */
     if (text[0] == 'r' || text[0] == '-') return ACTIVITY_RUNNABLE;
     long number = strtol(text, &end, 10);

@@ -108,6 +108,7 @@ enum thread_activity {
 };
 enum thread_activity activity_of(pid_t tid);
 enum thread_activity activity_or_state_of(pid_t tid);
+enum thread_activity activity_in(const char *text); /* of /proc/<pid>/task/<tid>/syscall */
 
 /* Reads for one sample, through a cache that saves system calls. They need the log's lock. READ_DIRECTLY is for a
  * caller that holds the GIL at a point where Python code could run. Without a GIL, the objects must also be its own,
