@@ -3,23 +3,16 @@
 from __future__ import annotations
 
 import argparse
-import json
-import os
 import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-from phlareweb.agent.delivery.procfs import program_start_ns
-from phlareweb.agent.delivery.source_files import SourceRequest, read_source
+from phlareweb.agent.delivery.dumps import ProcessDump
 from phlareweb.attach.processes import command_of
 from phlareweb.cli.dump_view.collection import collect_dumps, profiled_programs
 from phlareweb.cli.dump_view.errors import DumpError
-from phlareweb.cli.dump_view.layout import dump_document, dump_lines
-from phlareweb.cli.dump_view.peers import Peers
-from phlareweb.cli.dump_view.view import DumpView
-from phlareweb.cli.run_summary.own_code import OwnCode
 from phlareweb.common.text.terminal import printable_lines
 
 SUMMARY = "Show what a running Python program is doing right now, and why it is stuck: phlare dump"
@@ -34,16 +27,21 @@ def dump(arguments: Sequence[str]) -> NoReturn:
     """Print the dump that ``arguments`` ask for, and exit."""
     options = _parser().parse_args(arguments)
     try:
-        dumps = collect_dumps(_only_program() if options.pid is None else options.pid)
+        dumps = collect_dumps(_only_program() if options.pid is None else options.pid, meanwhile=_load_formatter)
     except DumpError as error:
         sys.exit(printable_lines(f"Error: {error}".splitlines()).rstrip())
-    source = SourceRequest(program_start_ns(dumps[0].pid), os.geteuid(), os.getegid())
-    view = DumpView(dumps, lambda path: read_source(source, path), OwnCode(tuple(dumps[0].packages)), Peers())
-    text = json.dumps(dump_document(view)) + "\n" if options.json else printable_lines(dump_lines(view, options.full))
+    text = _load_formatter()(dumps, options.json, options.full)
     with suppress(BrokenPipeError):  # as in `phlare dump | head`
         sys.stdout.buffer.write(text.encode(sys.stdout.encoding, "replace"))
         sys.stdout.buffer.flush()
     sys.exit()
+
+
+def _load_formatter() -> Callable[[Sequence[ProcessDump], bool, bool], str]:
+    """The import takes about as long as the wait for a GIL that is not released, so it is done during that wait."""
+    from phlareweb.cli.dump_view.output import dump_text
+
+    return dump_text
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 
 from phlareweb.agent.delivery.dumps import EntryKind, ProcessDump, decode_dump, dump_address, profiled_pids
@@ -27,8 +27,11 @@ def profiled_programs() -> list[list[int]]:
     return list(programs.values())
 
 
-def collect_dumps(pid: int) -> list[ProcessDump]:
-    """Return the dumps of a process and of its Python descendants. Raises DumpError."""
+def collect_dumps(pid: int, meanwhile: Callable[[], object] = lambda: None) -> list[ProcessDump]:
+    """Return the dumps of a process and of its Python descendants. Raises DumpError.
+
+    ``meanwhile`` is called while profiled processes take their dumps.
+    """
     if not processes.is_running(pid):
         raise DumpError(f"There is no process {pid}. Inside a container, only the container's own are visible.")
     profiled = [other for other in sorted(_other_profiled_pids()) if other == pid or pid in _ancestors(other)]
@@ -39,7 +42,7 @@ def collect_dumps(pid: int) -> list[ProcessDump]:
         return read_program(pid)
     if not (own := list(filter(_is_own, profiled))):
         raise DumpError(f"Process {profiled[0]} belongs to another user. Run this command as that user, or as root.")
-    if not (dumps := [dump if dump.has_threads else _with_threads(dump) for dump in _request(own)]):
+    if not (dumps := [dump if dump.has_threads else _with_threads(dump) for dump in _request(own, meanwhile)]):
         raise DumpError(f"The profiler of process {own[0]} does not respond. The process may have just ended.")
     if missing := len(profiled) - len(dumps):
         note = f"{missing} more of its processes did not respond, or belong to another user."
@@ -52,7 +55,7 @@ def _other_profiled_pids() -> set[int]:
     return profiled_pids() - {os.getpid()}
 
 
-def _request(pids: Sequence[int]) -> list[ProcessDump]:
+def _request(pids: Sequence[int], meanwhile: Callable[[], object]) -> list[ProcessDump]:
     """Connect for all processes first, so that they take their dumps at the same time."""
     with ExitStack() as stack:
         connections = []
@@ -62,6 +65,7 @@ def _request(pids: Sequence[int]) -> list[ProcessDump]:
             # Any user can bind an abstract address.
             if connection.connect_ex(dump_address(pid)) == 0 and peer_uid(connection) in (0, os.geteuid(), _user(pid)):
                 connections.append(connection)
+        meanwhile()
         return [dump for dump in map(_receive, connections) if dump is not None]
 
 
