@@ -62,9 +62,17 @@ def what_it_needs(pid: int, found: Circumstances, command: Sequence[str]) -> str
             "--cap-add=SYS_PTRACE. In Kubernetes, set securityContext: "
             f"{{capabilities: {{add: [SYS_PTRACE]}}}}."
         )
+    if found.is_root:
+        return (
+            f"The system denies access to process {pid}, although this command runs as root with SYS_PTRACE. The "
+            "process may be in another user namespace, or AppArmor, SELinux or a sandbox may protect it. Run the "
+            "command on the container's host, or start the program with `phlare run`."
+        )
     why = (
         f"kernel.yama.ptrace_scope is {found.scope}"
         if found.is_own and found.scope
+        else "the process has changed its privileges, or is protected from tracing"
+        if found.is_own
         else "the process belongs to another user"
     )
     return (
