@@ -16,7 +16,7 @@ from django.conf import settings
 from django.core.management import BaseCommand, get_commands, load_command_class
 
 from ingest.profiles.tenant_limits.limit_table import LIMIT_TABLE
-from phlareweb.cli import dump, run, show
+from phlareweb.cli import attach, dump, run, show
 from phlareweb.cli.main import cli
 from phlareweb.server.config.tenant_limits import variable_name
 
@@ -69,7 +69,7 @@ class _CommandHelp:
 
 
 def client_page() -> Iterator[str]:
-    parsers = {"run": run._parser(), "show": show._parser(), "dump": dump._parser()}
+    parsers = {"run": run._parser(), "show": show._parser(), "dump": dump._parser(), "attach": attach.create_parser()}
     commands = [
         _argparse_help(name, parsers[name], _CLIENT_OPTIONS) if name in parsers else _click_help(name, command)
         for name, command in cli.commands.items()

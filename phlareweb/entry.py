@@ -40,6 +40,11 @@ def phlare() -> None:
         from phlareweb.cli.dump import dump
 
         dump(sys.argv[2:])
+    if sys.argv[1:2] == ["attach"]:
+        _prefer_own_modules()
+        from phlareweb.cli.attach import attach
+
+        attach(sys.argv[2:])
     if sys.argv[1:] == ["--version"]:
         from phlareweb.agent.config import VERSION
 

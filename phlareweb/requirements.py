@@ -24,6 +24,7 @@ Usage: phlare COMMAND       profile programs; push and query profiles
   phlare run      run a Python program and profile it
   phlare show     print or compare the runs that it has saved
   phlare dump     show what a running program is doing, and why it is stuck
+  phlare attach   profile a program that is already running
   phlareweb up    start the server
 """
 
@@ -49,6 +50,12 @@ def require_server() -> None:
 
 def require_client() -> None:
     """Exit with instructions if a package of the extra ``client`` is missing or too old."""
+    if command := client_installation():
+        _exit(f"Commands other than `phlare run`, `show`, `dump` and `attach` need the extra [client]:\n  {command}")
+
+
+def client_installation() -> str:
+    """Return the command that installs what the extra ``client`` lacks, or "" if it is complete."""
     from importlib.metadata import distributions
 
     requirements = next((found.requires for found in distributions(name="phlareweb")), None) or ()
@@ -57,9 +64,7 @@ def require_client() -> None:
         for requirement in map(_CLIENT_REQUIREMENT.fullmatch, requirements)
         if requirement and _numbers(_installed_version(requirement["name"])) < _numbers(requirement["minimum"])
     ]
-    if missing:
-        command = shlex.join([sys.executable, "-m", "pip", "install", *missing])
-        _exit(f"Commands other than `phlare run`, `show` and `dump` need the extra [client]:\n  {command}")
+    return shlex.join([sys.executable, "-m", "pip", "install", *missing]) if missing else ""
 
 
 def _exit(instructions: str) -> NoReturn:

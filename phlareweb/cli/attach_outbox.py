@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections import deque
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import click
+
+from phlareweb.attach.pprof import encode
+from phlareweb.attach.windows import Window
+from phlareweb.cli.context import Context
 from phlareweb.cli.server import WHILE_BUSY, Server, ServerUnreachableError
 
 #: Maximum number of queued profiles, which is ten minutes at the default interval. The oldest profiles are dropped
@@ -23,11 +29,12 @@ class Outbox:
         self._waiting: deque[bytes] = deque(maxlen=MAX_WAITING)
         self._has_work = threading.Event()
         self._is_closed = False
+        self.url = server.url
         self.delay = ""  #: why profiles are still queued; empty if the latest attempt succeeded
 
-    def add(self, pprof: bytes) -> None:
-        """Queue a profile."""
-        self._waiting.append(pprof)
+    def add(self, window: Window, time_type: str, period_ns: int) -> None:
+        """Queue a profile; ``time_type`` is ``cpu`` or ``wall``."""
+        self._waiting.append(encode(window, time_type, period_ns))
         self._has_work.set()
 
     @contextmanager
@@ -73,3 +80,17 @@ class Outbox:
             if self._waiting[0] is pprof:  # unless it was dropped meanwhile
                 self._waiting.popleft()
         return ""
+
+
+@contextmanager
+def open_outbox(
+    url: str, token: str, tenant: str, labels: list[tuple[str, str]], stop: threading.Event
+) -> Iterator[Outbox]:
+    """Yield an outbox that is sending. An invalid URL or a rejection exits as in the other commands of the client."""
+    try:
+        outbox = Outbox(Context(url, token, tenant).server(), labels)
+        with outbox.sending(stop):
+            yield outbox
+    except click.ClickException as error:
+        error.show()
+        sys.exit(error.exit_code)

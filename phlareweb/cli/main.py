@@ -7,8 +7,7 @@ from typing import NoReturn
 
 import click
 
-from phlareweb.cli import dump, inbox, process_state, query, run, services, show
-from phlareweb.cli.attach import attach
+from phlareweb.cli import attach, dump, inbox, process_state, query, run, services, show
 from phlareweb.cli.compare import compare
 from phlareweb.cli.costs import costs
 from phlareweb.cli.debuginfo import debuginfo
@@ -47,7 +46,7 @@ for command in (
     StandaloneCommand("show", show.SUMMARY, show.show),
     StandaloneCommand("dump", dump.SUMMARY, dump.dump),
     push,
-    attach,
+    StandaloneCommand("attach", attach.SUMMARY, attach.attach),
     query.types,
     query.query,
     query.top,

@@ -135,6 +135,12 @@ def _commands() -> Subjects:
         usage += "  --json"
     options = re.findall(r"^  (?:(-\w)(?: \S+)?, )?(--[\w-]+)", usage, re.MULTILINE)
     yield "phlare run", [f"option {name}" for names in options for name in names if name]
+    if not cli.commands["attach"].params:  # it has its own parser too, whose help names the variables
+        from phlareweb.cli.attach import create_parser
+
+        variables = re.findall(r"\((PHLARE_\w+)\)", create_parser().format_help())
+        for subject, facts in _argparse_command("phlare attach", create_parser()):
+            yield subject, [*facts, *(f"variable {name}" for name in variables)]
     for name, package in get_commands().items():
         if package.startswith(("phlareweb", "ingest", "ring")):
             yield from _argparse_command(f"phlareweb {name}", load_command_class(package, name).create_parser("", name))

@@ -10,11 +10,13 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from click.testing import CliRunner
 
+import phlareweb
 from phlareweb.attach.permission import may_inspect
 from phlareweb.attach.sampler import find_program
 from phlareweb.cli.main import cli
@@ -106,17 +108,37 @@ def test_nonexistent_pid_is_reported(url: str) -> None:
 
 
 @pytest.mark.skipif(not may_inspect(os.getppid()), reason="no right to look into processes")
-def test_without_a_server_the_report_is_printed_and_saved(tmp_path, monkeypatch, capfd) -> None:
-    monkeypatch.delenv("PHLARE_URL")
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    monkeypatch.setattr("phlareweb.cli.context.is_own", lambda _url: False)
+def test_without_a_server_and_other_packages_the_report_is_printed_and_saved(tmp_path) -> None:
+    code = "import sys; from phlareweb import entry; from phlareweb.cli import attach; "
+    code += "attach.is_own = lambda _: False; entry.phlare()"
+    variables = {"HOME": str(tmp_path), "PYTHONPATH": str(Path(phlareweb.__file__).parents[1])}
     (script := tmp_path / "job.py").write_text(
-        "import time\nprint(flush=True)\nwhile time.process_time() < 0.6: sum(range(100_000))\n"
+        "import sys, time\nsys.stdin.readline()\nwhile time.process_time() < 0.6: sum(range(100_000))\n"
     )
-    with subprocess.Popen([sys.executable, script], stdout=subprocess.PIPE) as process:
-        process.stdout.readline()
-        done = CliRunner().invoke(cli, ["attach", str(process.pid), f"--save={tmp_path / 'job.run'}"])
+    with subprocess.Popen([sys.executable, script], stdin=subprocess.PIPE) as process:
+        command = [sys.executable, "-S", "-c", code, "attach", str(process.pid), f"--save={tmp_path / 'job.run'}"]
+        with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, text=True) as profiler:
+            output = profiler.stderr.readline()
+            process.communicate(b"\n")
+            output += profiler.stderr.read()
 
-    assert done.exit_code == 0, done.output
-    assert re.search(r"phlare: job: .* of CPU time in .*\n  .* % <module> \(job.py:3\)", capfd.readouterr().err)
+    assert profiler.returncode == 0, output
+    assert re.search(r"phlare: job: .* of CPU time in .*\n  .* % <module> \(job.py:3\)", output)
     assert max(read_run(tmp_path / "job.run").stacks, key=lambda time: time.cpu_ns).stack[0][2] == 3
+
+
+@pytest.mark.parametrize(
+    ("argument", "message"),
+    [
+        ("--rate=1001", "1001 is more than 1000"),
+        ("--every=0", "0 is less than 1"),
+        ("--label=region", "'region' is not a label"),
+        ("--save=/nonexistent/job.run", "cannot write to /nonexistent/job.run"),
+        ("--url=ftp://localhost", "Write http://host:4040"),
+    ],
+)
+def test_an_invalid_option_is_a_usage_error(argument: str, message: str) -> None:
+    done = CliRunner().invoke(cli, ["attach", str(os.getpid()), argument])
+
+    assert done.exit_code == 2
+    assert message in done.output
