@@ -4,8 +4,9 @@
  * While that counter stands still and a context is entered, the loop is in one and the same callback. So the loop
  * itself does no work for this, and a loop that is saturated with short callbacks is not mistaken for a blocked one.
  *
- * The loops of a process that has long been idle are polled less often. A call or CPU work ends that at once, but a
- * callback that sleeps is seen late. Such a callback usually recurs, so the first one restores the rate for good.
+ * A loop is polled four times per threshold, but only once after its process has been idle for ten seconds. A call or
+ * CPU work ends that at once, but a callback that sleeps is seen late. Such a callback usually recurs, so the first one
+ * restores the rate for good.
  *
  * A poll costs mostly its wake-up. Since Python 3.14, a context watcher can note when each callback begins, so a poll
  * that finds one also knows its age. Under a budget, the loops are then polled just often enough to find every stall
