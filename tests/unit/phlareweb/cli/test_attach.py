@@ -107,24 +107,44 @@ def test_nonexistent_pid_is_reported(url: str) -> None:
     assert f"There is no process {process.pid}" in done.output
 
 
+def bare_attach(home: Path, has_server: bool, *arguments: str) -> subprocess.Popen[str]:
+    """Start the command in an installation that has no other packages."""
+    (metadata := home / "phlareweb-1.dist-info").mkdir()
+    (metadata / "METADATA").write_text('Name: phlareweb\nVersion: 1\nRequires-Dist: click>=8.2; extra == "client"\n')
+    variables = {"HOME": str(home), "PYTHONPATH": f"{home}:{Path(phlareweb.__file__).parents[1]}"}
+    code = "from phlareweb import entry; from phlareweb.cli import attach; "
+    code += f"attach.is_own = lambda _: {has_server}; entry.phlare()"
+    command = [sys.executable, "-S", "-c", code, "attach", *arguments]
+    return subprocess.Popen(command, env=variables, cwd=home, stderr=subprocess.PIPE, text=True)
+
+
 @pytest.mark.skipif(not may_inspect(os.getppid()), reason="no right to look into processes")
-def test_without_a_server_and_other_packages_the_report_is_printed_and_saved(tmp_path) -> None:
-    code = "import sys; from phlareweb import entry; from phlareweb.cli import attach; "
-    code += "attach.is_own = lambda _: False; entry.phlare()"
-    variables = {"HOME": str(tmp_path), "PYTHONPATH": str(Path(phlareweb.__file__).parents[1])}
+@pytest.mark.parametrize("has_server", [False, True])
+def test_without_other_packages_the_report_is_printed_and_saved(tmp_path: Path, has_server: bool) -> None:
     (script := tmp_path / "job.py").write_text(
-        "import sys, time\nsys.stdin.readline()\nwhile time.process_time() < 0.6: sum(range(100_000))\n"
+        "import sys, time\nprint(flush=True); sys.stdin.read()\nwhile time.process_time() < 0.6: sum(range(100_000))\n"
     )
-    with subprocess.Popen([sys.executable, script], stdin=subprocess.PIPE) as process:
-        command = [sys.executable, "-S", "-c", code, "attach", str(process.pid), f"--save={tmp_path / 'job.run'}"]
-        with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, text=True) as profiler:
-            output = profiler.stderr.readline()
-            process.communicate(b"\n")
+    with subprocess.Popen([sys.executable, script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        with bare_attach(tmp_path, has_server, str(process.pid), "--save=job.run") as profiler:
+            output = ""
+            while "Profiling process" not in output and (line := profiler.stderr.readline()):
+                output += line
+            process.communicate()
             output += profiler.stderr.read()
 
     assert profiler.returncode == 0, output
+    assert ("uploads need the extra [client]" in output) == has_server
     assert re.search(r"phlare: job: .* of CPU time in .*\n  .* % <module> \(job.py:3\)", output)
     assert max(read_run(tmp_path / "job.run").stacks, key=lambda time: time.cpu_ns).stack[0][2] == 3
+
+
+def test_a_url_without_the_extra_says_what_to_install(tmp_path: Path, url: str) -> None:
+    with bare_attach(tmp_path, False, str(os.getpid()), f"--url={url}") as profiler:
+        output = profiler.stderr.read()
+
+    assert profiler.returncode == 1
+    assert "-m pip install 'click>=8.2'" in output
 
 
 @pytest.mark.parametrize(
