@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 from urllib.parse import urlencode
 
-from phlareweb import requirements
 from phlareweb.agent.delivery.process_slots import host_label
 from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.program_name import program_name
@@ -39,6 +38,7 @@ from phlareweb.common.text.token_text import clean_token, header_problem
 from phlareweb.common.text.units import quantity
 from phlareweb.common.text.urls import InvalidUrlError, parse_address
 from phlareweb.common.time_units import NS_PER_SECOND
+from phlareweb.host.distributions import client_installation
 from phlareweb.host.local_servers import AmbiguousServerError, is_own, server_url
 from phlareweb.host.output_files import SAVED_RUN, write_output
 
@@ -158,11 +158,11 @@ def _complete(options: argparse.Namespace) -> None:
     if options.save:
         writable_path(options.save, "save")
     if not options.url and is_own(url := server_url()):
-        if command := requirements.client_installation():
+        if command := client_installation():
             say("Your server gets no profiles, because uploads need the extra [client]:", f"  {command}")
         else:
             options.url = url
-    elif options.url and (command := requirements.client_installation()):
+    elif options.url and (command := client_installation()):
         sys.exit(f"Uploads of `phlare attach` need the extra [client]:\n  {command}")
 
 
