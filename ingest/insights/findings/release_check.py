@@ -38,4 +38,8 @@ def check_releases(scope: CheckScope, last: CheckResult[Assessments]) -> CheckRe
     if last.findings or any(release.finding for release in (*known.values(), *judged.values())):
         of_types = judge_rollbacks(sources.querier, scope.tenant, label, scope.sent.cpu, scope.now_ms, scope.matchers)
         rollbacks = list({finding.id: finding for finding in of_types}.values())
-    return CheckResult(replacing(rollbacks, known, last.findings), withdraw(judged, rollbacks))
+    return CheckResult(
+        replacing(rollbacks, known, last.findings),
+        withdraw(judged, rollbacks),
+        is_awaited=any(release.is_waiting and not release.profiles for release in judged.values()),
+    )

@@ -143,6 +143,7 @@ class CheckResult[S](msgspec.Struct, frozen=True, omit_defaults=True):
     is_urgent: bool = False  #: run again at the next tick
     suppressed: tuple[SuppressedChange, ...] = ()  #: a check returns the current ones, and gets the earlier ones too
     lacks_uploads: bool = False  #: uploads may have been lost, so the next run counts as resumed after an interruption
+    is_awaited: bool = False  #: users wait for a later run's result, so those runs get no pause and come first
 
     @property
     def by_subject(self) -> dict[str, Finding]:

@@ -29,6 +29,8 @@ log = structlog.get_logger(__name__)
 _PAUSE_FACTOR: Final = 100
 #: A run starts on further services for this long. Then the other checks and tenants have their turn.
 SLICE_SECONDS: Final = 5.0
+#: The same while users wait for one of its results. This is less than a tick, so the next run does not repeat its work.
+_AWAITED_SLICE_SECONDS: Final = 12.0
 #: Results can change for this long after the last push: a release comes of age.
 _IDLE_MS: Final = 21 * MS_PER_MINUTE
 #: A check was interrupted if it is this much later than planned.
@@ -46,9 +48,9 @@ class CheckRun:
     now_ms: int
 
     def due(self) -> list[CheckKey]:
-        """Return the subjects that are due: the urgent ones, and then those that have waited longest."""
+        """Return the subjects that are due: the urgent ones, the awaited ones, and then the others, oldest first."""
         rows = list(map(self.state.row, sorted(self._subjects())))
-        rows.sort(key=lambda row: (not row.result.is_urgent, self._tried_ms(row)))
+        rows.sort(key=lambda row: (not row.result.is_urgent, not row.result.is_awaited, self._tried_ms(row)))
         return [row.key for row in rows if self._is_due(row, len(rows))]
 
     def obsolete(self) -> set[CheckKey]:
@@ -58,8 +60,9 @@ class CheckRun:
     def run(self, sources: CheckSources, monotonic: Callable[[], float]) -> RowChanges:
         """Check the due subjects for one slice of time, and return what must be stored. Raises nothing."""
         changes: RowChanges = dict.fromkeys(self.obsolete())
-        deadline = monotonic() + SLICE_SECONDS
         environments = {key: self._environment(key) for key in self.due()}
+        is_awaited = any(self.state.row(key).result.is_awaited for key in environments)
+        deadline = monotonic() + (_AWAITED_SLICE_SECONDS if is_awaited else SLICE_SECONDS)
         waiting = defaultdict[tuple[Matcher, ...], deque[str]](deque)  # the unchecked services by environment
         for key, environment in environments.items():
             waiting[environment].append(key.service)
@@ -114,7 +117,7 @@ class CheckRun:
         ):
             return False
         pause_ms = min(_PAUSE_FACTOR * row.took_ms * subjects, check.longest_pause_minutes * MS_PER_MINUTE)
-        return self._is_new_interval(row) and self.now_ms >= tried_ms + pause_ms
+        return self._is_new_interval(row) and (row.result.is_awaited or self.now_ms >= tried_ms + pause_ms)
 
     def _row_in(self, check: Check, row: CheckRow[Any]) -> CheckRow[Any]:
         return self.state.row(row.key._replace(check=check.name))
@@ -161,5 +164,5 @@ class CheckRun:
         except Exception as error:  # a bug that one service triggers must not blind the check for the others
             problem = f"The check {check.name!r} raised {type(error).__name__}. See the worker's log."
             log.exception("attention_not_judged", **context, problem=problem)
-        result = replace(last.result, is_urgent=False)
+        result = replace(last.result, is_urgent=False, is_awaited=False)
         return replace(last, result=result, tried_ms=now_ms, problem=problem, failing_ms=failing_ms)

@@ -3,8 +3,9 @@
 from dataclasses import dataclass, field
 
 import pytest
+from msgspec.structs import replace
 
-from ingest.insights.findings.checks import SERVICES, Check, Lane
+from ingest.insights.findings.checks import RELEASES, SERVICES, Check, Lane
 from ingest.insights.findings.releases import waiting_releases
 from ingest.insights.findings.scope import CheckResult, CheckScope, ServiceInventory
 from ingest.insights.findings.state import CheckKey, CheckRow, FindingsState
@@ -92,3 +93,47 @@ def test_twenty_simultaneous_deploys_wait_and_have_their_verdict_within_15_minut
     assert sorted(comparer.compared) == sorted(one.text.split()[0] for one in state.findings) == services[1:]
     assert [one.service for one in waiting_releases(state.releases, NOW_MS)] == ["s00"]
     assert state.failed == {"The bucket is down.": ["s00"]}
+
+
+@dataclass
+class TimedComparer:
+    """Takes a quarter of a second per comparison."""
+
+    seconds: float = 0.0
+
+    def compare(self, left, right, smallest_change):
+        self.seconds += 0.25
+        return QueryResult(SLOWER, SourceReport(), 0)
+
+
+def test_first_verdicts_begin_when_they_are_due_and_take_most_of_each_tick() -> None:
+    tenant, comparer, services = Tenant(), TimedComparer(), [f"s{number:02}" for number in range(60)]
+    for service in services:
+        for ago in (25, 20, 16, 15, 10, 7):
+            tenant.add(CPU, ago, {"main": 1e9}, service_name=service, version="1" if ago > 15 else "2")
+    sources, now_ms = sources_of(tenant.querier(), comparer=comparer), NOW_MS - 7 * MINUTE_MS
+    state = analyse(sources, FindingsState(), now_ms, [SERVICES, RELEASES])
+    assert len(list(waiting_releases(state.releases, now_ms))) == len(services)
+    state = FindingsState.of(replace(row, took_ms=1000) for row in state.rows.values())  # would earn the longest pause
+
+    waiting = []
+    for tick_ms in (now_ms + MINUTE_MS, now_ms + MINUTE_MS + 15_000):
+        state = analyse(sources, state, tick_ms, [RELEASES], lambda: comparer.seconds)
+        waiting.append(len(list(waiting_releases(state.releases, tick_ms))))
+
+    assert waiting == [12, 0]
+    assert not any(row.result.is_awaited for row in state.rows_of(RELEASES))
+
+
+def test_an_awaited_subject_comes_first_and_a_failed_one_is_no_longer_awaited() -> None:
+    def fail(scope: CheckScope, last: CheckResult) -> CheckResult:
+        raise UnavailableError("The bucket is down.")
+
+    check = Check("releases", Lane.BACKGROUND, fail, lambda _: True)
+    older = CheckRow(CheckKey("releases", "older"), tried_ms=TRIED_MS - 1)
+    awaited = CheckRow(CheckKey("releases", "recent"), CheckResult(is_awaited=True), tried_ms=TRIED_MS)
+    now_ms = TRIED_MS + MINUTE_MS
+    run = CheckRun(check, FindingsState.of([listed("older", "recent"), older, awaited]), MINUTE_MS, now_ms, now_ms)
+
+    assert run.due() == [awaited.key, older.key]
+    assert not run.run(sources_of(Tenant().querier()), lambda: 0.0)[awaited.key].result.is_awaited
