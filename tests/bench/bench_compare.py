@@ -11,7 +11,7 @@ import json
 import random
 import time
 
-from ingest.insights.releases.analysis.comparison import compare
+from ingest.insights.releases.analysis.comparison import AlignedSides
 from ingest.profiles.comparison_side import Side
 from tests.bench.size import sized
 from tests.support.comparing.recorded_load import recorded_load
@@ -24,7 +24,7 @@ ENTRIES = ("price_basket", "render_product", "search_catalogue")
 
 def changed(sides: tuple[Side, Side]) -> set[str]:
     """Return the functions that changed significantly."""
-    return {one.function for one in compare(*sides, 0.01).findings if one.is_certain}
+    return {one.function for one in AlignedSides(*sides).compare(0.01).findings if one.is_certain}
 
 
 def main() -> None:

@@ -18,7 +18,7 @@ import numpy as np
 from ingest.insights.findings.load import HOURS_OF_WEEK
 from ingest.insights.findings.releases import slower
 from ingest.insights.findings.thresholds import LAST_RELEASE_MINUTES, MIN_POINTS, RELEASE_MINUTES
-from ingest.insights.releases.analysis.comparison import compare
+from ingest.insights.releases.analysis.comparison import AlignedSides
 from tests.bench import bench_rises
 from tests.bench.bench_compare import INNER, POINTS
 from tests.bench.bench_releases import print_error_rates
@@ -77,7 +77,7 @@ def minutes_until(load: RecordedLoad, rng: random.Random, function: str | None) 
     while age <= LAST_RELEASE_MINUTES:
         length = max(BEFORE, age)
         sides = load.side(before, begins - length, length), load.side(after, begins, age, cost)
-        found = slower(compare(*sides, MIN_POINTS / 100))
+        found = slower(AlignedSides(*sides).compare(MIN_POINTS / 100))
         if found is not None:
             worst = found.findings[0]
             if function in (None, worst.function, *worst.callers[:1]):

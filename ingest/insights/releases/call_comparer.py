@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from functools import cache, cached_property, partial
+from functools import cached_property, partial
 from typing import Final
 
 import numpy as np
@@ -29,7 +29,7 @@ from ingest.insights.releases.analysis.machines import HOST_LABELS, across_machi
 from ingest.insights.releases.analysis.mixtures import without_mix_changes
 from ingest.insights.releases.analysis.new_work import WorkSpread
 from ingest.insights.releases.analysis.outside_calls import OutsideCpu
-from ingest.insights.releases.analysis.per_call import Proposal, propose_changes
+from ingest.insights.releases.analysis.per_call import ChangeProposer, Proposal
 from ingest.insights.releases.analysis.profilers import without_overhead
 from ingest.insights.releases.analysis.script_runs import Runs, with_runs
 from ingest.insights.releases.analysis.thresholds import MAJORITY, MAX_HOOK_NS, MAX_QUERY_HOOK_NS, WARM_UP_NS
@@ -78,9 +78,12 @@ _IMPORT: Final = "_find_and_load"
 _COLLECTION: Final = "[garbage collection]"
 _ONE_SIDED: Final = "{} were not compared, because the profiler of one side may not count them."
 
+#: The stacks of the whole service depend on the handlers that it leaves out.
+_StackKey = tuple[Handler, Measure, frozenset[Handler]]
+
 
 class CallComparer:
-    """One comparison of the calls of two selections. Methods raise QueryRejectedError and UnavailableError."""
+    """Compares the calls of two selections. Not thread-safe. Methods raise QueryRejectedError and UnavailableError."""
 
     def __init__(
         self,
@@ -116,6 +119,8 @@ class CallComparer:
             if line.handler is not None and line.kind is not CallKind.ORDINARY
         }
         self._outside_service: frozenset[Handler] = frozenset()
+        self._cached_stacks: dict[_StackKey, Sequence[WeightedStacks]] = {}
+        self._cached_paths: dict[_StackKey, Sequence[PathValues]] = {}
         self._measures, self._one_sided = self._comparable_measures()
         self._sides = querier.both(
             *(partial(self._side, *arguments) for arguments in zip(selections, counted, strict=True))
@@ -123,16 +128,13 @@ class CallComparer:
 
     def compare(self, smallest_change: float, finds_causes: bool = True) -> CallComparison:
         """Judge each route and task."""
-        left, right = self._sides
-        proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
+        proposal = self._proposer.propose(smallest_change)
         if proposal.comparison.changes and max(side.instances for side in self._counted) > 1:
-            left, right = map(self._with_instances, self._sides, self._selections, self._counted, strict=True)
-            proposal = propose_changes(self._handlers, left, right, smallest_change, self._kinds)
+            proposal = self._proposer_with_instances.propose(smallest_change)
         self._outside_service = proposal.outside_service
         differences = LargeDifferences(self._handlers, self._sides, self._kinds, smallest_change, self._incidental_ns)
         proposal = self._with_killed_calls(self._with_runs(differences.with_clear_changes(proposal)))
-        stacks = cache(self._stacks)
-        read = cache(lambda handler, measure: list(map(path_values, stacks(handler, measure))))
+        stacks, read = self._stacks, self._paths
         proposal = with_new_work(proposal, read, self.stack_ns, self._spread)
         comparison = without_overhead(proposal.comparison, self.overhead_ns)
         notes = (_ONE_SIDED.format(measure.replace("_", " ").capitalize()) for measure in self._one_sided)
@@ -227,6 +229,16 @@ class CallComparer:
             operations_ns = max(operations_ns, hooks_ns / max(1.0, sum(total.calls.sum() for total in totals)))
         is_script = CallKind.RUN in map(self._kinds.get, handlers)
         return MAX_HOOK_NS + operations_ns + (WARM_UP_NS if is_script else 0.0)
+
+    @cached_property
+    def _proposer(self) -> ChangeProposer:
+        left, right = self._sides
+        return ChangeProposer(self._handlers, left, right, self._kinds)
+
+    @cached_property
+    def _proposer_with_instances(self) -> ChangeProposer:
+        left, right = map(self._with_instances, self._sides, self._selections, self._counted, strict=True)
+        return ChangeProposer(self._handlers, left, right, self._kinds)
 
     def _function_totals(self, function: str, profile_type: ProfileType) -> F64:
         totals = np.zeros((2, len(self._handlers) + 1))
@@ -396,8 +408,16 @@ class CallComparer:
         return WorkSpread(both.sum(axis=1), both.sum(axis=0), len(instances) / max(1, counted.instances))
 
     def _stacks(self, handler: Handler, measure: Measure) -> Sequence[WeightedStacks]:
-        stacks = compared_stacks(*self._profiles(handler, self._stack_type(measure)))
-        return [side.without_profiler() for side in stacks] if measure is Measure.CPU else stacks
+        if (key := (handler, measure, self._outside_service)) not in self._cached_stacks:
+            stacks = compared_stacks(*self._profiles(handler, self._stack_type(measure)))
+            is_cpu = measure is Measure.CPU
+            self._cached_stacks[key] = [side.without_profiler() for side in stacks] if is_cpu else stacks
+        return self._cached_stacks[key]
+
+    def _paths(self, handler: Handler, measure: Measure) -> Sequence[PathValues]:
+        if (key := (handler, measure, self._outside_service)) not in self._cached_paths:
+            self._cached_paths[key] = list(map(path_values, self._stacks(handler, measure)))
+        return self._cached_paths[key]
 
     def _states(self, handler: Handler) -> Sequence[StateTimes]:
         return list(map(state_times, *self._profiles(handler, THREAD_STATES), strict=True))

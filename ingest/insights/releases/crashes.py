@@ -4,6 +4,7 @@ from typing import Final
 
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.calls.reader import CallReader
+from ingest.insights.calls.steps import of_types
 from ingest.insights.process_state.deaths import read_deaths, read_last_stack
 from ingest.insights.process_state.reader import ProcessStateReader
 from ingest.insights.process_state.runs import read_failure_stack, read_runs
@@ -12,6 +13,7 @@ from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
 from ingest.querier.types import QueryRejectedError, Selection
 from phlareweb.common.calls.measures import Measure
+from phlareweb.common.profiles.process_state import DEATHS, RUNS
 
 _CRASHED_BASELINE: Final = "The baseline crashed and served no call. Compare with an earlier release."
 
@@ -55,6 +57,8 @@ def with_crashes(
 
 
 def _read_crashes(reader: ProcessStateReader, sel: Selection) -> Crashes | None:
+    if not reader.value(reader.querier.label_names(reader.bounded(of_types(sel, (DEATHS, RUNS))))):
+        return None  # as for most services, with one query instead of three
     if deaths := read_deaths(reader, sel):
         stack = read_last_stack(reader, sel, deaths[0])
         return Crashes(len(deaths), stack.exception or deaths[0].cause, stack.crash_site.position)

@@ -3,13 +3,14 @@
 from dataclasses import replace
 from typing import Final
 
-from ingest.insights.releases.analysis.comparison import Comparison, compare, verdict_of
+from ingest.insights.releases.analysis.comparison import AlignedSides, Comparison, verdict_of
 from ingest.insights.releases.analysis.memory import memory_change, responsible_function
 from ingest.profiles.processes import process_matchers
 from ingest.profiles.stacks.columns import Labels, StackProfile
 from ingest.profiles.step_series import StepSeries
 from ingest.querier.query_log import QueryLog
 from ingest.querier.service import Querier
+from ingest.querier.shared_reads import read_once
 from ingest.querier.tenants import together
 from ingest.querier.types import QueryResult, Selection
 from phlareweb.common.profiles.process_state import RESIDENT
@@ -41,11 +42,18 @@ class FunctionComparer:
 
         Raises QueryRejectedError and UnavailableError.
         """
+        arguments = left, right, by_shares, run_ratio
+        aligned = read_once((AlignedSides, self._querier, *arguments), lambda: self._align(*arguments))
+        result = QueryResult(aligned.value.compare(smallest_change), aligned.sources, aligned.profiles)
+        return result if by_shares else _with_memory_change(self._querier, left, right, result)
+
+    def _align(
+        self, left: Selection, right: Selection, by_shares: bool, run_ratio: float | None
+    ) -> QueryResult[AlignedSides]:
         querier = self._querier
         before, after = querier.both(lambda: querier.comparison_side(left), lambda: querier.comparison_side(right))
-        comparison = compare(before.value, after.value, smallest_change, by_shares, run_ratio)
-        result = QueryResult(comparison, together([before.sources, after.sources]), before.profiles + after.profiles)
-        return result if by_shares else _with_memory_change(querier, left, right, result)
+        aligned = AlignedSides(before.value, after.value, by_shares, run_ratio)
+        return QueryResult(aligned, together([before.sources, after.sources]), before.profiles + after.profiles)
 
 
 def largest_process_bytes(querier: Querier, log: QueryLog, sel: Selection) -> int:

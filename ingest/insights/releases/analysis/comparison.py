@@ -6,6 +6,7 @@ Finds the functions that changed significantly, and determines which of these fu
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import cached_property
 from typing import Final
 
 import numpy as np
@@ -160,43 +161,58 @@ class Comparison:
         return bool(self.why_unsure) or self.verdict is ComparisonVerdict.LOAD
 
 
-def compare(
-    left: Side, right: Side, smallest_change: float, by_shares: bool = False, run_ratio: float | None = None
-) -> Comparison:
-    """Compare two sides, ignoring changes in share below ``smallest_change``.
+class AlignedSides:
+    """The functions of two sides in one tree, at equal load. It can be compared with any smallest change."""
 
-    With ``by_shares``, no change is put down to the load. For ``run_ratio``, see :func:`equal_load`.
-    """
-    sizes = left.size, right.size
-    for size, name in zip(sizes, ("first", "second"), strict=True):
-        if not size.total:
-            return Comparison(*sizes, ComparisonVerdict.UNSURE, why_unsure=f"The {name} selection has no profiles.")
-    tree = shared_tree(left.merged, right.merged)
-    is_plain = right.is_gauge or by_shares
-    load = plain_shares(tree) if is_plain else equal_load(tree, _process_ratio(left, right), run_ratio)
-    columns = {name: at for at, name in enumerate(dict.fromkeys(
-        name for side in (left, right) for observation in side.sums for name in observation.names
-    ))}  # fmt: skip
-    totals = [FunctionTotals(by_step(side.sums, columns), by_instance(side.sums, columns)) for side in (left, right)]
-    if why_unsure := _why_unsure(totals):
-        findings = _findings(tree, plain_shares(tree), FunctionSigns({}, {}), smallest_change)
-        return Comparison(*sizes, ComparisonVerdict.UNSURE, tuple(findings[:MAX_FINDINGS]), why_unsure)
-    signs = function_signs(tree, load.is_trunk, totals, columns, smallest_change)
-    findings = _findings(tree, load, signs, smallest_change)
-    in_code = {
-        finding.function: finding.code_points for finding in findings if finding.is_certain and finding.code_points
-    }
-    grown, shrunk = ({name for name, points in in_code.items() if sign * points > 0} for sign in (1, -1))
-    grew, shrank = causes(tree, load, grown, shrunk, smallest_change)
-    moved = _find_renames([finding for finding in findings if finding.function in grew | shrank])
-    itself = (grew | shrank) - {name for pair in moved for name in pair}
-    findings = [_as_cause(tree, finding) if finding.function in itself else finding for finding in findings]
-    findings.sort(key=lambda finding: (-abs(finding.code_points) if finding.is_cause else 0.0, not finding.is_certain))
-    if in_code:
-        verdict = verdict_of(bool(grew & itself), bool(shrank & itself))
-    else:
-        verdict = ComparisonVerdict.LOAD if any(finding.is_certain for finding in findings) else ComparisonVerdict.EQUAL
-    return Comparison(*sizes, verdict, tuple(findings[:MAX_FINDINGS]), moved=moved)
+    def __init__(self, left: Side, right: Side, by_shares: bool = False, run_ratio: float | None = None) -> None:
+        """With ``by_shares``, no change is put down to the load. For ``run_ratio``, see :func:`equal_load`."""
+        self._sides, self._is_plain, self._run_ratio = (left, right), right.is_gauge or by_shares, run_ratio
+        names = (name for side in self._sides for observation in side.sums for name in observation.names)
+        self._columns = {name: at for at, name in enumerate(dict.fromkeys(names))}
+        self._totals = [
+            FunctionTotals(by_step(side.sums, self._columns), by_instance(side.sums, self._columns))
+            for side in self._sides
+        ]
+
+    @cached_property
+    def _tree(self) -> SharedTree:
+        return shared_tree(*(side.merged for side in self._sides))
+
+    @cached_property
+    def _load(self) -> EqualLoad:
+        if self._is_plain:
+            return plain_shares(self._tree)
+        return equal_load(self._tree, _process_ratio(*self._sides), self._run_ratio)
+
+    def compare(self, smallest_change: float) -> Comparison:
+        """Compare the sides, ignoring changes in share below ``smallest_change``."""
+        sizes = self._sides[0].size, self._sides[1].size
+        for size, name in zip(sizes, ("first", "second"), strict=True):
+            if not size.total:
+                return Comparison(*sizes, ComparisonVerdict.UNSURE, why_unsure=f"The {name} selection has no profiles.")
+        tree = self._tree
+        if why_unsure := _why_unsure(self._totals):
+            findings = _findings(tree, plain_shares(tree), FunctionSigns({}, {}), smallest_change)
+            return Comparison(*sizes, ComparisonVerdict.UNSURE, tuple(findings[:MAX_FINDINGS]), why_unsure)
+        load = self._load
+        signs = function_signs(tree, load.is_trunk, self._totals, self._columns, smallest_change)
+        findings = _findings(tree, load, signs, smallest_change)
+        in_code = {
+            finding.function: finding.code_points for finding in findings if finding.is_certain and finding.code_points
+        }
+        grown, shrunk = ({name for name, points in in_code.items() if sign * points > 0} for sign in (1, -1))
+        grew, shrank = causes(tree, load, grown, shrunk, smallest_change)
+        moved = _find_renames([finding for finding in findings if finding.function in grew | shrank])
+        itself = (grew | shrank) - {name for pair in moved for name in pair}
+        findings = [_as_cause(tree, finding) if finding.function in itself else finding for finding in findings]
+        findings.sort(key=lambda found: (-abs(found.code_points) if found.is_cause else 0.0, not found.is_certain))
+        if in_code:
+            verdict = verdict_of(bool(grew & itself), bool(shrank & itself))
+        elif any(finding.is_certain for finding in findings):
+            verdict = ComparisonVerdict.LOAD
+        else:
+            verdict = ComparisonVerdict.EQUAL
+        return Comparison(*sizes, verdict, tuple(findings[:MAX_FINDINGS]), moved=moved)
 
 
 def verdict_of(has_grown: bool, has_shrunk: bool) -> ComparisonVerdict:

@@ -39,26 +39,31 @@ from phlareweb.common.calls.measures import Measure
 from phlareweb.common.calls.rows import ROUGH_NS
 
 
-def cpu_signs(left: CallSide, right: CallSide, is_material: Mask) -> tuple[I64, I64]:
-    """Return the sign of each handler's own change, and the sign of a change that it shares with most handlers.
+def own_cpu_signs(left: CallSide, right: CallSide) -> I64:
+    """Return the sign of each handler's own change, however small its part of the service's CPU time is."""
+    own = _clear_signs(left, right)
+    if (is_tested := left.has_steps & right.has_steps).any():
+        sides, cpu_ns = _tested_sides(left, right, is_tested)
+        signs = _relative_signs(sides, cpu_ns, np.array([side.calls for side in sides]))
+        own[is_tested] = np.where(signs * (cpu_ns.max(axis=0) >= ROUGH_NS), signs, own[is_tested])
+    return own
 
-    At most one of the two is not 0. Only the handlers in ``is_material`` can have a change of their own.
-    """
-    own = _clear_signs(left, right) * is_material
+
+def common_cpu_signs(left: CallSide, right: CallSide, own: I64) -> I64:
+    """Return the sign of a change that most handlers share. It is 0 for the handlers with a sign in ``own``."""
     common = np.zeros_like(own)
-    if not (is_tested := left.has_steps & right.has_steps).any():
-        return own, common
+    if (is_tested := left.has_steps & right.has_steps).any():
+        sides, cpu_ns = _tested_sides(left, right, is_tested)
+        is_rest = (own[is_tested] == 0) & (cpu_ns > 0).all(axis=0)
+        if 2 * cpu_ns[0, is_rest].sum() > cpu_ns[0].sum():
+            common[is_tested] = is_rest * _common_sign(sides, is_rest)
+    return common
+
+
+def _tested_sides(left: CallSide, right: CallSide, is_tested: Mask) -> tuple[list[CallSide], F64]:
+    """Return both sides with only the tested handlers, and their CPU time as float64[2, handlers]."""
     sides = [side.of(is_tested) for side in (left, right)]
-    calls, cpu_ns = (
-        np.array([side.calls for side in sides]),
-        np.array([side.steps[Measure.CPU].sum(axis=0) for side in sides]),
-    )
-    signs = _relative_signs(sides, cpu_ns, calls) * (is_material[is_tested] & (cpu_ns.max(axis=0) >= ROUGH_NS))
-    own[is_tested] = signs = np.where(signs, signs, own[is_tested])
-    is_rest = (signs == 0) & (cpu_ns > 0).all(axis=0)
-    if 2 * cpu_ns[0, is_rest].sum() > cpu_ns[0].sum():
-        common[is_tested] = is_rest * _common_sign(sides, is_rest)
-    return own, common
+    return sides, np.array([side.steps[Measure.CPU].sum(axis=0) for side in sides])
 
 
 def _clear_signs(left: CallSide, right: CallSide) -> I64:

@@ -103,6 +103,8 @@ def quantile_signs(
     smaller, larger = np.sort([before, after], axis=0)
     least_ns = MIN_DURATION_NS + np.maximum(0.0, np.sign(after - before) * machine_ns)
     is_large = (smaller > 0) & (larger >= np.maximum(smaller + least_ns, least_factor * smaller))
+    if not is_large.any():
+        return np.zeros(len(is_large), np.int64)
 
     def observed(side: CallSide) -> Observed:
         slow_calls = list(map(DurationHistogram.calls_above, side.histograms, np.sqrt(before * after), strict=True))

@@ -11,7 +11,7 @@ from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.calls.kinds import CallKind
 from ingest.insights.releases.analysis.call_changes import CallComparison, HandlerChange, UncomparedHandler
 from ingest.insights.releases.analysis.call_side import CallSide
-from ingest.insights.releases.analysis.cpu_time import cpu_signs, shared_change
+from ingest.insights.releases.analysis.cpu_time import common_cpu_signs, own_cpu_signs, shared_change
 from ingest.insights.releases.analysis.host_speed import DurationControls
 from ingest.insights.releases.analysis.measure_signs import duration_signs, mean_signs, replayed_handlers, wait_signs
 from ingest.insights.releases.analysis.significance import Observed, significant_signs
@@ -83,39 +83,95 @@ class _Sides(NamedTuple):
         return _Sides(handlers, self.left.of(chosen), self.right.of(chosen), self.is_replayed[chosen])
 
 
-def propose_changes(
-    handlers: Sequence[Handler],
-    left: CallSide,
-    right: CallSide,
-    smallest_change: float,
-    kinds: Mapping[Handler, CallKind],
-) -> Proposal:
-    """Compare the handlers that have enough calls on both sides, and list the others.
+class ChangeProposer:
+    """Compares the handlers that have enough calls on both sides, and lists the others.
 
-    ``kinds`` has the handlers that are not ordinary.
+    Few tests depend on the smallest change, so a further proposal for the same sides costs little.
     """
-    is_replayed = replayed_handlers(left, right)
-    is_foreign = _is_foreign(handlers, left, right)
-    is_stream = np.array([kinds.get(handler) is CallKind.STREAM for handler in handlers], np.bool_)
-    is_comparable = (is_replayed | (_has_enough_calls(left) & _has_enough_calls(right))) & ~is_foreign
-    whole = _Sides(handlers, left, right, is_replayed)
-    warm = _Sides(handlers, left.without_warm_up(), right.without_warm_up(), is_replayed)
 
-    may_be_new = _has_enough_calls(right) & ~is_foreign & ~is_stream
-    new = tuple(_new_handlers(handlers, warm.left, warm.right, may_be_new))
-    uncompared = tuple(_handlers_without_verdict(whole, is_comparable, is_foreign, {change.handler for change in new}))
-    if not is_comparable.any() and not new:
-        return Proposal(CallComparison(None, uncompared, "No route or task has enough calls on both sides."))
+    def __init__(
+        self, handlers: Sequence[Handler], left: CallSide, right: CallSide, kinds: Mapping[Handler, CallKind]
+    ) -> None:
+        """``kinds`` has the handlers that are not ordinary."""
+        is_replayed = replayed_handlers(left, right)
+        is_foreign = _is_foreign(handlers, left, right)
+        is_stream = np.array([kinds.get(handler) is CallKind.STREAM for handler in handlers], np.bool_)
+        is_comparable = (is_replayed | (_has_enough_calls(left) & _has_enough_calls(right))) & ~is_foreign
+        whole = _Sides(handlers, left, right, is_replayed)
+        warm = _Sides(handlers, left.without_warm_up(), right.without_warm_up(), is_replayed)
 
-    stream_changes, stream_limits = _compare_streams(whole, is_comparable & is_stream)
-    separate = CallComparison((*new, *stream_changes), uncompared, limits=stream_limits)
-    is_compared = is_comparable & ~is_stream
-    if not is_compared.any():
-        return Proposal(separate)
+        may_be_new = _has_enough_calls(right) & ~is_foreign & ~is_stream
+        new = tuple(_new_handlers(handlers, warm.left, warm.right, may_be_new))
+        new_handlers = {change.handler for change in new}
+        uncompared = tuple(_handlers_without_verdict(whole, is_comparable, is_foreign, new_handlers))
+        if is_comparable.any() or new:
+            stream_changes, stream_limits = _compare_streams(whole, is_comparable & is_stream)
+            self._separate = CallComparison((*new, *stream_changes), uncompared, limits=stream_limits)
+        else:
+            self._separate = CallComparison(None, uncompared, "No route or task has enough calls on both sides.")
 
-    is_frequent = is_compared & (np.minimum(left.calls, right.calls) >= MIN_CALLS)
-    changes, outside_service = _compare_ordinary(warm, is_compared, is_frequent, smallest_change, kinds)
-    return _proposal(warm.of(is_compared), changes, separate, outside_service, smallest_change)
+        is_compared = is_comparable & ~is_stream
+        is_frequent = is_compared & (np.minimum(left.calls, right.calls) >= MIN_CALLS)
+        self._ordinary = _OrdinaryHandlers(warm, is_compared, is_frequent, kinds) if is_compared.any() else None
+
+    def propose(self, smallest_change: float) -> Proposal:
+        """Return the changes. ``smallest_change`` is a share of the service's CPU time."""
+        if self._ordinary is None:
+            return Proposal(self._separate)
+        changes, outside_service = self._ordinary.compare(smallest_change)
+        return _proposal(self._ordinary.compared, changes, self._separate, outside_service, smallest_change)
+
+
+class _OrdinaryHandlers:
+    """Compares the handlers other than streams.
+
+    A few calls can have any cost. So rare handlers are judged beside the frequent ones, but not the reverse.
+    """
+
+    def __init__(self, sides: _Sides, is_compared: Mask, is_frequent: Mask, kinds: Mapping[Handler, CallKind]) -> None:
+        points = _handler_points(sides.left, sides.right, is_compared, is_frequent)
+
+        def tests_among(chosen: Mask) -> _HandlerTests:
+            return _HandlerTests(sides.of(chosen), {name: column[chosen] for name, column in points.items()}, kinds)
+
+        self._among_all = tests_among(is_compared)
+        self._among_frequent: _HandlerTests | None = None
+        if is_frequent.any():
+            self._among_frequent = self._among_all if (is_frequent == is_compared).all() else tests_among(is_frequent)
+        self._rare = frozenset(compress(sides.handlers, ~is_frequent))
+        self.compared = self._among_all.sides
+
+    def compare(self, smallest_change: float) -> tuple[Mapping[Handler, HandlerChange], frozenset[Handler]]:
+        """Return the changes, and :attr:`Proposal.outside_service`."""
+        changes = self._among_all.changes(smallest_change)
+        if self._among_frequent is None:
+            return changes, frozenset()
+        among_frequent = self._among_frequent.changes(smallest_change)
+        if self._among_frequent is not self._among_all:
+            of_rare = {
+                handler: change
+                for handler, change in changes.items()
+                if handler in self._rare or handler == WHOLE_SERVICE
+            }
+            changes = of_rare | among_frequent
+        return changes, self._rare if WHOLE_SERVICE in among_frequent else frozenset()
+
+
+class _HandlerTests:
+    """Tests some handlers against each other. The smallest change only decides whose own change in CPU time counts."""
+
+    def __init__(self, sides: _Sides, points: Mapping[Measure, F64], kinds: Mapping[Handler, CallKind]) -> None:
+        self.sides, self._points, self._kinds = sides, points, kinds
+        self._own_cpu = own_cpu_signs(sides.left, sides.right)
+        self._changes: dict[bytes, dict[Handler, HandlerChange]] = {}  #: by the signs that count
+
+    def changes(self, smallest_change: float) -> dict[Handler, HandlerChange]:
+        is_material = np.abs(self._points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
+        cpu = self._own_cpu * is_material
+        if (key := cpu.tobytes()) not in self._changes:
+            changes = _changes(self.sides, self._points, cpu, self._kinds)
+            self._changes[key] = {change.handler: change for change in changes}
+        return self._changes[key]
 
 
 def _has_enough_calls(side: CallSide) -> Mask:
@@ -153,34 +209,6 @@ def _compare_streams(sides: _Sides, is_stream: Mask) -> tuple[tuple[HandlerChang
     has_first_bytes = all(side.total(Measure.FIRST_BYTE_TIME) for side in (streams.left, streams.right))
     limit = _STREAMS.format(" and the time to their first bytes" if has_first_bytes else "")
     return tuple(_stream_changes(streams)), (limit,)
-
-
-def _compare_ordinary(
-    sides: _Sides, is_compared: Mask, is_frequent: Mask, smallest_change: float, kinds: Mapping[Handler, CallKind]
-) -> tuple[dict[Handler, HandlerChange], frozenset[Handler]]:
-    """Return the changes of handlers other than streams, and :attr:`Proposal.outside_service`.
-
-    A few calls can have any cost. So rare handlers are judged beside the frequent ones, but not the reverse.
-    """
-    points = _handler_points(sides.left, sides.right, is_compared, is_frequent)
-
-    def changes_among(chosen: Mask) -> dict[Handler, HandlerChange]:
-        sizes = {measure: column[chosen] for measure, column in points.items()}
-        return {change.handler: change for change in _changes(sides.of(chosen), sizes, smallest_change, kinds)}
-
-    among_all = changes_among(is_compared)
-    if not is_frequent.any():
-        return among_all, frozenset()
-    rare = frozenset(compress(sides.handlers, ~is_frequent))
-    if (is_frequent == is_compared).all():
-        changes = among_frequent = among_all
-    else:
-        among_frequent = changes_among(is_frequent)
-        of_rare = {
-            handler: change for handler, change in among_all.items() if handler in rare or handler == WHOLE_SERVICE
-        }
-        changes = of_rare | among_frequent
-    return changes, rare if WHOLE_SERVICE in among_frequent else frozenset()
 
 
 def _proposal(
@@ -239,11 +267,11 @@ def _too_few(before: float, after: float) -> str:
 
 
 def _changes(
-    sides: _Sides, points: Mapping[Measure, F64], smallest_change: float, kinds: Mapping[Handler, CallKind]
+    sides: _Sides, points: Mapping[Measure, F64], cpu: I64, kinds: Mapping[Handler, CallKind]
 ) -> Iterator[HandlerChange]:
+    """Yield the changes in all measures. ``cpu`` has the signs of the handlers' own changes in CPU time."""
     handlers, left, right, is_replayed = sides
-    is_material = np.abs(points[Measure.CPU]) >= 100 * MIN_CPU_MATERIALITY * smallest_change
-    cpu, common_cpu = cpu_signs(left, right, is_material)
+    common_cpu = common_cpu_signs(left, right, cpu)
     has_latency = [kinds.get(handler, CallKind.ORDINARY).has_latency for handler in handlers]
     durations = duration_signs(left, right, is_replayed, (cpu | common_cpu) != 0) * has_latency
 
@@ -321,9 +349,10 @@ def _common_durations(left: CallSide, right: CallSide, signs: I64) -> I64:
     """
     before, after = (float(side.mean(Measure.DURATION) @ right.calls) for side in (left, right))
     sign = int(np.sign(after - before)) if abs(after - before) >= MIN_CHANGE * min(before, after) else 0
+    if not (sign and (signs == sign).any()):
+        return np.zeros_like(signs)
     has_changed = (signs == sign) | (sign * DurationControls(left, right).significant_changes >= np.log1p(MIN_CHANGE))
-    is_common = (signs == sign).any() and has_changed.sum() >= max(2, MAJORITY * len(signs))
-    return np.full_like(signs, sign * is_common)
+    return np.full_like(signs, sign * (has_changed.sum() >= max(2, MAJORITY * len(signs))))
 
 
 def _new_handlers(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ingest.insights.releases.analysis.comparison import compare
+from ingest.insights.releases.analysis.comparison import AlignedSides
 from tests.support.comparing.sides import steady
 
 WRAPPER = "main;_hook_flask.<locals>.dispatch_request"
@@ -22,13 +22,13 @@ EARLIER = {
 @pytest.mark.parametrize("kind", EARLIER)
 @pytest.mark.parametrize("direction", [1, -1])
 def test_the_same_code_has_no_findings(kind, direction):
-    found = compare(*(steady(EARLIER[kind]), steady(CURRENT))[::direction], 0.02)
+    found = AlignedSides(*(steady(EARLIER[kind]), steady(CURRENT))[::direction]).compare(0.02)
     assert (found.verdict, found.findings) == ("equal", ())
 
 
 @pytest.mark.parametrize("kind", EARLIER)
 def test_new_work_is_found(kind):
-    found = compare(steady(EARLIER[kind]), steady({**CURRENT, "main;cart;tax": 1500}), 0.02)
+    found = AlignedSides(steady(EARLIER[kind]), steady({**CURRENT, "main;cart;tax": 1500})).compare(0.02)
     assert (found.verdict, [one.function for one in found.findings if one.is_cause]) == ("slower", ["tax"])
 
 
@@ -36,14 +36,16 @@ def test_new_work_is_found(kind):
 def test_work_that_continues_the_stack_that_started_it_is_no_finding(link, loop):
     before = steady({**REST, "main;cart": 50, f"{loop}work;render": 5000})
     after = {**REST, "main;cart": 50, f"main;cart;start;{link};work;render": 5000}
-    assert compare(before, steady(after), 0.02).findings == ()
-    grown = compare(before, steady({**after, f"main;cart;start;{link};work;tax": 1500}), 0.02)
+    assert AlignedSides(before, steady(after)).compare(0.02).findings == ()
+    grown = AlignedSides(before, steady({**after, f"main;cart;start;{link};work;tax": 1500})).compare(0.02)
     assert [one.function for one in grown.findings if one.is_cause] == ["tax"]
 
 
 def test_greenlets_keep_their_callers_if_both_sides_have_them():
     before = {**CURRENT, "Session.execute": 10}
-    found = compare(steady(before), steady({**before, "main;cart;greenlet_spawn;Session.execute": 6000}), 0.02)
+    found = AlignedSides(steady(before), steady({**before, "main;cart;greenlet_spawn;Session.execute": 6000})).compare(
+        0.02
+    )
     assert next(one.callers[0] for one in found.findings if one.function == "Session.execute") == "greenlet_spawn"
 
 
@@ -51,10 +53,12 @@ def test_greenlets_keep_their_callers_if_both_sides_have_them():
 def test_templates_in_place_of_their_engine_are_no_finding(engine):
     before = {**REST, f"main;cart;{engine};escape": 3000, f"main;shop;{engine};title": 2000}
     after = {**REST, "main;cart;cart.html;escape": 3000, "main;shop;shop/index.html;title": 2000}
-    assert compare(steady(before), steady(after), 0.02).findings == ()
+    assert AlignedSides(steady(before), steady(after)).compare(0.02).findings == ()
 
 
 def test_a_new_template_is_a_finding():
     both = {**CURRENT, "main;cart;cart.html": 500}
-    found = compare(steady({**both, "main;block_user": 5}), steady({**both, "main;cart;offers.html": 1500}), 0.02)
+    found = AlignedSides(
+        steady({**both, "main;block_user": 5}), steady({**both, "main;cart;offers.html": 1500})
+    ).compare(0.02)
     assert [one.function for one in found.findings if one.is_cause] == ["offers.html"]

@@ -3,7 +3,7 @@
 import pytest
 
 from ingest.insights.releases.analysis import shared_tree
-from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict, compare
+from ingest.insights.releases.analysis.comparison import AlignedSides, Comparison, ComparisonVerdict
 from ingest.insights.releases.analysis.summary import sentence
 from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.comparing.sides import Stacks, steady
@@ -21,7 +21,7 @@ BASE = {
 
 
 def compared(base: Stacks, head: Stacks) -> tuple[Comparison, str]:
-    found = compare(steady(base), steady(head), 0.01)
+    found = AlignedSides(steady(base), steady(head)).compare(0.01)
     return found, sentence(found, CPU, 0.01)
 
 
@@ -78,10 +78,13 @@ def test_equal_releases_are_equal() -> None:
 
 
 def test_insufficient_data_is_reported_and_not_treated_as_equal() -> None:
-    few = compare(steady(BASE, 3), steady(BASE | {"main;new": 5000}, 12), 0.01)
+    few = AlignedSides(steady(BASE, 3), steady(BASE | {"main;new": 5000}, 12)).compare(0.01)
     assert (few.verdict, "3 and 12 time intervals" in few.why_unsure) == (ComparisonVerdict.UNSURE, True)
     assert not any(one.is_certain for one in few.findings)
-    assert "second selection has no profiles" in compare(steady(BASE), steady({"main": 0}, 1), 0.01).why_unsure
+    assert (
+        "second selection has no profiles"
+        in AlignedSides(steady(BASE), steady({"main": 0}, 1)).compare(0.01).why_unsure
+    )
 
 
 def test_truncated_frames_are_not_reported_as_a_function(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,7 +5,7 @@ import pytest
 
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.releases.analysis.call_side import CallSide, merged
-from ingest.insights.releases.analysis.cpu_time import cpu_signs
+from ingest.insights.releases.analysis.cpu_time import common_cpu_signs, own_cpu_signs
 from phlareweb.common.calls.measures import Measure
 from phlareweb.common.profiles.durations import DurationHistogram
 
@@ -24,6 +24,8 @@ def side(rare_calls: int, rare_ms: float, seed: int) -> CallSide:
 
 @pytest.mark.parametrize(("baseline_calls", "factor", "sign"), [(5, 1.25, 0), (5, 1.4, 1), (10, 1.25, 1)])
 def test_smallest_change_depends_on_the_number_of_calls(baseline_calls, factor, sign):
-    own, common = cpu_signs(side(baseline_calls, 640, 1), side(12, 640 * factor, 2), np.ones(5, np.bool_))
+    sides = side(baseline_calls, 640, 1), side(12, 640 * factor, 2)
+    own = own_cpu_signs(*sides)
+    common = common_cpu_signs(*sides, own)
     assert own.tolist() == [0, 0, 0, 0, sign]
     assert not common.any()

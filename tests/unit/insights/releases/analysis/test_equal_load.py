@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from ingest.insights.releases.analysis.comparison import Comparison, ComparisonVerdict, compare
+from ingest.insights.releases.analysis.comparison import AlignedSides, Comparison, ComparisonVerdict
 from ingest.insights.releases.analysis.summary import caveat, functions_named, sentence
 from phlareweb.common.profiles.profile_type import ProfileType
 from tests.support.comparing.sides import Stacks, side, steady
@@ -34,7 +34,7 @@ def scaled(factors: Mapping[str, float], stacks: Stacks = SHOP) -> dict[str, int
 
 
 def compared(after: Stacks, before: Stacks = SHOP) -> Comparison:
-    return compare(steady(before), steady(after), 0.02)
+    return AlignedSides(steady(before), steady(after)).compare(0.02)
 
 
 def causes(found: Comparison) -> set[str]:
@@ -96,7 +96,7 @@ def test_the_larger_part_of_a_handler_can_be_what_changed(changed: dict[str, flo
 def test_fixed_work_of_a_canary_is_compared_per_process(upkeep: int, verdict: str) -> None:
     fleet = replace(steady(SHOP | {"main;collect": 2_000}), process_ms=1000)
     canary = replace(steady(scaled({"main": 0.1}) | {"main;collect": upkeep}), process_ms=1000)
-    assert compare(fleet, canary, 0.02).verdict == verdict
+    assert AlignedSides(fleet, canary).compare(0.02).verdict == verdict
 
 
 @pytest.mark.parametrize(
@@ -111,13 +111,13 @@ def test_only_lasting_work_is_a_regression(before: range, after: range, verdict:
     busy = SHOP | {"main;serve;listing;compile": 40_000}
     left = side([busy if step in before else SHOP for step in range(48)])
     right = side([busy if step in after else SHOP for step in range(12)])
-    assert compare(left, right, 0.02).verdict == verdict
+    assert AlignedSides(left, right).compare(0.02).verdict == verdict
 
 
 def test_by_shares_a_handler_that_grew_as_a_whole_is_slower() -> None:
     before = {f"main;dispatch_request;{name};{name}_{part}": 1000 for name in "abcde" for part in "xyz"}
     sides = steady(before), steady({stack: value * (3 if ";a;" in stack else 1) for stack, value in before.items()})
-    assert [compare(*sides, 0.02, by_shares).verdict for by_shares in (False, True)] == ["load", "slower"]
+    assert [AlignedSides(*sides, by_shares).compare(0.02).verdict for by_shares in (False, True)] == ["load", "slower"]
 
 
 @pytest.mark.parametrize("rare", [1, 30, 90, 500])

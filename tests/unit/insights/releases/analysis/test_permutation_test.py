@@ -8,7 +8,7 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from ingest.insights.releases.analysis.comparison import compare
+from ingest.insights.releases.analysis.comparison import AlignedSides
 from ingest.insights.releases.analysis.permutation_test import Ratios, p_values
 from ingest.insights.releases.analysis.significance import fisher_p_value
 from ingest.insights.releases.analysis.thresholds import MIN_SPREAD
@@ -19,7 +19,7 @@ PODS, MINUTES = 5, 60
 
 
 def changed(sides: tuple[Side, Side]) -> set[str]:
-    return {one.function for one in compare(*sides, 0.01).findings if one.is_certain}
+    return {one.function for one in AlignedSides(*sides).compare(0.01).findings if one.is_certain}
 
 
 def test_equal_releases_under_a_changing_load_do_not_differ() -> None:

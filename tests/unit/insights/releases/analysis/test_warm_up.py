@@ -6,7 +6,7 @@ import pytest
 from ingest.insights.calls.totals import CallTotals
 from ingest.insights.releases.analysis.call_side import CallSide, merged
 from ingest.insights.releases.analysis.call_summary import describe_handler
-from ingest.insights.releases.analysis.per_call import propose_changes
+from ingest.insights.releases.analysis.per_call import ChangeProposer
 from ingest.profiles.calls import Handler
 from phlareweb.common.calls.measures import Measure
 from phlareweb.common.profiles.durations import DurationHistogram
@@ -25,7 +25,7 @@ def side(queries: list[int]) -> CallSide:
 
 @pytest.mark.parametrize("first", [[150, 110], [900, 130]], ids=["a call spans two steps", "a cache is filled"])
 def test_queries_per_call_stay_exact(first: list[int]) -> None:
-    proposal = propose_changes([Handler("route", "/books")], side([5] * 14), side(first + [130] * 12), 0.01, {})
+    proposal = ChangeProposer([Handler("route", "/books")], side([5] * 14), side(first + [130] * 12), {}).propose(0.01)
     (change,) = proposal.comparison.changes
     assert (change.left.mean(Measure.QUERIES), change.right.mean(Measure.QUERIES)) == (1, 26)
     assert describe_handler(change).endswith("The means leave out 10 warm-up requests.")
