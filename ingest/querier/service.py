@@ -1,6 +1,7 @@
 """The querier: checks a query against the tenant limits, reads the deduplicated rows and builds the result."""
 
 import itertools
+from collections import Counter
 from collections.abc import Callable, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
@@ -76,6 +77,7 @@ from ingest.query_executor.messages import (
     ReadRequest,
     distinct_labels,
     encode_request,
+    i64_column,
 )
 from ingest.query_executor.samples import OF_SAMPLES
 from ingest.query_executor.series_limit import MAX_TRUNCATED
@@ -230,11 +232,21 @@ class Querier:
         """Return the number of matching profiles. A profile is counted once for each of its sample types that has
         values.
         """
+        read = self._counted_rows(sel, ())
+        return QueryResult(read.rows, read.sources, read.rows)
+
+    def counts(self, sel: Selection, group_by: Sequence[str]) -> QueryResult[Counter[Labels]]:
+        """Like :meth:`count`, for each label group."""
+        read, counts = self._counted_rows(sel, group_by), Counter[Labels]()
+        for points in (points for reply in read.replies for points in reply.points):
+            counts[tuple(points.labels)] += int(i64_column(points.count).sum())
+        return QueryResult(counts, read.sources, read.rows)
+
+    def _counted_rows(self, sel: Selection, group_by: Sequence[str]) -> FanoutResult:
         start_ns, end_ns = sel.start_ms * NS_PER_MS, (sel.end_ms + 1) * NS_PER_MS
         matchers = matchers_to_json(sel.conditions)
         request = ReadRequest(ReadOp.POINTS, "", matchers, start_ns, end_ns, step_ns=end_ns - start_ns)
-        read = self._rows(sel, msgspec.structs.replace(request, origin_ns=end_ns))
-        return QueryResult(read.rows, read.sources, read.rows)
+        return self._rows(sel, msgspec.structs.replace(request, origin_ns=end_ns, labels=list(group_by)))
 
     def merge_stacktraces(self, sel: Selection, max_nodes: int) -> QueryResult[FlameGraph]:
         """Return the flame graph of the matching rows; ``max_nodes`` 0 means the tenant's default."""

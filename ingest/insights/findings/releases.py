@@ -36,11 +36,11 @@ from ingest.insights.releases.comparer import Comparer
 from ingest.insights.releases.detection import Release, Releases
 from ingest.insights.releases.status import ReleaseStatus, read_release_times, status_in
 from ingest.insights.releases.verdicts import ReleaseVerdicts
-from ingest.profiles.labels.labels import LABEL_SERVICE_NAME
+from ingest.profiles.labels.labels import LABEL_SERVICE_NAME, label_value
 from ingest.profiles.labels.selector import Matcher, selector_text
 from ingest.querier.service import Querier
 from ingest.querier.shared_reads import sharing_reads
-from ingest.querier.types import QueryResult, Selection, whole
+from ingest.querier.types import QueryRejectedError, QueryResult, Selection, UnavailableError, whole
 from ingest.text.statements import short_statement
 from phlareweb.common.calls.measures import Measure
 from phlareweb.common.profiles.call_sites import NO_SITE
@@ -171,6 +171,8 @@ def judge_releases(
         until_ms = min((at_ms - 1 for at_ms in incidents_ms if at_ms > release.first_seen_ms), default=now_ms)
         for cpu_type, every in zip(types, recent, strict=True) if is_due else ():
             before, after = _sides(cpu_type, release, label, tenant, until_ms)
+            if last.profiles and not _may_have_doubled(querier, batch, every, label, release, last.profiles):
+                continue
             if (profiles := whole(querier.count(after))) >= max(1, 2 * last.profiles):
                 with sharing_reads():  # the verdict also has changes that are too small for a finding
                     comparison, findings = whole(comparer.compare(before, after, MIN_POINTS / 100)), []
@@ -193,6 +195,26 @@ def judge_releases(
         return msgspec.structs.replace(last, is_withdrawn=has_stopped, is_waiting=is_waiting)
 
     return {key: assessed(_release_of(key, release), release) for key, release in _current(found, now_ms)}
+
+
+def _may_have_doubled(
+    querier: Querier, batch: ServiceBatch, every: Selection, label: str, release: Release, profiles: int
+) -> bool:
+    """Return False if a release that began in ``every`` is known to have less than twice its last ``profiles``.
+
+    The exact number takes a query per release, because each has its own range. An upper bound is read for the batch.
+    """
+
+    def read(sel: Selection) -> Iterator[tuple[str, str, int]]:
+        for labels, count in whole(querier.counts(sel, (LABEL_SERVICE_NAME, label))).items():
+            yield label_value(labels, LABEL_SERVICE_NAME), label_value(labels, label), count
+
+    with_baselines = replace(every, start_ms=every.start_ms - max(_BEFORE_MS, every.end_ms - every.start_ms))
+    try:
+        counts = batch.read("counts", with_baselines, read, itemgetter(0))
+    except QueryRejectedError, UnavailableError:  # the release's own range is shorter, and may be readable
+        return True
+    return sum(count for *names, count in counts if names == [release.service_name, release.value]) >= 2 * profiles
 
 
 def _release_of(key: str, assessment: ReleaseAssessment) -> Release:

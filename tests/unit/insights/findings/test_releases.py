@@ -41,6 +41,10 @@ class Scene:
     def count(self, sel):
         return QueryResult(self.profiles, SourceReport(), 0)
 
+    def counts(self, sel, group_by):
+        counts = {(("service_name", "shop"), ("version", one.value)): self.profiles for one in self.releases}
+        return QueryResult(counts, SourceReport(), 0)
+
     def compare(self, left, right, smallest_change):
         self.compared += 1
         return QueryResult(self.verdict, SourceReport(), 0)
