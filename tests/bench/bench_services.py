@@ -6,6 +6,8 @@ are stored. Meanwhile the calls of one service fail, and a webhook waits for the
 
 The two servers run at the same time, because the speed of a shared machine changes within minutes. Another checkout
 runs after this one. Compaction is off: it would run once or not at all. ``--data`` retains the history for later runs.
+
+``--verdicts`` measures only the CPU time of first verdicts, without uploads. Both checkouts then take turns.
 """
 
 from __future__ import annotations
@@ -24,14 +26,17 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from statistics import median
+from subprocess import PIPE, Popen
 
 from tests.bench.bench_end_to_end import show
 from tests.bench.bench_fleet import check_durations_ms, server_cpu_seconds
 from tests.bench.bench_views import NOW, Server, call, copy_of, running, template_block
-from tests.bench.fleet.many_services import WORKERS, Fleet, upload_times, write_history
+from tests.bench.fleet.many_services import DEPLOYED, WORKERS, Fleet, upload_times, write_history
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record
 from tests.bench.size import sized
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
+from tests.support.cluster.cluster import ROOT, clean_environment
 from tests.support.hosts.wrong_clock import wrong_clock
 
 _FLEETS = Fleet(sized(10, 1)), Fleet(WORKERS)
@@ -40,6 +45,8 @@ _QUIET_START, _QUIET_END = sized((85, 205), (0, 5))
 #: The failures begin when the first verdicts are due. Their message takes minutes, so a trial does not wait for it.
 _FAULT, _WAITS_FOR_MESSAGE = sized((210, True), (10, False))
 _TIMEOUT = 1500
+_VERDICT_ROUNDS, _VERDICTS_PER_ROUND = sized((6, 8), (2, 2))
+_VERDICT_SCRIPT = Path(__file__).with_name("fleet") / "first_verdicts.py"
 _CONNECTIONS = 4
 _FAST_TICKS = sized({}, {"PHLARE_TICK_SECONDS": "1"})
 
@@ -182,16 +189,55 @@ def show_delays(label: str, run: Run) -> None:
     show(f"{title}, rejected uploads, {label}", run.statuses.total() - run.statuses[200], "", "<= 0")
 
 
+def measure_verdicts(data_dir: Path, beside: Path | None) -> None:
+    checkouts = {"this checkout": None} | ({"other checkout": beside.absolute()} if beside else {})
+    seconds: dict[str, list[float]] = {label: [] for label in checkouts}
+    with ExitStack() as stack:
+        judges = {label: stack.enter_context(judging(data_dir, checkout)) for label, checkout in checkouts.items()}
+        for first in range(0, _VERDICT_ROUNDS * _VERDICTS_PER_ROUND, _VERDICTS_PER_ROUND):
+            services = list(map(_FLEETS[1].service_of, range(first, first + _VERDICTS_PER_ROUND)))
+            for label, judge in judges.items():
+                seconds[label].append(judge(services) / len(services))
+    for label, rounds in seconds.items():
+        show(f"a first verdict, {label}", 1000 * median(rounds[1:]), "CPU ms")  # the first round loads the code
+    if beside:
+        ratios = [ours / theirs for ours, theirs in zip(*seconds.values(), strict=True)]
+        show("a first verdict: relative to the other checkout", median(ratios[1:]), "x")
+
+
+@contextmanager
+def judging(data_dir: Path, checkout: Path | None) -> Iterator[Callable[[Sequence[str]], float]]:
+    """Yield a function that runs the check for releases on some services, and returns all processes' CPU seconds."""
+    python = checkout / ".venv/bin/python" if checkout else sys.executable
+    code = f"import runpy; runpy.run_path({str(_VERDICT_SCRIPT)!r})['judge_each_line']({1000 * (DEPLOYED + 720)})"
+    with copy_of(data_dir) as copy, running(copy, checkout) as server, server.halted("beat"):
+        environment = clean_environment() | server.environment | {"PHLARE_DATA_DIR": str(copy)}
+        command = [python, "manage.py", "shell", "-v0", "-c", code]
+        with Popen(command, cwd=checkout or ROOT, env=environment, stdin=PIPE, stdout=PIPE, text=True) as checker:
+
+            def judge(services: Sequence[str]) -> float:
+                assert checker.stdout is not None
+                before = server_cpu_seconds(server).total()
+                print(*services, file=checker.stdin, flush=True)
+                return float(checker.stdout.readline()) + server_cpu_seconds(server).total() - before
+
+            yield judge
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--data", type=Path, help="a folder for the data; what it lacks is written")
     parser.add_argument("--beside", type=Path, help="another checkout, with its .venv")
+    parser.add_argument("--verdicts", action="store_true", help="measure only the CPU time of a verdict")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch:
         folder = (options.data or Path(scratch)).resolve()
         if not (folder / "recording").exists():
             record(folder / "recording", Path(sys.executable).with_name("phlare"), sized(100, 12), with_tracing=False)
         uploads = load(folder / "recording", with_heartbeats=True)
+        if options.verdicts:
+            measure_verdicts(prepare(folder, _FLEETS[1], uploads), options.beside)
+            return
         data_dirs = [prepare(folder, fleet, uploads) for fleet in _FLEETS]
         measure("this checkout", None, data_dirs, uploads)
         if options.beside:
