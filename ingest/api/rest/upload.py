@@ -51,6 +51,11 @@ from phlareweb.common.time_units import NS_PER_MS
 _ERRORS = {400: shapes.ErrorResponse, 413: shapes.ErrorResponse}
 _FILE = "file"
 _ALREADY_STORED = "The server has this run already, so it was not stored again."
+_SPOOLED = (
+    "The run was not stored, because it would count twice: its profiles were left in the profiler's spool, and the "
+    "next profiled program or `phlare push` on that machine sends them. If the spool is gone or is for another server, "
+    "store a copy with another service name or a further label."
+)
 
 
 class FormatQuery(serializers.Serializer):
@@ -324,6 +329,8 @@ class UploadView(_FileView):
         if self._has_profiles_of(upload, imported.profiles[0]):
             nothing = {"push_id": "", "stored": [], "rejected": [], "empty": False, "dropped": {}}
             return json_response({**nothing, "notes": [_ALREADY_STORED], "format": imported.format.value})
+        if imported.profiles[0].may_arrive_from_spool(upload.labels, upload.hints.now_ns):
+            self.reject(upload.tenant, Rejection(Reason.BAD_REQUEST, _SPOOLED))
         series = [
             RawSeries(tuple({**dict(profile.labels), **upload.labels}.items()), profile.stored)
             for profile in imported.profiles

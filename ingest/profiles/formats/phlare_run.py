@@ -37,6 +37,7 @@ class _Run(msgspec.Struct):
     saved_ns: _Count = 0
     packages: frozenset[str] = frozenset()
     labels: dict[str, str] = {}
+    is_spooled: bool = False
 
 
 def convert_phlare_run(data: bytes, hints: ImportHints, limits: Limits) -> list[ConvertedProfile]:
@@ -60,6 +61,7 @@ def convert_phlare_run(data: bytes, hints: ImportHints, limits: Limits) -> list[
                     ((LABEL_NAME, meaning.metric_name), *labels.items()),
                     encode_message(_with_application(message, run.packages)),
                     uploaded_range_ns=(run.start_ns, max(run.saved_ns, run.start_ns + run.duration_ns)),
+                    is_spooled=run.is_spooled,
                 )
             )
     return profiles

@@ -7,6 +7,7 @@ import shlex
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -122,7 +123,7 @@ class RunReporter(Reporter):
                 return
             with self._guard():
                 run, comparison = self._result()
-                files = self._write_files(run, comparison, is_final=True)
+                files = self._write_files(replace(run, is_spooled=is_spooled), comparison, is_final=True)
                 if not self._prints_report:
                     return
                 if lines := report_lines(run) if comparison is None else comparison_lines(comparison):

@@ -82,6 +82,7 @@ class SavedRun:
     saved_ns: int = 0
     library_texts: Mapping[LineKey, str] = field(default_factory=dict)  #: of the libraries' largest lines
     expressions: Mapping[LineKey, Sequence[Expression]] = field(default_factory=dict)
+    is_spooled: bool = False  #: it ended with undelivered profiles, which a later program sends to the server
 
     @property
     def stacks_duration_ns(self) -> int:
@@ -127,6 +128,7 @@ def encode_run(run: SavedRun) -> bytes:
         "saved_ns": run.saved_ns,
         "library_texts": [[*key, text] for key, text in run.library_texts.items()],
         "expressions": [[*key, parts] for key, parts in run.expressions.items()],
+        "is_spooled": run.is_spooled,
     }
     return gzip.compress(json.dumps(document, separators=(",", ":")).encode(), compresslevel=1, mtime=0)
 
@@ -219,6 +221,7 @@ def _decode_version_1(document: Mapping[str, Any]) -> SavedRun:
             (_of(str, file), _of(int, line)): [Expression(_of(str, text), _share(share)) for text, share in parts]
             for file, line, parts in document.get("expressions", ())
         },
+        is_spooled=_of(bool, document.get("is_spooled", False)),
     )
 
 

@@ -148,6 +148,11 @@ def test_a_saved_run_that_waits_in_the_spool_counts_once(phlare: Run, cluster: C
         for path in requests:
             fcntl.flock(held.enter_context(path.open("rb")), fcntl.LOCK_EX)
         assert pushed()["reason"] == "spooled"
+        elsewhere = phlare("push", str(file), XDG_STATE_HOME=str(tmp_path / "other-machine"))
+        assert (elsewhere.returncode, "would count twice" in elsewhere.stderr) == (1, True)
+        assert total(phlare, "spooled-run") == 0
+        copied = phlare("push", str(file), "--service", "spooled-copy", XDG_STATE_HOME=str(tmp_path / "other-machine"))
+        assert copied.returncode == 0, copied.stderr
     result = pushed()
 
     assert (result["stored"], list(spool.iterdir())) == (0, [])
