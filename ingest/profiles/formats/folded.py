@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 
 from ingest.profiles.formats.errors import malformed
-from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.stack_tree import StackTree
 
 _SHOWN_BYTES = 100
 #: Maximum number of digits of an int64.
@@ -99,4 +99,4 @@ def _check_missing_newlines(line: bytes) -> None:
 def _node_finder(tree: StackTree) -> Callable[[bytes], int]:
     """Return a function that gives the tree node of a stack. It has caches, because files repeat stacks and frames."""
     frame_of = cache(tree.frame)
-    return cache(lambda stack: tree.descend(ROOT, map(frame_of, stack.decode().split(";"))))
+    return cache(lambda stack: tree.stack(map(frame_of, stack.decode().split(";"))))

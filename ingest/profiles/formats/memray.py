@@ -20,7 +20,7 @@ from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.stacks.columns import SampleType
@@ -82,7 +82,7 @@ def convert_memray_csv(data: bytes, hints: ImportHints, limits: Limits) -> list[
                     f"line {rows.line_num} has no thread, so it is not an allocation; remove any summary "
                     "rows from the file"
                 )
-            node = tree.descend(ROOT, map(frame_of, reversed(stack.split("|")))) if stack else ROOT
+            node = tree.stack(map(frame_of, reversed(stack.split("|"))) if stack else ())
             tree.add(node, _number(objects, rows.line_num), _number(size, rows.line_num))
     except csv.Error as error:
         raise malformed(f"line {rows.line_num} cannot be read: {error}") from None
@@ -107,7 +107,7 @@ def convert_memray_json(data: bytes, hints: ImportHints, limits: Limits) -> list
     frames = {index: tree.frame(function.name, function.module) for index, function in enumerate(file.functions)}
     for event in file.events:
         try:
-            node = tree.descend(ROOT, map(frames.__getitem__, reversed(event.callchain)))
+            node = tree.stack(map(frames.__getitem__, reversed(event.callchain)))
         except KeyError as error:
             raise malformed(f"function {error} is outside the {len(frames)} functions of the file") from None
         if len(event.cost) != 1:

@@ -85,10 +85,11 @@ def convert_perf_script(
         if tree is None:
             tree = trees[sample.event] = StackTree((_SAMPLES, _EVENTS), limits)
             frame_of[sample.event] = cache(tree.frame)
-        node = tree.named_child(ROOT, sample.program)
+        program = tree.frame(sample.program)
         if not sample.frames and (frame := _function_and_binary(sample.rest)):
             sample.frames.append(frame)
-        node = tree.descend(node, starmap(frame_of[sample.event], reversed(sample.frames)))
+        frames = program, *starmap(frame_of[sample.event], reversed(sample.frames))
+        node = tree.stack(frames) if tracks is None else tree.descend(ROOT, frames)
         tree.add(node, 1, sample.period)
         periods[counted_by(sample.event)].add(sample.period)
         if tracks is not None:

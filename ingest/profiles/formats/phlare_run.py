@@ -13,7 +13,7 @@ from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
 from ingest.profiles.formats.kinds import time_meaning_of
-from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.labels.labels import LABEL_NAME, LABEL_SERVICE_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.pprof.message import MappingColumns, PprofMessage, StringTable, encode_message
@@ -49,7 +49,7 @@ def convert_phlare_run(data: bytes, hints: ImportHints, limits: Limits) -> list[
     for stack, duration_ns, cpu_ns, _ in run.stacks:
         if max(stack, default=-1) >= len(frames):
             raise malformed(f"a stack has the frame {max(stack)}, but the file has {len(frames)} frames")
-        tree.add(tree.descend(ROOT, map(frames.__getitem__, reversed(stack))), cpu_ns, duration_ns)
+        tree.add(tree.stack(map(frames.__getitem__, reversed(stack))), cpu_ns, duration_ns)
     labels = {name: value for name, value in run.labels.items() if not name.startswith("__")}
     labels[LABEL_SERVICE_NAME] = run.service
     profiles = []

@@ -12,7 +12,7 @@ from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import malformed
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.json_file import decode_json
-from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from phlareweb.common.time_units import NS_PER_SECOND
@@ -37,7 +37,7 @@ def convert_pyinstrument(data: bytes, hints: ImportHints, limits: Limits) -> lis
     tree = StackTree((meaning.sample_type,), limits)
     frame_of = cache(partial(_frame, tree))
     for stack, seconds in session.frame_records:
-        tree.add(tree.descend(ROOT, map(frame_of, stack)), _ns(seconds) * meaning.factor)
+        tree.add(tree.stack(map(frame_of, stack)), _ns(seconds) * meaning.factor)
     time_ns = hints.timestamp_ns(_ns(session.start_time))
     pprof = tree.pprof(meaning.period_type, meaning.period, time_ns, _ns(session.duration))
     return [ConvertedProfile(((LABEL_NAME, meaning.metric_name),), pprof)]

@@ -309,11 +309,11 @@ def _read_samples(profile: _Profile, part: _Part, track: Track | None) -> None:
     # Most samples repeat a stack.
     nodes: dict[tuple[int, ...], int] = {}
     frame_of = cache(partial(_frame, part))
+    node_of = part.tree.stack if track is None else partial(part.tree.descend, ROOT)
     elapsed = 0
     for stack, weight in zip(profile.samples, profile.weights, strict=True):
-        node = nodes.get(stack, -1)
-        if node < 0:
-            node = nodes[stack] = part.tree.descend(ROOT, map(frame_of, stack))
+        if (node := nodes.get(stack)) is None:
+            node = nodes[stack] = node_of(map(frame_of, stack))
         value = _whole(weight, unit_ns) * part.meaning.factor
         if value:
             part.tree.add(node, value)

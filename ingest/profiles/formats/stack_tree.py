@@ -3,10 +3,14 @@
 Nodes are integers, and the root is 0. A stack is the path from the root to a node. The usual profile limits are
 enforced while the tree is built. A deep stack loses its middle when it is read from the tree, but stays one frame above
 the depth limit, so that the distributor counts it as truncated, as for any pprof profile.
+
+A file that lists whole stacks needs no nodes for their callers. Stacks that part near the root would have one for
+nearly every frame, which takes several times as long as reading the frame. See :meth:`StackTree.stack`.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
+from itertools import chain, islice
 
 import numpy as np
 
@@ -22,6 +26,8 @@ ROOT = 0
 
 #: Maximum number of nodes per profile, at about 150 bytes each. Real profiles have tens of nodes per sample.
 MAX_NODES = 1 << 20
+#: Whole stacks are stored as tuples while they have at most this many frames together, at 8 bytes each.
+MAX_WHOLE_FRAMES = 1 << 22
 _MAX_INDEX = (1 << 32) - 1
 _NO_TYPE = SampleType("", "")
 
@@ -44,6 +50,10 @@ class StackTree:
         self._root_ends = [ROOT]
         #: For the two ends of a deep stack, the node that has the values of all stacks with these ends.
         self._node_of_ends: dict[tuple[int, ...], int] = {}
+        #: The stacks without nodes for their callers. The one at ``index`` in the list has the node ``~index``.
+        self._whole: list[tuple[int, ...]] = []
+        self._node_of_whole: dict[tuple[int, ...], int] = {}
+        self._whole_frames = 0
         self._values: dict[int, list[int]] = {}
         self._known: dict[tuple[str, str, int, int], int] = {}
         self._frame_keys: list[tuple[str, str, int, int]] = []
@@ -90,6 +100,20 @@ class StackTree:
             self._root_ends.append(child if depth <= self._at_root else self._root_ends[node])
         return child
 
+    def stack(self, frames: Iterable[int]) -> int:
+        """Return the node of a whole stack, ordered outermost first. The node is valid only for :meth:`add`."""
+        rest = iter(frames)
+        whole = tuple(islice(rest, self._max_depth + 1))
+        if (node := self._node_of_whole.get(whole)) is not None:
+            return node
+        is_full = len(self._whole) >= MAX_NODES or self._whole_frames + len(whole) > MAX_WHOLE_FRAMES
+        if is_full or len(whole) > self._max_depth:
+            return self.descend(ROOT, chain(whole, rest))
+        node = self._node_of_whole[whole] = ~len(self._whole)
+        self._whole.append(whole)
+        self._whole_frames += len(whole)
+        return node
+
     def descend(self, node: int, frames: Iterable[int]) -> int:
         """Return the node that is reached from ``node`` through ``frames``, which are ordered outermost first."""
         known_child = self._children.get
@@ -116,7 +140,7 @@ class StackTree:
         """Add values to the stack that ends in ``node``. Raises ConversionError for negative values and exceeded
         limits.
         """
-        if self._depths[node] > self._max_depth and any(values):
+        if node > ROOT and self._depths[node] > self._max_depth and any(values):
             node = self._node_of_ends.setdefault((self._root_ends[node], *self._leaf_end(node)), node)
         sums = self._values.get(node)
         if sums is None:
@@ -156,7 +180,7 @@ class StackTree:
     ) -> PprofMessage:
         """Return the profile as columns."""
         nodes = np.fromiter(self._values, np.int64, len(self._values))
-        depths = np.array(self._depths)[nodes]
+        depths = np.array([*self._depths, *map(len, reversed(self._whole))])[nodes]  # negative nodes count from the end
         lengths = np.minimum(depths, self._max_depth)
         if (references := int(lengths.sum())) > self._limits.max_profile_size_bytes:
             # Each frame reference takes at least one byte.
@@ -184,9 +208,12 @@ class StackTree:
         is_deep = depths > lengths
         for node, position in zip(nodes[is_deep].tolist(), positions[is_deep].tolist(), strict=True):
             stacks[position : position + self._max_depth] = self._leaf_first(node)
+        is_whole = nodes < ROOT
+        whole = (reversed(self._whole[~node]) for node in nodes[is_whole].tolist())
+        stacks[np.repeat(is_whole, lengths)] = np.fromiter(chain.from_iterable(whole), np.uint32)
         # All other stacks are walked together, one frame per step.
         parents, frame_of = np.array(self._parents), np.array(self._frame_of, np.uint32)
-        is_open = ~is_deep & (nodes != ROOT)
+        is_open = ~is_deep & (nodes > ROOT)
         while len(nodes := nodes[is_open]):
             positions = positions[is_open]
             stacks[positions] = frame_of[nodes]

@@ -8,9 +8,10 @@ import io
 import re
 from collections.abc import Callable, Iterator
 from functools import cache
+from itertools import chain
 
 from ingest.profiles.formats.frame_layouts import Place
-from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.stack_tree import StackTree
 
 
 class ThreadStacks:
@@ -45,9 +46,7 @@ class ThreadStacks:
 
     def _new_node(self, stack: bytes) -> int:
         thread = self._thread.match(stack)
-        node, frames = ROOT, stack
-        if thread:
-            frames = stack[thread.end() + 1 :]
-            for name in thread[0].split(b";") if self._several else ():
-                node = self._tree.named_child(node, name.decode())
-        return self._tree.descend(node, map(self._frame, frames.decode().split(";"))) if frames else node
+        prefix = thread[0].decode().split(";") if thread and self._several else ()
+        rest = stack[thread.end() + 1 :] if thread else stack
+        frames = rest.decode().split(";") if rest else ()
+        return self._tree.stack(chain(map(self._tree.frame, prefix), map(self._frame, frames)))
