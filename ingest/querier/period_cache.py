@@ -1,9 +1,7 @@
 """Caches the replies about periods of finished days. A key names immutable blocks, so no entry needs invalidation.
 
-Long ranges use a cache of periods, not a coarser level of sums. A day's cost follows its series, and releases do not
-repeat, so a block of a month would be nearly as large as its days. Rows of whole days would be cut by the steps of
-charts. The cache is in the querier, because a year takes 46 tasks per query even if workers have the results. The price
-is a slow first view in each web process.
+The cache is in the querier, because a year takes up to 46 tasks per query even if workers have the results. The first
+view in each web process reads the stored views of periods; see :mod:`ingest.storage.sums.periods`.
 """
 
 import threading

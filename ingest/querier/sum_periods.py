@@ -78,16 +78,14 @@ class PeriodReader:
 
     def read(self, request: ReadRequest, read_sums: SumReader) -> ReadReply | None:
         """Return the equivalent of ``read_sums(request)``. No step of the request may cut an hour."""
-        if (simpler := self._without_idle_matchers(request, read_sums)) is None:
-            return ReadReply()
         if request.op is not ReadOp.POINTS:
-            reply = self._read_through_cache(simpler, read_sums)
+            reply = self._read_through_cache(request, read_sums)
             return read_sums(request) if reply == _TOO_LARGE else reply
         steps = steps_of(np.arange(request.start_ns, request.end_ns, NS_PER_HOUR), request.origin_ns, request.step_ns)
         step_ns = NS_PER_HOUR if steps[0] < steps[-1] else request.end_ns - request.start_ns
         days = (request.end_ns - request.start_ns) // NS_PER_DAY
         fixed = msgspec.structs.replace(
-            simpler,
+            request,
             step_ns=step_ns,
             origin_ns=request.start_ns + step_ns - NS_PER_MS,
             limit=max(1, MAX_CELLS_PER_DAY * days // len(request.sums)),
@@ -96,13 +94,18 @@ class PeriodReader:
             return None
         return read_sums(request) if reply == _TOO_LARGE else _in_steps(reply, steps)
 
-    def _without_idle_matchers(self, request: ReadRequest, read_sums: SumReader) -> ReadRequest | None:
+    def selects_releases(self, request: ReadRequest) -> bool:
+        """Return whether a request has matchers that :meth:`without_idle_matchers` may drop."""
+        label = self._release_label_of(request.tenant)
+        # A gauge may still be valid in a period in which its release has no profiles.
+        return request.weighting is None and any(one.name == label for one in matchers_from_json(request.matchers))
+
+    def without_idle_matchers(self, request: ReadRequest, read_sums: SumReader) -> ReadRequest | None:
         """Drop the matchers on the release if they accept all of the period's. Return None if they accept none."""
+        if not self.selects_releases(request):
+            return request
         label, matchers = self._release_label_of(request.tenant), matchers_from_json(request.matchers)
         on_release = [matcher for matcher in matchers if matcher.name == label]
-        # A gauge may still be valid in a period in which its release has no profiles.
-        if not on_release or request.weighting is not None:
-            return request
         on_service = matchers_to_json([matcher for matcher in matchers if matcher.name == LABEL_SERVICE_NAME])
         scope = request.tenant, on_service, request.start_ns, request.end_ns
         listing = ReadRequest(

@@ -4,7 +4,7 @@ The result is that of the profiles alone. See :mod:`ingest.storage.sums.manifest
 exact. As in every read, the ingesters are queried before the catalogue, so a late profile is seen in one of the two.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -21,15 +21,25 @@ from ingest.querier.fanout import FanoutResult, QueryFanout
 from ingest.querier.period_cache import PeriodCache
 from ingest.querier.ports import BUCKET
 from ingest.querier.shared_reads import read_once
-from ingest.querier.sum_periods import PeriodReader, split_into_periods
+from ingest.querier.sum_periods import PeriodReader, SumReader, split_into_periods
 from ingest.querier.sum_view import BlockColumns, SumView
 from ingest.querier.tenants import combined
 from ingest.querier.time_weights import time_weighted
 from ingest.querier.types import SourceReport, UnavailableError
 from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequest, encode_reply
+from ingest.query_executor.slices import join_replies
 from ingest.query_executor.timeline import steps_of
 from ingest.scheduling.account import MEMORY_PER_REPLY_BYTE, reserve_memory
-from ingest.storage.sums.manifest import HOURS_AHEAD, HOURS_BACK, HOURS_PER_DAY, STEP_NS, Manifest, sums_folder
+from ingest.storage.sums.manifest import (
+    HOURS_AHEAD,
+    HOURS_BACK,
+    HOURS_PER_DAY,
+    STEP_NS,
+    Manifest,
+    PeriodView,
+    stored_period,
+    sums_folder,
+)
 from ingest.storage.sums.reader import LABEL_INTEGRAL
 from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR
 
@@ -125,21 +135,44 @@ class SumQuerier:
             listed = [(hour // HOURS_PER_DAY, view.step_blocks[hour]) for hour in hours]
         else:
             listed = [(day, view.manifests[day].blocks) for day in _days_of(hours) if day in view.manifests]
-        sums = [
-            BlockRef(ulid, tenant, sums_folder(tenant, day), size, has_sums=True)
-            for day, sizes in listed
-            for ulid, size in sizes.items()
-        ]
+        sums = [ref for day, sizes in listed for ref in _refs(tenant, day, sizes)]
         if not sums:
             return ReadReply()
         narrowed = _narrowed(request, hours.start * NS_PER_HOUR, hours.stop * NS_PER_HOUR)
         narrowed = msgspec.structs.replace(narrowed, sums=sums)
         read_sums = partial(self._read_sums, day_of={ulid: day for day, sizes in listed for ulid in sizes})
         if not by_step:
-            return self._periods.read(narrowed, read_sums) if is_period else read_sums(narrowed)
+            return self._read_period(narrowed, hours, view, read_sums) if is_period else read_sums(narrowed)
         reply = read_sums(narrowed)
         lacks_leaves = reply is not None and request.by_leaf and any("" in table.leaves for table in reply.totals)
         return None if lacks_leaves else reply
+
+    def _read_period(self, request: ReadRequest, hours: range, view: SumView, read_days: SumReader) -> ReadReply | None:
+        """Read a period through the cache, and from one of its stored views if that has the request's labels."""
+        days = _days_of(hours)
+        views = period.views if (period := stored_period(view.manifests, days)) else ()
+        read_sums = partial(self._read_view, views=views, last_day=days[-1], read_days=read_days)
+        if (simpler := self._periods.without_idle_matchers(request, read_sums)) is None:
+            return ReadReply()
+        if views and _view_for(simpler, views) is None and self._periods.selects_releases(simpler):
+            # Most of the shorter periods have all of these releases or none, so only the others need their days.
+            shorter = [part.days for part in view.manifests[days[-1]].periods if part.days < len(days)]
+            if length := HOURS_PER_DAY * max(shorter, default=0):
+                parts = (hours[at : at + length] for at in range(0, len(hours), length))
+                replies = [self._read_piece(simpler, part, view, by_step=False, is_period=True) for part in parts]
+                return None if None in replies else join_replies(list(filter(None, replies)))
+        return self._periods.read(simpler, read_sums)
+
+    def _read_view(
+        self, request: ReadRequest, views: Sequence[PeriodView], last_day: int, read_days: SumReader
+    ) -> ReadReply | None:
+        """Return the equivalent of ``read_days(request)``, which is also the fallback."""
+        if (view := _view_for(request, views)) is None:
+            return read_days(request)
+        sums = _refs(request.tenant, last_day, view.blocks)
+        limit = -(-request.limit * len(request.sums) // len(sums))  # it applies per block
+        of_view = msgspec.structs.replace(request, sums=sums, limit=limit)
+        return self._read_sums(of_view, dict.fromkeys(view.blocks, last_day)) or read_days(request)
 
     def _read_sums(self, request: ReadRequest, day_of: Mapping[str, int]) -> ReadReply | None:
         """Return None unless the worker has read every block."""
@@ -164,9 +197,26 @@ def _is_linear(request: ReadRequest) -> bool:
     return request.op in _LISTINGS and bool(request.labels) and not request.limit
 
 
+def _label_names(request: ReadRequest) -> set[str]:
+    return {*request.labels, *(matcher.name for matcher in matchers_from_json(request.matchers))}
+
+
+def _view_for(request: ReadRequest, views: Sequence[PeriodView]) -> PeriodView | None:
+    """Return the smallest view that has the request's labels."""
+    if request.estimates:  # whether a row is scaled depends on labels that the request does not name
+        return None
+    names = _label_names(request)
+    usable = (view for view in views if view.dropped.isdisjoint(names))
+    return min(usable, key=lambda view: sum(view.blocks.values()), default=None)
+
+
+def _refs(tenant: str, day: int, sizes: Mapping[str, int]) -> list[BlockRef]:
+    return [BlockRef(ulid, tenant, sums_folder(tenant, day), size, has_sums=True) for ulid, size in sizes.items()]
+
+
 def _exact_hours(request: ReadRequest, within: range, view: SumView) -> I64:
     """Return the ascending hours whose sums are up to date, and have the request's labels."""
-    names = {*request.labels, *(matcher.name for matcher in matchers_from_json(request.matchers))}
+    names = _label_names(request)
     first, stop = within.start, within.start if LABEL_INTEGRAL in names else within.stop
     if (weighting := request.weighting) is not None:
         stop = min(stop, settled_until_ns(weighting.now_ns) // NS_PER_HOUR)

@@ -80,11 +80,16 @@ def get_sum_maintenance() -> SumMaintenance:
         OrmSums(),
         upload_bucket(),
         _sum_scratch,
-        lambda tenant: (*config.rollup_labels, "release", OrmRetention().limits(tenant).release_label),
+        lambda tenant: (*config.rollup_labels, "release", _release_label_of(tenant)),
+        _release_label_of,
         _new_ulid,
         round(config.upload_seconds * 1e9),
         adds_hours=config.compaction_enabled,
     )
+
+
+def _release_label_of(tenant: str) -> str:
+    return OrmRetention().limits(tenant).release_label
 
 
 @singleton

@@ -8,7 +8,7 @@ and its roll-up, with no profile in the day. The number of objects and rows is t
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -29,7 +29,8 @@ from ingest.insights.incidents.tracking import track
 from ingest.maintenance.compaction.rollups import rollups_folder
 from ingest.maintenance.retention.plan import BlockState
 from ingest.maintenance.sums.builder import DayBuilder
-from ingest.maintenance.sums.plan import DayUpdate
+from ingest.maintenance.sums.files import open_remote
+from ingest.maintenance.sums.plan import VIEW_DAYS, DayUpdate
 from ingest.profiles.labels.labels import fingerprint
 from ingest.profiles.tenant import DEFAULT_TENANT
 from ingest.storage.block.meta import COMPACTED, META_FILE, BlockMeta
@@ -38,8 +39,21 @@ from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.parts.content import PartContent
 from ingest.storage.rollups.schema import FLAMEGRAPHS_1H, FUNCTIONS_1H, GAUGE_VERSION
 from ingest.storage.rollups.writer import write_rollup
-from ingest.storage.sums.manifest import HOURS_PER_DAY, BlockSpan, HourIndex, HourKey, Manifest, SummedHour, sums_folder
+from ingest.storage.sums.manifest import (
+    HOURS_PER_DAY,
+    BlockSpan,
+    HourIndex,
+    HourKey,
+    Manifest,
+    PeriodView,
+    SummedHour,
+    SummedPeriod,
+    period_checksum,
+    stored_period,
+    sums_folder,
+)
 from ingest.storage.sums.reader import SumBlock
+from ingest.wiring.compaction import get_sum_maintenance
 from phlareweb.common.time_units import NS_PER_DAY, NS_PER_HOUR, NS_PER_MS
 from tests.bench.fleet.history import SERVICES, resampled
 from tests.bench.size import sized
@@ -82,6 +96,7 @@ def fabricate(template: str, days: str, end_day: str, filer_url: str) -> None:
         store(entry for meta, files in blocks for entry in _objects(meta, files))
         _add_rows(blocks, day, applied_ms)
     _update_checksums()
+    _add_periods(history, store)
     _add_incidents(history)
     store(_deletions(history).items())
 
@@ -101,21 +116,22 @@ def _first_day(recorded: PartContent) -> PartContent:
 
 
 def _written(content: PartContent, day: int, folder: Path) -> Block:
-    """Write the content of the first day as a block of another day, with that day's releases."""
-    start_ns = day * NS_PER_DAY
+    """Write content as a block that is ``day`` days later, with the releases of those days."""
     series = tuple(
         tuple((name, _release_of(day, value) if name == "version" else value) for name, value in labels)
         for labels in content.series
     )
     fingerprints = np.array(list(map(fingerprint, series)), np.uint64)
-    moved = replace(content, series=series, fingerprints=fingerprints, time_ns=content.time_ns + start_ns)
+    moved = replace(content, series=series, fingerprints=fingerprints, time_ns=content.time_ns + day * NS_PER_DAY)
+    start_ns = int(moved.time_ns.min()) // NS_PER_DAY * NS_PER_DAY
     identity = BlockIdentity(_new_ulid(start_ns), DEFAULT_TENANT, COMPACTED, start_ns, 3, (_new_ulid(start_ns),))
     return Block(folder / identity.ulid, write_block(moved, identity, folder))
 
 
 def _release_of(day: int, release: str) -> str:
-    """Name a release after its day. Those of sums already have the first day, and must match those of profiles."""
-    return f"{day}.{release.removeprefix('0.')}"
+    """Name a release after its day. Those of sums already have a day, which is moved to match those of profiles."""
+    own_day, _, number = release.rpartition(".")
+    return f"{day + int(own_day or 0)}.{number}"
 
 
 def _fillers(template: BlockMeta, day: int) -> Iterator[BlockMeta]:
@@ -180,6 +196,10 @@ def _day_of_sums(block: Block, hours: Sequence[SummedHour], day: int) -> Iterato
     moved = tuple(msgspec.structs.replace(hour, key=key) for hour, key in zip(hours, keys, strict=True))
     manifest = msgspec.msgpack.encode(Manifest({block.part_id: block.size_bytes}, moved))
     models.SumRecord.objects.create(tenant=DEFAULT_TENANT, day=day, manifest=manifest)
+    yield from _sum_objects(block, day)
+
+
+def _sum_objects(block: Block, day: int) -> Iterator[tuple[str, bytes]]:
     for path in block.directory.iterdir():
         name = SumBlock.meta_file if path.name == META_FILE else path.name
         yield f"{sums_folder(DEFAULT_TENANT, day)}/{block.part_id}/{name}", path.read_bytes()
@@ -193,6 +213,32 @@ def _update_checksums() -> None:
         hours = [msgspec.structs.replace(hour, checksum=index.checksum(hour.key)) for hour in stored.manifest.hours]
         manifest = Manifest(stored.manifest.blocks, tuple(hours))
         models.SumRecord.objects.filter(day=day).update(manifest=msgspec.msgpack.encode(manifest))
+
+
+def _add_periods(history: range, store: Callable[[Iterable[tuple[str, bytes]]], None]) -> None:
+    """Have a worker build the views of the newest long period, and copy them to the others, whose days are alike."""
+    end = history.stop - history.stop % VIEW_DAYS[-1]
+    if end - VIEW_DAYS[-1] not in history:
+        return
+    get_sum_maintenance().run([range(end - VIEW_DAYS[-1], end)])
+    manifests = dict(OrmSums().manifests(DEFAULT_TENANT, history))
+    folder = sums_folder(DEFAULT_TENANT, end - 1)
+    for template in manifests[end - 1].periods:
+        with tempfile.TemporaryDirectory() as scratch:
+            download = partial(open_remote, blocks_bucket(), folder, kind=SumBlock, scratch=Path(scratch))
+            contents = [[download(ulid).content() for ulid in view.blocks] for view in template.views]
+        for start in history[-history.start % template.days : 1 - template.days : template.days]:
+            if stored_period(manifests, days := range(start, start + template.days)):
+                continue
+            views = []
+            for view, own in zip(template.views, contents, strict=True):
+                with tempfile.TemporaryDirectory() as scratch:
+                    blocks = [_written(content, days.stop - end, Path(scratch)) for content in own]
+                    store(entry for block in blocks for entry in _sum_objects(block, days[-1]))
+                views.append(PeriodView({block.part_id: block.size_bytes for block in blocks}, view.dropped))
+            period, last = SummedPeriod(len(days), period_checksum(manifests, days), tuple(views)), manifests[days[-1]]
+            manifests[days[-1]] = last = msgspec.structs.replace(last, periods=(*last.periods, period))
+            models.SumRecord.objects.filter(day=days[-1]).update(manifest=msgspec.msgpack.encode(last))
 
 
 def _add_incidents(history: range) -> None:

@@ -196,7 +196,8 @@ def measure_pages(installations: Mapping[str, Installation]) -> None:
 
 
 def measure_cold_ranges(server: Server, name: str) -> None:
-    """Show the CPU time of one page for each long range, after a restart."""
+    """Show the CPU time of one page for each long range, after a restart, and its ratio to the first."""
+    costs = []
     for title, (days, _) in _RANGES.items():
         server.kill_everything()
         server.start()
@@ -205,6 +206,8 @@ def measure_cold_ranges(server: Server, name: str) -> None:
             began = time.monotonic()
             cpu_seconds = server.view(name, days * 86_400, 1)
         show(f"{name}, {title}, cold", cpu_seconds, "CPU s", note=f"{time.monotonic() - began:.1f} s elapsed")
+        costs.append(cpu_seconds)
+    show(f"{name}, a year, cold: relative to a week", costs[-1] / costs[0], "x", "<= 5")
 
 
 def measure_warm_ranges(server: Server, name: str) -> None:

@@ -30,7 +30,7 @@ class OrmDerived(DerivedCatalogue):
 def _sum_blocks() -> Iterator[ListedSumBlock]:
     for row in SumRecord.objects.order_by("tenant", "day"):
         manifest = decode_manifest(row.manifest)
-        for ulid in manifest.blocks | manifest.step_blocks:
+        for ulid in sorted(manifest.all_blocks):
             yield ListedSumBlock(ulid, f"{sums_folder(row.tenant, row.day)}/{ulid}", row.tenant, row.day)
 
 

@@ -10,20 +10,23 @@ import numpy as np
 
 from ingest.insights.calls.summaries import Summaries
 from ingest.insights.service_stats.activity import chart_unit_ms
-from ingest.insights.service_stats.reader import PageReader, release_of
+from ingest.insights.service_stats.reader import PageReader, narrowed, release_of
 from ingest.insights.service_stats.services import ServiceSummary
+from ingest.profiles.labels.selector import Matcher
 from ingest.querier.types import Selection
 from phlareweb.common.calls.measures import Measure
 from phlareweb.common.calls.summary import CallSummary
 from phlareweb.common.profiles.call_types import CALLS
 from phlareweb.common.profiles.profile_type import ProfileType
-from phlareweb.common.time_units import MS_PER_HOUR, MS_PER_SECOND
+from phlareweb.common.time_units import MS_PER_DAY, MS_PER_HOUR, MS_PER_SECOND
 
 _MAX_STEPS: Final = 64
 #: The steps below a minute. A step spans at least two upload intervals, so that a late upload leaves no gap.
 _SHORT_STEPS_MS: Final = (20 * MS_PER_SECOND, 30 * MS_PER_SECOND)
 #: The upload interval that is assumed where many processes hide it.
 _USUAL_INTERVAL_MS: Final = 10 * MS_PER_SECOND
+#: A longer range is likely to contain a period with stored views, which saves more than two further queries cost.
+_LONG_MS: Final = 15 * MS_PER_DAY
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +59,11 @@ class TimeGrid:
 
 
 class CallTimeline:
-    """The calls of a selection by release and step. One read serves both the figures and the charts of a page."""
+    """The calls of a selection by release and step.
+
+    In a short range, one read serves both the figures and the charts of a page. In a long one, the charts are read
+    without releases and the figures for one release at a time, because no view of a period has handlers and releases.
+    """
 
     def __init__(
         self,
@@ -73,17 +80,33 @@ class CallTimeline:
         self._before_grid = (
             replace(sel, end_ms=grid.start_ms - 1) if has_runs and sel.start_ms < grid.start_ms else None
         )
-        self._summaries = reader.log.value(self._read(self._sel, step_ms=grid.step_ms))
-        by_step: dict[int, list[CallSummary]] = defaultdict(list)
-        for (_, step), summary in self._summaries.items():
-            by_step[step].append(summary)
-        #: The calls of all releases in each step of the grid.
-        self.steps = [CallSummary.together(by_step[step]) for step in range(grid.steps)]
+        self._is_long = bool(reader.release_label) and grid.end_ms - grid.start_ms > _LONG_MS
+        steps = self._in_steps(self._read_steps(self._sel, by=())) if self._is_long else []
+        # Without histograms, a chart shows the mean duration, which must leave out the releases that time no calls.
+        needs_releases = not any(summary.median_ns for summary in steps)
+        #: The calls of all releases in each step of the grid. With histograms, only these, the number of calls and the
+        #: measures that have a base type are certain to be exact.
+        self.steps = self._in_steps(self._by_release) if needs_releases else steps
 
     def summary(self, release: str) -> CallSummary:
         """Return the calls of a release, including those before the first and after the last whole step."""
-        every = (*self._earlier.items(), *self._summaries.items())
+        own = narrowed(self._sel, Matcher(self._reader.release_label, "=", release))
+        within = self._read_steps(own, self._reader.by_release) if self._is_long else self._by_release
+        every = (*self._earlier.items(), *within.items())
         return sum((summary for (group, _), summary in every if release_of(group) == release), CallSummary())
+
+    def _read_steps(self, sel: Selection, by: Sequence[str]) -> Summaries:
+        return self._reader.log.value(self._read(sel, by=by, step_ms=self._grid.step_ms))
+
+    def _in_steps(self, summaries: Summaries) -> list[CallSummary]:
+        by_step: dict[int, list[CallSummary]] = defaultdict(list)
+        for (_, step), summary in summaries.items():
+            by_step[step].append(summary)
+        return [CallSummary.together(by_step[step]) for step in range(self._grid.steps)]
+
+    @cached_property
+    def _by_release(self) -> Summaries:
+        return self._read_steps(self._sel, self._reader.by_release)
 
     @cached_property
     def _earlier(self) -> Summaries:

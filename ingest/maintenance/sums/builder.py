@@ -3,20 +3,19 @@
 import shutil
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 import structlog
 
+from ingest.maintenance.sums.files import open_remote, upload_sums
 from ingest.maintenance.sums.plan import DayUpdate
 from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.stacks.columns import U64
 from ingest.storage.block.errors import BlockDamagedError
 from ingest.storage.block.meta import COMPACTED, BlockMeta
-from ingest.storage.block.reader import Block, parse_meta
-from ingest.storage.block.shipper import block_key
+from ingest.storage.block.reader import Block
 from ingest.storage.block.writer import BlockIdentity, write_block
 from ingest.storage.files.bucket import Bucket
 from ingest.storage.files.errors import ObjectNotFoundError
@@ -44,7 +43,8 @@ SMALL_BYTES: Final = 256 << 10
 #: An hour with this many rows also gets step blocks. Five Python workers send about as many.
 MIN_STEP_ROWS: Final = 40_000
 
-_UNUSABLE: Final = (BlockDamagedError, ObjectNotFoundError, NotSummableError, CompactionTooLargeError)
+#: The reasons for which blocks cannot be summed, and another attempt would fail too.
+UNUSABLE: Final = (BlockDamagedError, ObjectNotFoundError, NotSummableError, CompactionTooLargeError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +105,7 @@ class DayBuilder:
             spare_bytes = max(max_bytes, SMALL_BYTES * len(hours)) - sum(piece.size_bytes for piece in pieces)
             if spare_bytes < 0:
                 raise NotSummableError("the sums are not much smaller than the profiles")
-        except _UNUSABLE as error:
+        except UNUSABLE as error:
             log.info("hours_not_summed", tenant=self.tenant, day=self.day, hours=len(hours), reason=str(error))
             return [], [SummedHour(key, self.index.checksum(key), None) for key in keys]
         do_steps_fit = sum(block.size_bytes for blocks in steps.values() for block in blocks) <= spare_bytes
@@ -153,18 +153,10 @@ class DayBuilder:
                 shutil.rmtree(self.scratch / source.ulid, ignore_errors=True)
 
     def _download(self, prefix: str, ulid: str, kind: type[Block]) -> Block:
-        """Open a block of the bucket. Each file is downloaded when it is first read."""
-        folder = self.scratch / ulid
-        folder.mkdir(exist_ok=True)
-        fetch = cache(lambda name: self.bucket.download(block_key(prefix, ulid, name), folder / name))
-        fetch(kind.meta_file)
-        return Block(folder, parse_meta(folder, kind.meta_file), fetch=fetch)
+        return open_remote(self.bucket, prefix, ulid, kind, self.scratch)
 
     def _upload(self, meta: BlockMeta) -> None:
-        prefix = sums_folder(self.tenant, self.day)
-        for file in meta.files:
-            self.bucket.put(block_key(prefix, meta.ulid, file.path), self.scratch / meta.ulid / file.path)
-        self.bucket.put(block_key(prefix, meta.ulid, SumBlock.meta_file), meta.to_json())
+        upload_sums(self.bucket, sums_folder(self.tenant, self.day), meta, self.scratch)
 
 
 def _deletion_of(key: HourKey) -> Deletion:

@@ -45,11 +45,11 @@ def compact(
     """Compact one tenant's ``blocks`` into new blocks in ``folder``, and return their metadata (empty if no rows
     remain).
 
-    Each output stays within one epoch-aligned window of ``window_ns`` (an hour or a day), and gets its id from
-    ``new_ulid``. Series with different retention rules (``rule_for``) go to different blocks. Rows covered by
-    ``deletions`` are dropped. A row of a level-1 block is also dropped if its key is in ``duplicates``, which must be
-    sorted. The outputs are read back and verified against the sources. ``rules`` has the rules behind ``rule_for``, to
-    apply them to sample labels as well.
+    Each output stays within one epoch-aligned window of ``window_ns`` (an hour, a day or, for sums, several days),
+    and gets its id from ``new_ulid``. Series with different retention rules (``rule_for``) go to different blocks. Rows
+    covered by ``deletions`` are dropped. A row of a level-1 block is also dropped if its key is in ``duplicates``,
+    which must be sorted. The outputs are read back and verified against the sources. ``rules`` has the rules behind
+    ``rule_for``, to apply them to sample labels as well.
 
     Raises BlockDamagedError if a source is damaged, CompactionTooLargeError if a source does not fit in memory,
     CompactionMismatchError if the verification fails, and OSError if the disk fails or is full. After an error, all
@@ -60,7 +60,7 @@ def compact(
     # Of two copies of a row, the first is retained. It must be the compacted copy, whose groups may have been detached.
     ordered = sorted(blocks, key=lambda block: (not block.is_compacted, block.part_id))
     sources, series = open_sources(ordered, RuleLookup(rule_for, rules), deletions, bounds, duplicates)
-    job = _Job(sources, series, LEVELS[window_ns], folder, new_ulid, files, bounds)
+    job = _Job(sources, series, LEVELS[min(window_ns, NS_PER_DAY)], folder, new_ulid, files, bounds)
     starts = [window * window_ns for window in reversed(windows_of(sources, window_ns))]
     shares = series.shares()[::-1]
     waiting = [Piece(*share, start_ns, start_ns + window_ns) for start_ns in starts for share in shares]

@@ -95,8 +95,8 @@ def hourly_integrals(blocks: Iterable[Block], hours: Sequence[int], preferred: C
     series_of = np.array([numbers.setdefault(own, len(numbers)) for own in reduced], np.int64)
     integrals = (_integrals(np.concatenate(pieces, axis=1), series_of, hours) for pieces in by_type)
     series, start_ns, length_ns, value = np.concatenate([np.zeros((4, 0), np.int64), *integrals], axis=1)
-    rows, root = _SumRows(series, start_ns, length_ns, np.ones_like(series)), np.zeros_like(series)
-    content = _content(list(numbers), rows, 0, empty_symbols(), (np.arange(len(series) + 1), root, value))
+    rows, root = SumRows(series, start_ns, length_ns, np.ones_like(series)), np.zeros_like(series)
+    content = sum_content(list(numbers), rows, 0, empty_symbols(), (np.arange(len(series) + 1), root, value))
     return SummedContent(content, frozenset(matrix.names) - retained)
 
 
@@ -111,11 +111,35 @@ def check_distinct(*hashes: U64) -> None:
         raise NotSummableError("two compacted blocks have the same profile")
 
 
-class _SumRows(NamedTuple):
+class SumRows(NamedTuple):
     series: I64
     time_ns: I64
     duration_ns: I64
     profiles: I64
+
+
+class SampleSums:
+    """Adds up values by cell and node, in bounded memory."""
+
+    def __init__(self) -> None:
+        self._pieces = [np.zeros((3, 0), np.int64)]
+
+    def add(self, piece: I64) -> None:
+        """Add a result of :func:`cell_totals`. Raises NotSummableError."""
+        self._pieces.append(piece)
+        if sum(piece.shape[1] for piece in self._pieces) > MAX_SAMPLES:
+            self._pieces = [self._totals()]
+            if self._pieces[0].shape[1] > MAX_SAMPLES * 3 // 4:
+                raise NotSummableError("too many distinct stacks")
+
+    def of_cells(self, cells: I64) -> tuple[I64, I64, I64]:
+        """Return the offsets, nodes and values of the ascending ``cells``, which include all that have values."""
+        cell, node, value = self._totals()
+        return np.append(np.searchsorted(cell, cells), len(cell)), node, value
+
+    def _totals(self) -> I64:
+        cell, node, value = np.concatenate(self._pieces, axis=1)
+        return np.array(sum_by((cell, node), value))
 
 
 class _IntervalSums:
@@ -123,7 +147,7 @@ class _IntervalSums:
 
     def __init__(self, labels: Sequence[Labels], starts_ns: I64, length_ns: int) -> None:
         self.labels, self._starts_ns, self._length_ns = labels, starts_ns, length_ns
-        self._profiles, self._pieces = np.zeros(len(labels) * len(starts_ns), np.int64), [np.zeros((3, 0), np.int64)]
+        self._profiles, self._samples = np.zeros(len(labels) * len(starts_ns), np.int64), SampleSums()
 
     def add(self, series: I64, time_ns: I64, offsets: I64, node: U32, value: I64) -> None:
         """Skips the rows outside the intervals. Raises NotSummableError."""
@@ -131,23 +155,13 @@ class _IntervalSums:
         at = np.flatnonzero((interval >= 0) & (time_ns < self._starts_ns[interval] + self._length_ns))
         cell = series[at] * len(self._starts_ns) + interval[at]
         self._profiles += np.bincount(cell, minlength=len(self._profiles))
-        self._pieces.append(cell_totals(node, value, offsets[at], np.diff(offsets)[at], cell))
-        if sum(piece.shape[1] for piece in self._pieces) > MAX_SAMPLES:
-            self._pieces = [_add_values(self._pieces)]
-            if self._pieces[0].shape[1] > MAX_SAMPLES * 3 // 4:
-                raise NotSummableError("too many distinct stacks")
+        self._samples.add(cell_totals(node, value, offsets[at], np.diff(offsets)[at], cell))
 
     def content(self, origin: int, symbols: Symbols) -> PartContent:
-        (cell, node, value), cells = _add_values(self._pieces), np.flatnonzero(self._profiles)
+        cells = np.flatnonzero(self._profiles)
         series, interval = np.divmod(cells, len(self._starts_ns))
-        rows = _SumRows(series, self._starts_ns[interval], np.full(len(cells), self._length_ns), self._profiles[cells])
-        offsets = np.append(np.searchsorted(cell, cells), len(cell))
-        return _content(self.labels, rows, origin, symbols, (offsets, node, value))
-
-
-def _add_values(pieces: Sequence[I64]) -> I64:
-    cell, node, value = np.concatenate(pieces, axis=1)
-    return np.array(sum_by((cell, node), value))
+        rows = SumRows(series, self._starts_ns[interval], np.full(len(cells), self._length_ns), self._profiles[cells])
+        return sum_content(self.labels, rows, origin, symbols, self._samples.of_cells(cells))
 
 
 def _gauge_rows(blocks: Iterable[Block]) -> tuple[list[Labels], Collection[list[I64]]]:
@@ -197,8 +211,8 @@ def _integrals(columns: I64, series_of: I64, hours: Sequence[int]) -> I64:
     return np.concatenate((whole, rest[:, rest[3] > 0]), axis=1)
 
 
-def _content(
-    labels: Sequence[Labels], rows: _SumRows, origin: int, symbols: Symbols, samples: tuple[I64, I64, I64]
+def sum_content(
+    labels: Sequence[Labels], rows: SumRows, origin: int, symbols: Symbols, samples: tuple[I64, I64, I64]
 ) -> PartContent:
     """``origin`` distinguishes the ids of the rows from those that another block gives the same series and hour."""
     (used, row_series), (offsets, node, value) = distinct(rows.series), samples

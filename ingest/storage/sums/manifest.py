@@ -2,11 +2,12 @@
 
 Blocks are immutable. The sums of an hour are therefore exact for as long as the same blocks, and nothing else, overlap
 its *window*. Nothing has to invalidate them: a late profile, a deletion, a compaction and retention all change that
-set. Hours and days are numbered from 1970, in UTC.
+set. In the same way, the views of a period equal the sums of its days for as long as these have the same sum blocks.
+Hours and days are numbered from 1970, in UTC.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 import msgspec
@@ -45,15 +46,38 @@ class SummedHour(msgspec.Struct, array_like=True, frozen=True):
     step_blocks: dict[str, int] = {}
 
 
+class PeriodView(msgspec.Struct, array_like=True, frozen=True):
+    """All sums of a period's days, with fewer labels."""
+
+    blocks: dict[str, int]  #: the size in bytes of each, by ULID
+    dropped: frozenset[str]  #: the labels that were summed over, beside those that the hours lack
+
+
+class SummedPeriod(msgspec.Struct, array_like=True, frozen=True):
+    """Some days that end with the day of the manifest. The blocks of its views are in that day's folder."""
+
+    days: int
+    checksum: int  #: see :func:`period_checksum`
+    views: tuple[PeriodView, ...]  #: none if they would be too large
+
+
 class Manifest(msgspec.Struct, array_like=True, frozen=True):
     """The sums of one tenant and day."""
 
     blocks: dict[str, int] = {}  #: the size in bytes of each sum block, by ULID
     hours: tuple[SummedHour, ...] = ()
+    #: A worker of the preceding release that updates the day deletes these with their files. They are then built again.
+    periods: tuple[SummedPeriod, ...] = ()
 
     @property
     def step_blocks(self) -> dict[str, int]:
         return {ulid: size for hour in self.hours for ulid, size in hour.step_blocks.items()}
+
+    @property
+    def all_blocks(self) -> set[str]:
+        """The ULIDs of all blocks that belong in the day's folder."""
+        of_views = (ulid for period in self.periods for view in period.views for ulid in view.blocks)
+        return {*self.blocks, *self.step_blocks, *of_views}
 
 
 class BlockSpan(NamedTuple):
@@ -103,6 +127,18 @@ class HourIndex:
 def block_checksum(ulid: str) -> int:
     """Return the hash of a compacted block. An hour's checksum is the sum of the hashes of its blocks."""
     return xxhash.xxh64_intdigest(ulid.encode())
+
+
+def period_checksum(manifests: Mapping[int, Manifest], days: range) -> int:
+    """Identify the sum blocks of some days."""
+    return sum(block_checksum(ulid) for day in days if day in manifests for ulid in manifests[day].blocks) % 2**64
+
+
+def stored_period(manifests: Mapping[int, Manifest], days: range) -> SummedPeriod | None:
+    """Return the period of exactly these days, unless there is none or their sums have changed since."""
+    periods = manifests[days[-1]].periods if days[-1] in manifests else ()
+    period = next((period for period in periods if period.days == len(days)), None)
+    return period if period is not None and period.checksum == period_checksum(manifests, days) else None
 
 
 def hours_of(min_time_ns: int, max_time_ns: int) -> range:

@@ -19,13 +19,13 @@ from ingest.adapters.catalogue.storages_bucket import blocks_bucket
 from ingest.adapters.read_path.block_cache import BlockCache
 from ingest.jobs.compaction import carry_out_all
 from ingest.maintenance.compaction.worker import Compactor
-from ingest.maintenance.sums import builder
+from ingest.maintenance.sums import builder, plan
 from ingest.maintenance.sums.service import GRACE_MS, LEASE_MS
 from ingest.models import BlockRecord, SumRecord
 from ingest.profiles.labels.profile_type import parse_profile_type
 from ingest.profiles.labels.selector import parse_selector
 from ingest.profiles.tenant import DEFAULT_TENANT
-from ingest.querier import sum_periods
+from ingest.querier import period_cache, sum_periods
 from ingest.querier.service import Querier
 from ingest.querier.types import Selection
 from ingest.storage.merge.bounds import Bounds
@@ -33,8 +33,19 @@ from ingest.storage.merge.duplicates import NO_ROWS
 from ingest.wiring import compaction, processes
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.in_process import InProcessDeployment, in_process
-from tests.support.model.reference import Condition, Query
-from tests.support.model.workload import COUNTERS, CPU, DAY_MS, GAUGES, HOUR_MS, SERVICES, Fleet, Profile, push_request
+from tests.support.model.reference import Condition, Model, Query
+from tests.support.model.workload import (
+    ALLOCATED,
+    COUNTERS,
+    CPU,
+    DAY_MS,
+    GAUGES,
+    HOUR_MS,
+    SERVICES,
+    Fleet,
+    Profile,
+    push_request,
+)
 from tests.support.profiles.stack_model import read_profile
 
 pytestmark = pytest.mark.django_db
@@ -43,6 +54,8 @@ MIDNIGHT_MS = 20_000 * DAY_MS
 START_MS, END_MS = MIDNIGHT_MS - 3 * HOUR_MS, MIDNIGHT_MS + 3 * HOUR_MS
 #: The margins with which a range has both days.
 WHOLE_DAYS = (-21 * HOUR_MS, -21 * HOUR_MS)
+#: The margins with which it has the four days after the midnight.
+FOUR_DAYS = (3 * HOUR_MS, 3 * HOUR_MS - 4 * DAY_MS)
 
 
 def with_leaves_only(profile: Profile) -> Profile:
@@ -53,7 +66,7 @@ class Site:
     """Six hours around a midnight. Profiles are missing at random, so gauges have holds of all lengths."""
 
     def __init__(self, deployment: InProcessDeployment, seed: int, share: float) -> None:
-        self.deployment, self.rng = deployment, random.Random(seed)
+        self.deployment, self.rng, self.ledger = deployment, random.Random(seed), Model()
         fleet = Fleet(self.rng)
         profiles = [profile for at in range(START_MS, END_MS, HOUR_MS) for profile in fleet.run(at, at + HOUR_MS)]
         self.rng.shuffle(profiles)
@@ -63,6 +76,7 @@ class Site:
         self.push(self.pushed)
 
     def push(self, profiles: list[Profile]) -> None:
+        self.ledger.push(profiles)
         for at in range(0, len(profiles), 100):
             self.deployment.push(push_request(profiles[at : at + 100]))
 
@@ -317,3 +331,108 @@ def test_the_replies_of_damaged_sums_are_not_cached(site: Site) -> None:
     file.write_bytes(content)
     assert site.check(margins_ms=WHOLE_DAYS).keys() == {"sums"}
     assert not site.check(margins_ms=WHOLE_DAYS)
+
+
+@pytest.fixture
+def long_site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+    """Four days from the midnight, with one release per day beside the usual ones. They are periods of 2 and 4 days."""
+    monkeypatch.setattr(plan, "VIEW_DAYS", (2, 4))
+    monkeypatch.setattr(sum_periods, "PERIOD_DAYS", (4, 2))
+    monkeypatch.setattr(sum_periods, "MIN_RUN_DAYS", 2)
+    with in_process(tmp_path, START_MS) as deployment:
+        site = Site(deployment, seed=3, share=0.0)
+        deployment.advance_to(MIDNIGHT_MS + 4 * DAY_MS)
+        fleet = Fleet(site.rng)
+        for day in range(4):
+            start_ms = MIDNIGHT_MS + day * DAY_MS + 10 * HOUR_MS
+            sent = [profile for profile in fleet.run(start_ms, start_ms + HOUR_MS) if site.rng.random() < 0.15]
+            renamed = [replace(profile, labels={**profile.labels, "version": f"day-{day}"}) for profile in sent[::2]]
+            site.push(renamed + sent[1::2])
+        deployment.advance_to(MIDNIGHT_MS + 8 * DAY_MS)
+        site.settle()
+        yield site
+
+
+def stored_periods() -> dict[tuple[int, int], set[str]]:
+    """Return the blocks of each period, by its last day since the midnight and its length."""
+    return {
+        (day - MIDNIGHT_MS // DAY_MS, period.days): {ulid for view in period.views for ulid in view.blocks}
+        for day, stored in OrmSums().days(DEFAULT_TENANT).items()
+        for period in stored.manifest.periods
+    }
+
+
+def blocks_read(site: Site, kind: str = CPU, selector: str = "{}", hours: int = 5, by=("version",)) -> set[str]:
+    """Check the results for the four days, without cached periods. Return the sum blocks that were read."""
+    network, ulids = site.deployment.network, set()
+    read = network._read_blocks
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(period_cache.PeriodCache, "get", lambda *_: None)
+        patch.setattr(network, "_read_blocks", lambda one: ulids.update(ref.part_id for ref in one.sums) or read(one))
+        site.check(kind, selector, FOUR_DAYS, hours, by)
+    return ulids
+
+
+def check_ledger(site: Site) -> None:
+    """Compare the totals of the four days, by each view's label and step, with the ledger's. Uses cached periods."""
+    end_ms, step_ms = MIDNIGHT_MS + 4 * DAY_MS, 5 * HOUR_MS
+    sel = Selection((DEFAULT_TENANT,), (), parse_profile_type(ALLOCATED), MIDNIGHT_MS, end_ms - 1)
+    rows = site.ledger.select(Query(ALLOCATED, (), MIDNIGHT_MS, end_ms - 1)).within(MIDNIGHT_MS, end_ms)
+    for name in ("version", "route"):
+        expected, table = Counter(), processes.get_querier().totals(sel, step_ms, (name,)).value
+        for row in rows:
+            expected[row.labels.get(name), (row.time_ms - MIDNIGHT_MS) // step_ms] += row.total
+        cells = zip(table.group, table.step, table.total, strict=True)
+        assert {(dict(table.groups[group]).get(name), step): total for group, step, total in cells} == expected
+
+
+@pytest.mark.slow
+def test_views_of_periods_agree_with_profiles_and_go_with_them(long_site: Site) -> None:
+    site, periods = long_site, stored_periods()
+    assert periods.keys() == {(1, 2), (3, 2), (3, 4)}
+    assert site.update_sums() == 0
+    check_ledger(site)
+    for kind in (ALLOCATED, GAUGES[0]):
+        for selector, hours, by in (("{}", 5, ("version",)), ('{version="day-1"}', 96, ()), ("{}", 1, ())):
+            assert set() < blocks_read(site, kind, selector, hours, by) <= periods[3, 4]
+    assert set() < blocks_read(site, ALLOCATED, '{version!="other"}', by=("route",)) <= periods[3, 4]
+    of_days = {day % 4: set(stored.manifest.blocks) for day, stored in OrmSums().days(DEFAULT_TENANT).items()}
+    mixed = blocks_read(site, ALLOCATED, '{version!="day-3"}', by=("route",))
+    assert mixed - set().union(*periods.values()) == of_days[2] | of_days[3]
+
+    hour_ms = MIDNIGHT_MS + 10 * HOUR_MS
+    deletion = Query("", (Condition("version", "=", "day-0"),), hour_ms, hour_ms + HOUR_MS // 2)
+    site.deployment.delete(deletion)
+    site.ledger.delete(deletion)
+    for operation in (lambda: None, site.deployment.compact):
+        operation()
+        check_ledger(site)
+        for kind in (ALLOCATED, GAUGES[0]):
+            assert blocks_read(site, kind).isdisjoint(periods[1, 2] | periods[3, 4])
+    assert stored_periods().keys() == {(3, 2)}
+    for _ in range(3):
+        site.update_sums()
+    assert set() < blocks_read(site, ALLOCATED) <= stored_periods()[3, 4] - periods[3, 4]
+    check_ledger(site)
+
+    site.deployment.expire(MIDNIGHT_MS + DAY_MS)
+    site.ledger.retained_from_ms = MIDNIGHT_MS + DAY_MS
+    check_ledger(site)
+    assert blocks_read(site, ALLOCATED).isdisjoint(stored_periods()[1, 2] | stored_periods()[3, 4])
+    for _ in range(2):
+        site.update_sums()
+    assert stored_periods() == {(3, 2): periods[3, 2]}
+    listed = set().union(*(stored.manifest.all_blocks for stored in OrmSums().days(DEFAULT_TENANT).values()))
+    assert {file.parent.name for file in site.files()} == listed
+
+
+@pytest.mark.slow
+def test_a_damaged_view_is_replaced_by_its_days_and_rebuilt(long_site: Site) -> None:
+    site, damaged = long_site, stored_periods()[3, 4]
+    for file in site.files("profiles.parquet"):
+        if file.parent.name in damaged:
+            file.write_bytes(bytes(200) + file.read_bytes()[200:])
+    assert site.check(ALLOCATED, margins_ms=FOUR_DAYS).keys() == {"sums"}
+    for _ in range(3):
+        site.update_sums()
+    assert set() < blocks_read(site, ALLOCATED) <= stored_periods()[3, 4] - damaged
