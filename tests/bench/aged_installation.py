@@ -220,7 +220,7 @@ def _add_periods(history: range, store: Callable[[Iterable[tuple[str, bytes]]], 
     end = history.stop - history.stop % VIEW_DAYS[-1]
     if end - VIEW_DAYS[-1] not in history:
         return
-    get_sum_maintenance().run([range(end - VIEW_DAYS[-1], end)])
+    assert replace(get_sum_maintenance(), bucket=blocks_bucket()).run([range(end - VIEW_DAYS[-1], end)])
     manifests = dict(OrmSums().manifests(DEFAULT_TENANT, history))
     folder = sums_folder(DEFAULT_TENANT, end - 1)
     for template in manifests[end - 1].periods:
