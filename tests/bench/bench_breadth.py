@@ -25,7 +25,16 @@ from typing import NamedTuple
 import psutil
 
 from ingest.profiles.formats.detect import FileFormat
-from tests.bench.breadth.cases import Case, CaseFailedError, Inputs, Installation, commands, requests, upload
+from tests.bench.breadth.cases import (
+    Case,
+    CaseFailedError,
+    Inputs,
+    Installation,
+    commands,
+    requests,
+    unusual_uploads,
+    upload,
+)
 from tests.bench.breadth.files import WRITERS, call_tree
 from tests.bench.checkouts import checkouts, running
 from tests.bench.side_by_side import formatted
@@ -92,7 +101,7 @@ def fill(installations: Mapping[str, Installation], size: Size) -> dict[str, flo
 
 def generated_inputs(size: Size, seed: int, number: int) -> Inputs:
     tree = call_tree(size.stacks, f"{seed} {number}")
-    return Inputs(number, cache(lambda file_format: WRITERS[file_format](tree)))
+    return Inputs(number, tree, cache(lambda file_format: WRITERS[file_format](tree)))
 
 
 def measure(case: Case, installations: Mapping[str, Installation], rounds: Sequence[Inputs]) -> dict[str, float]:
@@ -135,7 +144,7 @@ def measure_size(name: str, options: argparse.Namespace, costs: Costs) -> None:
             for inputs in rounds:
                 upload(FileFormat.PPROF, installation, inputs)()
         # A trial has no time for every command.
-        for case in (*requests(installations[_OURS]), *list(commands())[:: sized(1, 6)]):
+        for case in (*requests(installations[_OURS]), *list(commands())[:: sized(1, 6)], *unusual_uploads()):
             if re.search(options.only, case.name):
                 record(case.name, measure(case, installations, rounds))
 

@@ -16,6 +16,7 @@ from ingest.profiles.formats.detect import FileFormat
 from phlareweb.cli.main import cli
 from phlareweb.common.profiles.call_types import CPU_TIME
 from phlareweb.server.launcher.command_list import COMMANDS
+from tests.bench.breadth.files import CallTree, otlp, unrelated_stacks
 from tests.support.cluster.cluster import Cluster, clean_environment
 
 #: A service, endpoint and function of the demo.
@@ -34,6 +35,12 @@ print(json.dumps([paths, list(tab_contents(HttpRequest(), is_script=False))]))
 _FORMS = ("/aside", "/destinations", "/accounts/")
 #: The commands whose exit code is a verdict on the data.
 _WITH_VERDICT = ("compare", "doctor")
+#: The options with which a saved run is shown. The function and the line are those of the outermost frame.
+_SHOW_OPTIONS = (
+    [], ["--tree"], ["--json"], ["--packages=package1"], ["step_0_0"], ["layer0.py:7"], ["--against=earlier.json"],
+    ["--html=run.html"],
+)  # fmt: skip
+_STACKS_PER_SERVICE = 10
 
 
 class CaseFailedError(Exception):
@@ -87,6 +94,7 @@ class Inputs:
     """The inputs of one round. They differ between rounds, so that no result comes from a cache."""
 
     number: int
+    tree: CallTree
     file_of: Callable[[FileFormat], bytes]  #: the round's generated profile
 
     @property
@@ -116,6 +124,16 @@ def upload(file_format: FileFormat, installation: Installation, inputs: Inputs) 
     if file_format in (FileFormat.PSTATS, FileFormat.COLLAPSED):  # they do not say what they measure
         parameters |= {"type": "cpu", "sample_rate": "100"}
     return partial(installation.request, f"/api/v1/upload?{urlencode(parameters)}", inputs.file_of(file_format))
+
+
+def _unrelated_upload(installation: Installation, inputs: Inputs) -> Callable[[], object]:
+    parameters = {"service_name": f"unrelated-{inputs.number}", "time": "now", "type": "cpu", "sample_rate": "100"}
+    return partial(installation.request, f"/api/v1/upload?{urlencode(parameters)}", unrelated_stacks(inputs.tree))
+
+
+def _host_upload(installation: Installation, inputs: Inputs) -> Callable[[], object]:
+    body = otlp(inputs.tree, len(inputs.tree.nodes) // _STACKS_PER_SERVICE)
+    return partial(installation.request, "/api/v1/upload?time=now", body)
 
 
 def _sides(inputs: Inputs) -> dict[str, str]:
@@ -194,6 +212,12 @@ def _client_command(name: str, installation: Installation, inputs: Inputs) -> Ca
     return partial(installation.run, "phlare", name, *_client_arguments(inputs).get(name, ["--help"]))
 
 
+def _show(options: list[str], installation: Installation, inputs: Inputs) -> Callable[[], object]:
+    for name in ("run.json", "earlier.json"):
+        (installation.cluster.data_dir.parent / name).write_bytes(inputs.file_of(FileFormat.PHLARE_RUN))
+    return partial(installation.run, "phlare", "show", "run.json", *options)
+
+
 def _server_command(arguments: list[str], installation: Installation, _inputs: Inputs) -> Callable[[], object]:
     return partial(installation.run, "phlareweb", *arguments)
 
@@ -215,11 +239,20 @@ def requests(installation: Installation) -> Iterator[Case]:
         yield Case(f"tool {tool['name']}", partial(_tool, tool))
 
 
+def unusual_uploads() -> Iterator[Case]:
+    """Yield uploads of other shapes. They come last, because their services would slow the other cases down."""
+    yield Case("upload collapsed, without common callers", _unrelated_upload)
+    yield Case("upload otlp, of many services", _host_upload)
+
+
 def commands() -> Iterator[Case]:
     """Yield the commands. One that changes the installation, or needs more than its data, only shows its help."""
-    with_arguments = _client_arguments(Inputs(0, lambda _: b""))
+    with_arguments = _client_arguments(Inputs(0, CallTree([], []), lambda _: b""))
     for name in cli.commands:
         yield Case(f"phlare {name}{'' if name in with_arguments else ' --help'}", partial(_client_command, name))
+    yield Case("phlare --version", lambda installation, _: partial(installation.run, "phlare", "--version"))
+    for options in _SHOW_OPTIONS:
+        yield Case(" ".join(["phlare show run.json", *options]), partial(_show, options))
     for name in (name for group in COMMANDS.values() for name in group):
         arguments = [name, *_SERVER_ARGUMENTS.get(name, ["--help"])]
         yield Case(" ".join(["phlareweb", *arguments]), partial(_server_command, arguments))

@@ -84,6 +84,11 @@ def _collapsed(tree: CallTree) -> bytes:
     return "".join(f"{stack} {samples}\n" for stack, samples in _joined(tree, "{} ({}:7)", ";")).encode()
 
 
+def unrelated_stacks(tree: CallTree) -> bytes:
+    """Return collapsed stacks that part near the root, as those of a recursive or callback-driven program do."""
+    return "".join(f"{stack} {samples}\n" for stack, samples in _joined(tree, "{} ({}:7)", ";", -1)).encode()
+
+
 def _austin(tree: CallTree) -> bytes:
     lines = (f"P1;T1;{stack} {samples * INTERVAL_MS * 1000}\n" for stack, samples in _joined(tree, "{1}:{0}:7", ";"))
     return "".join(["# austin: 3.7.0\n# mode: cpu\n", *lines]).encode()
@@ -116,7 +121,11 @@ def _pyinstrument(tree: CallTree) -> bytes:
 
 def _phlare_run(tree: CallTree) -> bytes:
     stacks = [(node.stack[::-1], *[node.samples * INTERVAL_MS * 10**6] * 2, 0) for node in tree.nodes]
-    run = {"format": "phlareweb run", "version": 1, "service": "job", "start_ns": 0, "duration_ns": 0}
+    no_tables, interval_ns = {"tables": [], "notes": []}, INTERVAL_MS * 10**6
+    run = {"format": "phlareweb run", "version": 1, "service": "job", "title": "job.py", "history_key": ""}
+    run |= {"start_ns": 0, "duration_ns": sum(stack[1] for stack in stacks), "has_failed": False, "has_tree": False}
+    run |= {"cpu_sample_ns": interval_ns, "wait_sample_ns": interval_ns, "packages": [], "command_package": ""}
+    run |= {"peak_memory": [], "sources": {}, "summary": no_tables, "long_summary": no_tables}
     return encode(run | {"frames": [(*function, 7) for function in tree.functions], "stacks": stacks})
 
 
@@ -267,7 +276,8 @@ def _pprof(tree: CallTree) -> bytes:
     return profile.SerializeToString()
 
 
-def _otlp(tree: CallTree) -> bytes:
+def otlp(tree: CallTree, services: int = 1) -> bytes:
+    """Return a request in which the stacks are divided among ``services``. A single service has no name."""
     request: Any = otlp_pb2.ExportProfilesServiceRequest()
     tables = request.dictionary
     tables.string_table.extend(_strings(tree))
@@ -277,10 +287,15 @@ def _otlp(tree: CallTree) -> bytes:
         tables.function_table.add(name_strindex=3 + 2 * at, filename_strindex=4 + 2 * at)
         tables.location_table.add().lines.add(function_index=at + 1, line=7)
     kind = {"type_strindex": 1, "unit_strindex": 2}
-    profile = request.resource_profiles.add().scope_profiles.add().profiles.add(sample_type=kind, period_type=kind)
+    profiles = []
+    for number in range(services):
+        resource = request.resource_profiles.add()
+        if services > 1:
+            resource.resource.attributes.add(key="service.name", value={"string_value": f"process-{number}"})
+        profiles.append(resource.scope_profiles.add().profiles.add(sample_type=kind, period_type=kind))
     for at, node in enumerate(tree.nodes):
         tables.stack_table.add(location_indices=[index + 1 for index in node.stack[::-1]])
-        profile.samples.add(stack_index=at + 1, values=[node.samples * INTERVAL_MS * 10**6])
+        profiles[at % services].samples.add(stack_index=at + 1, values=[node.samples * INTERVAL_MS * 10**6])
     return bytes(request.SerializeToString())
 
 
@@ -301,6 +316,6 @@ WRITERS: dict[FileFormat, Callable[[CallTree], bytes]] = {
     FileFormat.CHROME_TRACE: _chrome_trace,
     FileFormat.GECKO: _gecko,
     FileFormat.JFR: _jfr,
-    FileFormat.OTLP: _otlp,
+    FileFormat.OTLP: otlp,
     FileFormat.PHLARE_RUN: _phlare_run,
 }
