@@ -282,9 +282,10 @@ def _renamed(paths: PathTimes, moved: Mapping[CallSite, CallSite]) -> PathTimes:
 
     The others get negative numbers, because a new line may have taken the place of one.
     """
+    places = {line: moved.get(line) or line._replace(line=-line.line) for line in set().union(*paths)}
     renamed: Counter[LinePath] = Counter()
     for path, time_ns in paths.items():
-        renamed[tuple(moved.get(line) or line._replace(line=-line.line) for line in path)] += time_ns
+        renamed[tuple(map(places.__getitem__, path))] += time_ns
     return renamed
 
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from functools import cache
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache, partial
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from phlareweb.agent.delivery.profiles import Frame, Stack
@@ -16,6 +17,7 @@ from phlareweb.common.text.service_lines import file_name
 #: The children of a frame that have less than this share of the graph are summed, which bounds the file's size.
 _MIN_SHARE: Final = 0.0002
 _ROOT, _OTHER = "total", "other"
+_VALUE, _OTHER_VALUE = attrgetter("value"), attrgetter("other_value")
 
 
 class Baseline(NamedTuple):
@@ -47,8 +49,7 @@ def flame_graph(
     """Return one of the page's graphs. Its levels are those of ``FlameGraph``."""
     colours = {_ROOT: colour(_ROOT), _OTHER: colour(_OTHER)}
 
-    @cache
-    def name_of(frame: Frame, packages: tuple[str, ...], is_other: bool) -> str:
+    def name_of(packages: tuple[str, ...], is_other: bool, frame: Frame) -> str:
         """The application's frames are lines, as in the table, and have the colour of their file."""
         site = CallSite(*frame)
         is_line = is_own_file(site.file, packages)
@@ -58,9 +59,13 @@ def flame_graph(
         colours[name] = colour(site.file if is_line else site.module or name)
         return name
 
+    @cache
+    def namer(packages: tuple[str, ...], is_other: bool) -> Callable[[Frame], str]:
+        """A cache with the frame as its only key is fast enough to be asked for every frame of every stack."""
+        return cache(partial(name_of, packages, is_other))
+
     def names_of(stack: Stack, code: OwnCode, is_other: bool) -> list[str]:
-        packages = code.packages_of(stack)
-        return [name_of(frame, packages, is_other) for frame in _without_importer(stack)]
+        return list(map(namer(code.packages_of(stack), is_other), _without_importer(stack)))
 
     named = [_NamedStack(names_of(stack, own_code, False), value, 0) for stack, value in stacks if value > 0]
     if other is not None:
@@ -102,12 +107,12 @@ def _children(node: _Node, depth: int, min_total: float) -> list[_Node]:
     """Return the children by name. They follow the node's own value."""
     by_name: defaultdict[str, list[_NamedStack]] = defaultdict(list)
     for stack in node.stacks:
-        if depth < len(stack.names):
-            by_name[stack.names[depth]].append(stack)
-    totals = {name: sum(stack.value for stack in stacks) for name, stacks in sorted(by_name.items())}
+        if depth < len(names := stack.names):
+            by_name[names[depth]].append(stack)
+    totals = {name: sum(map(_VALUE, by_name[name])) for name in sorted(by_name)}
     children, start, other_rest = [], node.start + node.total - sum(totals.values()), 0
     for name, total in totals.items():
-        other_total = sum(stack.other_value for stack in by_name[name])
+        other_total = sum(map(_OTHER_VALUE, by_name[name])) if node.other_total else 0
         if total >= min_total:
             children.append(_Node(name, start, total, other_total, by_name[name]))
             start += total

@@ -40,11 +40,11 @@ def line_paths(stacks: Iterable[StackTime], own_code: OwnCode) -> LinePaths:
 
 def inclusive_times(paths: PathTimes) -> Counter[CallSite]:
     """Return the time of each line with all that it calls. Recursion counts once."""
-    totals: Counter[CallSite] = Counter()
+    totals: defaultdict[CallSite, int] = defaultdict(int)  # storing in a Counter takes several times as long
     for path, time_ns in paths.items():
         for line in set(path):
             totals[line] += time_ns
-    return totals
+    return Counter(totals)
 
 
 def self_times(paths: PathTimes) -> Counter[CallSite]:

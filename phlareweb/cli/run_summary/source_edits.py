@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections import defaultdict
+from collections import Counter, defaultdict
 from difflib import SequenceMatcher
 from enum import IntEnum
 from typing import Final
@@ -92,7 +92,7 @@ class _SampledTexts:
 
 def _line_costs(run: SavedRun, paths: LinePaths) -> list[LineCosts]:
     """Return all lines with their inclusive times, largest first."""
-    totals, texts = inclusive_times(paths.cpu) + inclusive_times(paths.duration), _SampledTexts()
+    totals, texts = inclusive_times(Counter(paths.cpu) + Counter(paths.duration)), _SampledTexts()
     for line in totals:
         texts.functions[line.function, line.file][line.line] = text_of(run, line)
     ranked = sorted(totals.items(), key=lambda item: (-item[1], item[0]))

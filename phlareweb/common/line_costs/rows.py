@@ -338,6 +338,8 @@ def _by_function(*sides: Sequence[LineCosts]) -> Iterable[tuple[list[LineCosts],
 
 def _paired(new: Sequence[LineCosts], old: Sequence[LineCosts]) -> list[LineRow]:
     """Pair the lines of two versions of a function, best match first."""
+    if len(new) == len(old) == 1 and new[0].site == old[0].site and new[0].text == old[0].text:
+        return [LineRow(new[0], old[0])]  # the most frequent case, which needs no ranking
     rows: list[LineRow] = []
     used: set[LineCosts] = set()
     candidates = [(_likeness(*pair), pair) for pair in product(new[:_MAX_PAIRED], old[:_MAX_PAIRED])]
