@@ -1,5 +1,7 @@
 """Runs a management command with the data directory and settings of the appropriate server."""
 
+import atexit
+import gc
 import io
 import os
 import sys
@@ -31,6 +33,8 @@ _ON_NAMED_DATA = frozenset({"migrate", "restore"})
 _ON_ANY_VERSION = frozenset({"dbshell", "restore"})
 #: Options that only print information about a command.
 _INFO_OPTIONS = frozenset({"-h", "--help", "--version"})
+#: A command's imports create half a million lasting objects, which the default threshold would traverse many times.
+_COLLECTION_THRESHOLD = 100_000
 
 
 def run(argv: Sequence[str]) -> None:
@@ -45,6 +49,9 @@ def run(argv: Sequence[str]) -> None:
         share_kernels(HOME, user_cache_folder() / "kernels")
     if argv[1:2] == ["up"]:
         start_ahead()
+    if argv[1:2] and argv[1] in ON_DATA - {"shell"}:  # a user's code may leave its open files to the collector
+        gc.set_threshold(_COLLECTION_THRESHOLD)
+        atexit.register(gc.freeze)  # otherwise the exit traverses them several times more
     if argv[1:2] and argv[1] in ON_DATA and _INFO_OPTIONS.isdisjoint(argv):
         servers = [server for server in local_servers.running() if server.home == str(HOME)]
         chosen = choose(servers, default_data_dir(), os.environ)
