@@ -13,6 +13,8 @@ child, and time that no caller accounts for starts a new stack.
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
+from operator import itemgetter
 
 from ingest.profiles.formats.call_cycles import CycleBudgets, CycleExit, CycleRoute, StepLimit, cycle_routes
 from ingest.profiles.formats.call_graph import ROUNDING_NS, FunctionStats, apportion, components
@@ -71,8 +73,8 @@ class _TreeBuilder:
         self._steps = StepLimit(_MAX_STEPS)
         self._nodes: list[CallNode] = []
         self._children: dict[tuple[int, int], int] = {}
-        #: For each function, its incoming time by calling node.
-        self._arrivals: dict[int, Counter[int]] = defaultdict(Counter)
+        #: For each function, its incoming time by calling node. Storing in a Counter would take several times as long.
+        self._arrivals: dict[int, dict[int, int]] = defaultdict(partial(defaultdict, int))
         self._callees: list[dict[int, int]] = [{} for _ in functions]
 
     def build(self) -> list[CallNode]:
@@ -113,14 +115,14 @@ class _TreeBuilder:
                 by_entry[route.entry].append(route)
         for entry, its_routes in by_entry.items():
             for parent, route, time_ns in self._match(self._arrivals.pop(entry), its_routes):
-                node = parent
-                self._steps.charge(len(route.path))
-                for function in route.path:
+                node, path, target = parent, route.path, route.exit.target
+                self._steps.charge(len(path))
+                for function in path:
                     node = self._child(node, function)
-                if route.exit.target == _SELF:
+                if target == _SELF:
                     self._nodes[node].self_ns += time_ns
-                elif route.exit.target != NOT_PROFILED:
-                    self._arrivals[route.exit.target][node] += time_ns
+                elif target != NOT_PROFILED:
+                    self._arrivals[target][node] += time_ns
                 elif budgets.exits[route.exit] > ROUNDING_NS:
                     self._nodes[self._child(node, NOT_PROFILED)].self_ns += time_ns
 
@@ -145,7 +147,7 @@ class _TreeBuilder:
             exit_capacity[function] -= sum(leaving.values())
             for callee, time_ns in edges[function].items():
                 unexplained[callee] -= time_ns
-        entries = Counter({function: self._arrivals[function].total() for function in component})
+        entries = Counter({function: sum(self._arrivals[function].values()) for function in component})
         whole_ns = max(exits.total(), entries.total(), *totals.values())
         largest_first = sorted(component, key=lambda function: -totals[function])
         for function, time_ns in _fill(
@@ -159,23 +161,27 @@ class _TreeBuilder:
                 entries[function] += time_ns
                 arrivals = self._arrivals[function]
                 is_rounding = arrivals and time_ns <= ROUNDING_NS
-                arrivals[arrivals.most_common(1)[0][0] if is_rounding else NO_CALLER] += time_ns
+                arrivals[max(arrivals, key=arrivals.__getitem__) if is_rounding else NO_CALLER] += time_ns
         callers = {function: self._functions[function].callers.keys() & totals.keys() for function in component}
         return CycleBudgets(totals, entries, exits, edges, callers)
 
-    def _match(self, arrivals: Counter[int], routes: list[CycleRoute]) -> Iterator[tuple[int, CycleRoute, int]]:
+    def _match(self, arrivals: dict[int, int], routes: list[CycleRoute]) -> Iterator[tuple[int, CycleRoute, int]]:
         """Distribute each calling node's time among the routes through a strongly connected component.
 
         The times in ``arrivals`` must add up to the total time of the routes. Large amounts are divided proportionally.
         The remainders are matched to routes in order of size, so that few additional stacks are created.
         """
-        whole_ns = arrivals.total()
+        largest_first = sorted(arrivals.items(), key=itemgetter(1), reverse=True)
+        if len(routes) == 1:
+            yield from ((node, routes[0], time_ns) for node, time_ns in largest_first if time_ns)
+            return
+        whole_ns = sum(arrivals.values())
         routes = sorted(routes, key=lambda route: -route.time_ns)
         open_ns = [route.time_ns for route in routes]
         remainders = []
-        for node, arrived_ns in arrivals.most_common():
+        for node, arrived_ns in largest_first:
             left_ns = arrived_ns
-            for at, route in enumerate(routes if len(arrivals) > 1 < len(routes) else ()):
+            for at, route in enumerate(routes if len(arrivals) > 1 else ()):
                 share_ns = arrived_ns * route.time_ns // whole_ns
                 if share_ns < self._min_share_ns or self._splits_left <= 0:
                     break

@@ -12,12 +12,12 @@ from collections.abc import Sequence
 from typing import Any
 
 from ingest.profiles.formats.call_graph import CallEdge, FunctionStats
-from ingest.profiles.formats.call_tree import NO_CALLER, NOT_PROFILED, CallNode, estimate_tree, invented_ns
+from ingest.profiles.formats.call_tree import NOT_PROFILED, CallNode, estimate_tree, invented_ns
 from ingest.profiles.formats.converted import ConvertedProfile
 from ingest.profiles.formats.errors import ConversionError, malformed, too_large
 from ingest.profiles.formats.hints import ImportHints
 from ingest.profiles.formats.marshal_reader import MarshalReader
-from ingest.profiles.formats.stack_tree import ROOT, StackTree
+from ingest.profiles.formats.stack_tree import StackTree
 from ingest.profiles.labels.labels import LABEL_NAME
 from ingest.profiles.limits import Limits
 from ingest.profiles.reasons import Reason, Rejection
@@ -63,11 +63,12 @@ def convert_pstats(data: bytes, hints: ImportHints, limits: Limits) -> list[Conv
     frames = {function: _frame(tree, key) for function, key in enumerate(keys)}
     required_stacks = sum(1 + len(function.callers) for function in functions)
     nodes = estimate_tree(functions, min((limits.max_profile_stacktrace_samples - required_stacks) // 2, _MAX_SPLITS))
-    tree_nodes = {NO_CALLER: ROOT}
-    for index, node in enumerate(nodes):
-        frame = tree.frame(_NOT_PROFILED_NAME) if node.function == NOT_PROFILED else frames[node.function]
-        tree_nodes[index] = tree.child(tree_nodes[node.parent], frame)
-        tree.add(tree_nodes[index], *((node.self_ns,) if is_sampled else (node.calls, node.self_ns)))
+    if any(node.function == NOT_PROFILED for node in nodes):
+        frames[NOT_PROFILED] = tree.frame(_NOT_PROFILED_NAME)
+    tree_nodes = tree.add_tree([node.parent for node in nodes], [frames[node.function] for node in nodes])
+    for tree_node, node in zip(tree_nodes, nodes, strict=True):
+        if node.self_ns or node.calls:
+            tree.add(tree_node, *((node.self_ns,) if is_sampled else (node.calls, node.self_ns)))
     labels = ((LABEL_NAME, meaning.metric_name), (LABEL_STACKS, ESTIMATED))
     return [ConvertedProfile(labels, tree.pprof(time_ns=hints.timestamp_ns()), notes=_notes(functions, nodes, hints))]
 

@@ -122,6 +122,20 @@ class StackTree:
             node = known_child(node << 32 | frame) or self.child(node, frame)
         return node
 
+    def add_tree(self, parents: Sequence[int], frames: Sequence[int]) -> range:
+        """Add nodes that the caller has interned, and return them. :meth:`child` does not find them.
+
+        Each parent is the index of an earlier entry, or -1 for the root. There must be at most ``MAX_NODES`` entries.
+        """
+        nodes = range(len(self._parents), len(self._parents) + len(parents))
+        depths, root_ends = self._depths, self._root_ends
+        self._parents += [ROOT if parent < 0 else nodes.start + parent for parent in parents]
+        self._frame_of += frames
+        for node, parent in zip(nodes, self._parents[nodes.start :], strict=True):
+            depths.append(depth := depths[parent] + 1)
+            root_ends.append(node if depth <= self._at_root else root_ends[parent])
+        return nodes
+
     def named_child(self, node: int, name: str) -> int:
         """Return the child of ``node`` for a frame that has only a name."""
         return self.child(node, self.frame(name))
