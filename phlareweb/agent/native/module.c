@@ -346,6 +346,10 @@ FUNCTION(end_task_wait) {
     return Py_NewRef(Py_None);
 }
 
+static void wake_sampler(void) {
+    wake_hidden_thread(&sampling_thread);
+}
+
 FUNCTION(watch_loop) {
     PyObject *loop, *is_running, *tasks;
     long long period_ns;
@@ -353,8 +357,7 @@ FUNCTION(watch_loop) {
     if (!PyArg_ParseTuple(arguments, "OOOLp", &loop, &is_running, &tasks, &period_ns, &is_in_callback)) return nullptr;
     if (!is_recording) return Py_NewRef(Py_None);
     watch_loop(loop, is_running == Py_None ? nullptr : is_running, PySet_CheckExact(tasks) ? tasks : nullptr, period_ns,
-               is_in_callback);
-    if (!atomic_exchange(&is_polling_loops, true)) wake_hidden_thread(&sampling_thread);
+               is_in_callback, wake_sampler);
     return Py_NewRef(Py_None);
 }
 

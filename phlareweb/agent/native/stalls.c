@@ -11,6 +11,7 @@
  * A poll costs mostly its wake-up. Since Python 3.14, a context watcher can note when each callback begins, so a poll
  * that finds one also knows its age. Under a budget, the loops are then polled just often enough to find every stall
  * before it reaches the threshold. Its beginning has only one stack, so a stall restores the full rate for a while.
+ * A *dormant* loop, such as that of gunicorn's master, runs no callbacks. It is not polled until the watcher sees one.
  *
  * Wrapping callbacks is slow and misses uvloop; a heartbeat cannot distinguish a blocked loop from a busy one.
  */
@@ -25,6 +26,7 @@ constexpr int MAX_LOOPS = 256;
 constexpr int PERIODS_PER_IDLE_POLL = 4; /* `schemas.POLLS_PER_THRESHOLD`, so that a stall is still seen */
 constexpr int PERIODS_PER_BUDGETED_POLL = PERIODS_PER_IDLE_POLL - 1;
 constexpr int64_t FULL_RATE_AFTER_STALL_NS = 60 * SECOND;
+constexpr int64_t DORMANT_AFTER_NS = SECOND; /* for more frequent callbacks, a wake-up costs as much as the polls */
 
 /* `stalls.StallCause` has the same values. */
 enum stall_cause { CAUSE_CODE, CAUSE_GARBAGE_COLLECTION, CAUSE_GIL };
@@ -42,7 +44,7 @@ static struct loop {
     PyObject *object, *is_running, *tasks;
     atomic_bool has_stopped;
     _Atomic uintptr_t idle_context; /* the thread's context between callbacks */
-    _Atomic int64_t switched_at;    /* the thread's latest context switch under a budget, up to a tick early */
+    _Atomic int64_t switched_at;    /* the thread's latest context switch, up to a tick early */
 
     /* The sampling thread's record of the running callback. Without one, `tid` is 0. */
     struct callback {
@@ -55,7 +57,8 @@ static struct loop {
 
 static atomic_int loop_slots; /* slots in use are below this index */
 
-atomic_bool is_polling_loops;
+static atomic_bool is_polling_loops;
+static void (*on_resume)(void);
 
 static _Atomic int64_t period_ns;
 static int64_t polled_at;
@@ -68,9 +71,16 @@ static bool has_slept_in_callback; /* without ending the idle time */
 static atomic_bool has_context_watcher;
 static THREAD_LOCAL struct loop *own_loop; /* the slot that this thread had last */
 
+static void resume_polling(void) {
+    if (!is_polling_loops && !atomic_exchange(&is_polling_loops, true) && is_recording) on_resume();
+}
+
 static int note_context_switch([[maybe_unused]] int event, [[maybe_unused]] PyObject *context) {
-    if (is_budgeted && own_loop && own_loop->state == PyThreadState_Get())
-        atomic_store_explicit(&own_loop->switched_at, read_clock(CLOCK_MONOTONIC_COARSE), memory_order_relaxed);
+    if (!own_loop || own_loop->state != PyThreadState_Get()) return 0;
+    int64_t now = read_clock(CLOCK_MONOTONIC_COARSE);
+    if (own_loop->switched_at == now) return 0; /* the loop cannot have become dormant within one tick */
+    own_loop->switched_at = now;
+    resume_polling();
     return 0;
 }
 
@@ -191,6 +201,12 @@ bool has_loops(void) {
     return false;
 }
 
+static bool are_loops_dormant(int64_t now) {
+    for (struct loop *loop = loops; loop < loops + loop_slots; loop++)
+        if (loop->tid && (!has_context_watcher || now - loop->switched_at < DORMANT_AFTER_NS)) return false;
+    return !has_running_callback;
+}
+
 int64_t poll_loops(int64_t now, bool is_long_idle) {
     if (now - polled_at >= period_ns) {
         polled_at = now;
@@ -199,9 +215,9 @@ int64_t poll_loops(int64_t now, bool is_long_idle) {
             pid_t tid = loop->tid;
             if (tid && !loop->has_stopped) poll_loop(loop, tid, is_long_idle);
         }
-        is_polling_loops = false; /* first, so that a loop that starts meanwhile is not missed */
+        is_polling_loops = false; /* first, so that a loop or callback that starts meanwhile is not missed */
     }
-    if (has_loops()) is_polling_loops = true;
+    if (has_loops() && !(is_long_idle && are_loops_dormant(now))) is_polling_loops = true;
     pause_ns = period_ns * periods_until_poll(is_long_idle);
     return is_polling_loops ? polled_at + pause_ns : now + NEVER;
 }
@@ -213,7 +229,7 @@ static struct loop *find_loop(pid_t tid) {
 }
 
 void watch_loop(PyObject *object, PyObject *is_running, PyObject *tasks, int64_t poll_period_ns,
-                bool is_caller_in_callback) {
+                bool is_caller_in_callback, void (*wake_sampler)(void)) {
     struct loop *loop = find_loop(current_tid());
     if (!loop && !(loop = find_loop(0))) {
         if (loop_slots == MAX_LOOPS) return;
@@ -228,10 +244,13 @@ void watch_loop(PyObject *object, PyObject *is_running, PyObject *tasks, int64_t
     loop->is_running = is_running;
     loop->tasks = tasks;
     loop->has_stopped = false;
+    loop->switched_at = read_clock(CLOCK_MONOTONIC_COARSE);
+    on_resume = wake_sampler;
     period_ns = poll_period_ns;
     loop->tid = current_tid();
     own_loop = loop;
     add_context_watcher();
+    resume_polling();
 }
 
 void unwatch_loop(pid_t tid) {

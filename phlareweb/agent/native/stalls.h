@@ -2,8 +2,6 @@
 
 #include "system.h"
 
-extern atomic_bool is_polling_loops;
-
 int64_t poll_loops(int64_t now, bool is_long_idle); /* if that is due; returns when it is due next */
 bool has_loops(void);
 
@@ -19,9 +17,9 @@ int64_t callback_time(
 void stalls_reset(void);
 /* The following need the GIL. The caller keeps the objects alive until it replaces or unwatches the loop. `is_running`
  * is NULL, or a compiled function of a loop that may stop without `unwatch_loop`. `tasks` is NULL, or the set of a
- * loop whose tasks are not asyncio's. */
+ * loop whose tasks are not asyncio's. `wake_sampler` is called whenever polling must resume. */
 void watch_loop(PyObject *object, PyObject *is_running, PyObject *tasks, int64_t poll_period_ns,
-                bool is_caller_in_callback);
+                bool is_caller_in_callback, void (*wake_sampler)(void));
 void unwatch_loop(pid_t tid);
 void check_loops(void);
 void for_each_task_of_loops(task_visitor function);

@@ -115,6 +115,7 @@ def test_an_idle_event_loop_is_polled_rarely_but_its_stall_is_seen(receiver: Pro
     sampler_wake_ups, task_wake_ups, idle_seconds, blocked_seconds = json.loads(done.stdout)
 
     assert sampler_wake_ups < 100, "at the full rate, it wakes up at least 160 times"
+    assert sampler_wake_ups < 30 or sys.version_info < (3, 14), "to poll the dormant loop, it wakes up 40 times"
     assert task_wake_ups < 12, "at the full rate, it wakes up 28 times"
     assert receiver.total("wall", "wait") / 1e9 == pytest.approx(idle_seconds, abs=3.5)
     assert receiver.total("stalls", "block") == 1
