@@ -88,7 +88,8 @@ def test_a_run_has_the_waits_of_its_tasks_jobs_and_workers(receiver: ProfileRece
 
     assert seconds(script_waits.TRUTHS[name]) > 0.6 * script_waits.SECONDS
     assert seconds("upload") == pytest.approx(script_waits.SECONDS, rel=0.4)
-    assert seconds("heartbeat") + seconds("forgotten") < 0.3 * script_waits.SECONDS
+    # Among thousands of tasks, one sample stands for up to 0.75 s. It may hit the cancellation of the forgotten ones.
+    assert seconds("heartbeat") + seconds("forgotten") < (0.9 if "many_tasks" in name else 0.6)
     assert seconds("") <= 1.1 * receiver.total("duration", __name__="runs") / 1e9
 
 
