@@ -58,7 +58,7 @@ static struct loop {
 static atomic_int loop_slots; /* slots in use are below this index */
 
 static atomic_bool is_polling_loops;
-static void (*on_resume)(void);
+static _Atomic(void (*)(void)) on_resume;
 
 static _Atomic int64_t period_ns;
 static int64_t polled_at;
