@@ -4,6 +4,9 @@
 #include <sanitizer/tsan_interface.h>
 
 static char hook_lock, allocator;
+static thread_local int sections;
+
+#define UNINSTRUMENTED [[gnu::no_sanitize_thread]]
 
 void __real_PyCriticalSection_BeginMutex(PyCriticalSection *section, PyMutex *mutex);
 void __real_PyCriticalSection_End(PyCriticalSection *section);
@@ -13,12 +16,31 @@ PyObject *__real_PyType_GenericAlloc(PyTypeObject *type, Py_ssize_t items);
 void __real_PyObject_GC_UnTrack(void *object);
 void __real_PyObject_GC_Del(void *object);
 
-void __wrap_PyCriticalSection_BeginMutex(PyCriticalSection *section, PyMutex *mutex) {
+/* A thread that blocks in the interpreter releases its critical section and takes it again, without any call that could
+ * be wrapped. So each access to memory within a section is reported as taking the lock by itself. For other accesses,
+ * the tail call leaves the accessing function at the top of the stack, where a suppression expects it. */
+#define LOCKED_ACCESS(wrapper, original)                                                                               \
+    void original(void *address);                                                                                      \
+    UNINSTRUMENTED void wrapper(void *address) {                                                                       \
+        if (!sections) [[gnu::musttail]]                                                                               \
+            return original(address);                                                                                  \
+        __tsan_acquire(&hook_lock);                                                                                    \
+        original(address);                                                                                             \
+        __tsan_release(&hook_lock);                                                                                    \
+    }
+LOCKED_ACCESS(__wrap___tsan_read4, __real___tsan_read4)
+LOCKED_ACCESS(__wrap___tsan_read8, __real___tsan_read8)
+LOCKED_ACCESS(__wrap___tsan_write4, __real___tsan_write4)
+LOCKED_ACCESS(__wrap___tsan_write8, __real___tsan_write8)
+
+UNINSTRUMENTED void __wrap_PyCriticalSection_BeginMutex(PyCriticalSection *section, PyMutex *mutex) {
     __real_PyCriticalSection_BeginMutex(section, mutex);
+    sections++;
     __tsan_acquire(&hook_lock);
 }
 
-void __wrap_PyCriticalSection_End(PyCriticalSection *section) {
+UNINSTRUMENTED void __wrap_PyCriticalSection_End(PyCriticalSection *section) {
+    sections--;
     __tsan_release(&hook_lock);
     __real_PyCriticalSection_End(section);
 }
