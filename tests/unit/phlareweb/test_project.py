@@ -2,10 +2,12 @@
 
 import tomllib
 
+import pytest
 from django.conf import settings
 from django.core.management import call_command
 
 
+@pytest.mark.django_db  # the checks of fields ask the database for its features
 def test_the_system_checks_pass():
     call_command("check")
 
