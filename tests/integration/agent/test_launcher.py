@@ -245,18 +245,25 @@ def test_a_fork_that_drops_its_privileges_is_still_profiled(receiver: ProfileRec
 @pytest.mark.parametrize("wrapper", [[], ["timeout", "100"]])
 def test_a_terminal_shows_the_summary_and_the_link_to_the_run(receiver: ProfileReceiver, wrapper: list[str]) -> None:
     service = f"summary-{os.getpid()}-{len(wrapper)}"
-    code = "burn(0.1); fork_job(0.5); time.sleep(2)"
-    lines = run_in_terminal(
-        [*phlare_run(receiver.url, "--service", service), *wrapper, *python(code)], environment()
-    ).lines
 
-    [cpu_ms] = re.findall(r"phlare: python -c took .*, with (\d+) ms of CPU time", "\n".join(lines))
-    assert int(cpu_ms) == pytest.approx(600, abs=150)
+    def summary(name: str, code: str) -> tuple[list[str], float]:
+        command = [*phlare_run(receiver.url, "--service", name), *wrapper, *python(code)]
+        lines = run_in_terminal(command, environment()).lines
+        [cpu_ms] = re.findall(r"phlare: python -c took .*, with ([\d.]+) ms of CPU time", "\n".join(lines))
+        return lines, float(cpu_ms)
+
+    # The interpreter's start counts too, and its cost depends on the machine.
+    _, start_cpu_ms = summary(f"idle-{service}", "fork_job(0); time.sleep(2)")
+    lines, cpu_ms = summary(service, "burn(0.1); fork_job(0.5); time.sleep(2)")
+
+    assert cpu_ms - start_cpu_ms == pytest.approx(600, abs=150)
     assert any(" burn (<string>:" in line for line in lines)
     link = parse_qs(urlsplit(lines[-1].split()[-1]).query)
     assert (urlsplit(lines[-1].split()[-1]).path, link["service"]) == ("/service", [service])
     start_ms, end_ms = int(link["from"][0]), int(link["until"][0])
-    assert [one for one in receiver.samples if not start_ms <= one.time_ns // 10**6 < end_ms] == []
+    samples = [one for one in receiver.samples if one.labels["service_name"] == service]
+    assert samples
+    assert [one for one in samples if not start_ms <= one.time_ns // 10**6 < end_ms] == []
 
 
 @pytest.mark.quick
