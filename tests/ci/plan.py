@@ -33,8 +33,14 @@ class Checkout:
         inputs = [(path, digest) for path, digest in self._digests.items() if self._is_input(path, stage)]
         return _records(stage) / hashlib.sha256(repr(inputs).encode()).hexdigest()
 
+    def has_passed(self, stage: Stage) -> bool:
+        """Return whether ``stage`` has passed with these inputs within a day."""
+        return _passed_at(self.record_of(stage)) >= time.time() - PASS_VALID_SECONDS
+
     def _is_input(self, path: str, stage: Stage) -> bool:
-        return any(is_within(path, parent) for parent in (*SHARED_INPUTS, *stage.inputs, *stage.paths))
+        """Every file is an input of a fixed stage."""
+        parents = (*SHARED_INPUTS, *stage.inputs, *stage.paths)
+        return stage.is_fixed or any(is_within(path, parent) for parent in parents)
 
 
 def _records(stage: Stage) -> Path:
@@ -58,8 +64,8 @@ def expected_minutes(stage: Stage) -> float:
 
 def due_stages() -> list[Stage]:
     """Return the due stages: the required ones, and then by the age of their last pass, so that none starves."""
-    checkout, oldest_valid = Checkout(), time.time() - PASS_VALID_SECONDS
-    due = [stage for stage in STAGES if not stage.is_fixed and _passed_at(checkout.record_of(stage)) < oldest_valid]
+    checkout = Checkout()
+    due = [stage for stage in STAGES if not stage.is_fixed and not checkout.has_passed(stage)]
     return sorted(due, key=lambda stage: (stage.may_be_postponed, _passed_at(_last_record(stage))))
 
 

@@ -5,28 +5,41 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 
 from tests.ci.plan import Checkout, choose, due_stages, expected_minutes
 from tests.ci.stages import Stage
 
 #: Of a run without arguments, including its set-up.
 DEFAULT_BUDGET_MINUTES = 60
+#: The commands that contributors run. No earlier pass replaces these stages.
+ALWAYS_RUN = ("docs", "unit", "lint")
 
 
 def run_stages(
-    stages: Iterable[Stage],
+    stages: Sequence[Stage],
     execute: Callable[[Stage], bool],
     elapsed_seconds: Callable[[], float],
     budget_minutes: float,
     *,
     may_record: bool,
 ) -> list[Stage]:
-    """Execute the fixed and required stages, and the others that fit in the budget. Return those that failed."""
+    """Execute the stages that have to run, and the others that fit in the budget beside them. Return the failed ones.
+
+    On a slow machine, the fixed stages alone exceed the budget. One that has passed with exactly these files is then
+    not repeated.
+    """
+    checkout = Checkout()
+    unverified = [stage for stage in stages if not stage.may_be_postponed and not checkout.has_passed(stage)]
+    mandatory = [stage for stage in stages if stage in unverified or stage.name in ALWAYS_RUN]
     failed = []
     for stage in stages:
         began = elapsed_seconds()
-        if stage.may_be_postponed and began / 60 + expected_minutes(stage) > budget_minutes:
+        if stage in mandatory:
+            mandatory.remove(stage)
+        elif began / 60 + sum(map(expected_minutes, [stage, *mandatory])) > budget_minutes:
+            if stage.is_fixed:
+                print(f"== {stage.name} was not repeated: it has passed with the same files, and exceeds the budget")
             continue
         record = Checkout().record_of(stage)
         has_passed = execute(stage)

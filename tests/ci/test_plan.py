@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.ci.plan import PASS_VALID_SECONDS, Checkout, choose, due_stages
-from tests.ci.runner import run_stages
+from tests.ci.runner import ALWAYS_RUN, run_stages
 from tests.ci.stages import BY_NAME, STAGES
 
 FIXED = [stage.name for stage in STAGES if stage.is_fixed]
@@ -120,6 +120,21 @@ def test_the_budget_goes_by_the_duration_on_this_machine():
     stated_minutes = BY_NAME["prometheus"].minutes
     assert run(budget_minutes=2 * stated_minutes - 1) == FIXED
     assert run(budget_minutes=2 * stated_minutes) == [*FIXED, "prometheus"]
+
+
+def test_beyond_the_budget_only_a_pass_with_exactly_the_same_files_replaces_a_fixed_stage(capsys):
+    run(passes=lambda stage: stage.name != "alone")
+    assert run(budget_minutes=-1) == [*ALWAYS_RUN, "alone"]
+    assert "== integration was not repeated" in capsys.readouterr().out
+    write("CONTRIBUTING.md")
+    assert run(budget_minutes=-1) == FIXED
+
+
+def test_a_required_stage_gets_the_budget_before_a_repetition():
+    run(passes=lambda stage: stage.name != "hosts")
+    hosts_minutes = BY_NAME["hosts"].minutes
+    assert run(budget_minutes=hosts_minutes - 1, may_record=False) == [*ALWAYS_RUN, "hosts"]
+    assert run(budget_minutes=hosts_minutes) == [*FIXED, "hosts"]
 
 
 def test_a_pass_expires_after_a_day():
