@@ -147,8 +147,10 @@ def test_endless_work_is_stopped_at_its_budget(server: Server, send: Callable, f
     with ThreadPoolExecutor(1) as pool:
         response = pool.submit(send, server, fault)
         quiet_seconds = [server.quiet_push_seconds()]
-        while not wait([response], 0.1).done:
-            quiet_seconds.append(server.quiet_push_seconds())
+        while not wait([response], 0.05).done:
+            # Paced by CPU time: on a crowded machine, pushes at a fixed rate would cost more than the budget.
+            if server.cpu_seconds - cpu_seconds > len(quiet_seconds) * CPU_SECONDS / 10:
+                quiet_seconds.append(server.quiet_push_seconds())
     status, text = response.result()
 
     budget = "1 s of CPU time (PHLARE_" if fault == LOOP else "64 MiB of memory (PHLARE_REQUEST_MEMORY_BYTES)"

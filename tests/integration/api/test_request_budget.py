@@ -44,7 +44,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 MIB = 1 << 20
 READ_TIMEOUT_SECONDS = 10
-MAX_CPU_SECONDS, MAX_PEAK_BYTES = 1.0, 100 * MIB
+MAX_PEAK_BYTES = 100 * MIB
 #: Share of a core that the other tenant's pushes may take meanwhile.
 BACKGROUND_CPU = 0.05
 #: Address space that the web process may add, most of it for the stacks and heaps of its threads.
@@ -56,6 +56,14 @@ DATADOG, READ, WRITE = "/profiling/v1/input", "/prometheus/api/v1/read", "/api/v
 EVENT = ("event", b'{"tags_profiler": "service:shop"}')
 CPU_QUERY = "profile_type=process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 UUID = "00000000-0000-0000-0000-000000000000"
+
+
+@cache
+def max_cpu_seconds() -> float:
+    """Return what a request may cost: a second, or more on a core that needs longer for a fixed loop."""
+    began = time.thread_time()
+    sum(number * number for number in range(16_000_000))
+    return max(1.0, time.thread_time() - began)
 
 
 @dataclass
@@ -91,11 +99,12 @@ class Server:
 
     @contextmanager
     def measured(self, what: str) -> Iterator[None]:
+        allowed_seconds = max_cpu_seconds()
         Path(f"/proc/{self.web.pid}/clear_refs").write_text("5")  # resets the peak
         resident_bytes, cpu_seconds = self.status("VmRSS"), sum(self.web.cpu_times()[:2])
         started = time.monotonic()
         yield
-        allowed_seconds = MAX_CPU_SECONDS + BACKGROUND_CPU * (time.monotonic() - started)
+        allowed_seconds += BACKGROUND_CPU * (time.monotonic() - started)
         peak_bytes, cpu_seconds = self.status("VmHWM") - resident_bytes, sum(self.web.cpu_times()[:2]) - cpu_seconds
         if peak_bytes > MAX_PEAK_BYTES or cpu_seconds > allowed_seconds:
             self.too_costly.append(f"{what}: {peak_bytes // MIB} MiB, {cpu_seconds:.2f} s")
