@@ -32,7 +32,13 @@ from ingest.insights.releases.analysis.outside_calls import OutsideCpu
 from ingest.insights.releases.analysis.per_call import ChangeProposer, Proposal
 from ingest.insights.releases.analysis.profilers import without_overhead
 from ingest.insights.releases.analysis.script_runs import Runs, with_runs
-from ingest.insights.releases.analysis.thresholds import MAJORITY, MAX_HOOK_NS, MAX_QUERY_HOOK_NS, WARM_UP_NS
+from ingest.insights.releases.analysis.thresholds import (
+    MAJORITY,
+    MAX_HOOK_NS,
+    MAX_QUERY_HOOK_NS,
+    MIN_STACK_NS,
+    WARM_UP_NS,
+)
 from ingest.insights.releases.analysis.tracing import confirm_changes, with_causes, with_new_work
 from ingest.insights.releases.packages import Packages
 from ingest.insights.releases.stack_weights import StackWeights
@@ -70,8 +76,6 @@ from phlareweb.common.profiles.durations import DurationHistogram
 from phlareweb.common.profiles.process_state import is_killed
 from phlareweb.common.profiles.profile_type import ProfileType
 
-#: The least CPU time that counts as an independent observation: a sample at the default rate.
-_MIN_STACK_NS: Final = 10e6
 _HOOK_NS: Final = {Measure.QUERIES: MAX_QUERY_HOOK_NS, Measure.OUTGOING_CALLS: MAX_HOOK_NS}
 #: Every import of a module that is not loaded yet passes through this function.
 _IMPORT: Final = "_find_and_load"
@@ -208,7 +212,7 @@ class CallComparer:
         """Return the CPU time per stack on each side: in ``handlers`` or, without any, outside calls."""
         columns = set(np.flatnonzero(self._mask(handlers)).tolist()) if handlers else {-1}
         return [
-            max(_MIN_STACK_NS, side.effective_ns(lambda labels: self._column_of(labels) in columns) if side else 0.0)
+            max(MIN_STACK_NS, side.effective_ns(lambda labels: self._column_of(labels) in columns) if side else 0.0)
             for side in self._stack_weights
         ]
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ingest.insights.calls.arrays import F64
+from ingest.insights.calls.arrays import F64, Mask
 from ingest.insights.releases.analysis.call_changes import Cause, HandlerChange
 from ingest.insights.releases.analysis.code_lines import PathValues, cause_at, grown_line
 from ingest.insights.releases.analysis.permutation_test import Ratios
@@ -19,6 +19,7 @@ from ingest.insights.releases.analysis.thresholds import (
     MAX_UNEVEN_FACTOR,
     MIN_COVERAGE,
     MIN_NEW_WORK_FRACTION,
+    MIN_STACK_NS,
     MIN_STEPS,
 )
 from ingest.profiles.calls import Handler
@@ -55,15 +56,18 @@ def new_work(change: HandlerChange, before: PathValues, after: PathValues, stack
     changes_ns = (now - was) * [function != NO_SITE.function for function in functions]
     is_large = changes_ns > MIN_NEW_WORK_FRACTION * change.left.mean(Measure.CPU)
     is_large &= now * was.sum() >= MAX_UNEVEN_FACTOR * was * now.sum()
-    if not is_large.any():
-        return None
-    left, right = (
-        Observed.of_hits(cpu_ns * summary.calls / weight, cpu_ns.sum() * summary.calls / weight)
-        for cpu_ns, summary, weight in zip(
-            (was, now), (change.left, change.right), stack_ns(change.handler), strict=True
+
+    def significant_growth(weights_ns: Sequence[float]) -> Mask:
+        left, right = (
+            Observed.of_hits(cpu_ns * summary.calls / weight_ns, cpu_ns.sum() * summary.calls / weight_ns)
+            for cpu_ns, summary, weight_ns in zip((was, now), (change.left, change.right), weights_ns, strict=True)
         )
-    )
-    has_grown = significant_signs(left, right, np.where(is_large, 0.0, np.inf)) > 0
+        return significant_signs(left, right, np.where(is_large, 0.0, np.inf)) > 0
+
+    # Most suspects are noise. The lightest stacks give the most observations, so they rule those out without a query.
+    if not (is_large.any() and significant_growth((MIN_STACK_NS, MIN_STACK_NS)).any()):
+        return None
+    has_grown = significant_growth(stack_ns(change.handler))
     if not has_grown.any():
         return None
     added_ns = changes_ns[has_grown].max()

@@ -111,6 +111,8 @@ EVEN_SPREAD: Final = 0.05
 CLEAR_CPU_NS: Final = 300e6
 #: New work must add this fraction to its handler's CPU time.
 MIN_NEW_WORK_FRACTION: Final = 0.08
+#: The least CPU time that counts as an independent observation: a sample at the default rate.
+MIN_STACK_NS: Final = 10e6
 
 # Waiting
 
