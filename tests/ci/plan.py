@@ -1,7 +1,9 @@
 """Chooses the stages of a CI run: ``python3 -m tests.ci.plan [all | STAGE ...]`` prints their names.
 
 A stage is due unless it has passed with the same inputs within a day. So a change to other files that breaks it is
-found a day later. The history of the checkout plays no part.
+found a day later. A new machine has no passes, and a slow one needs hours for all required stages. So these run beyond
+the budget only if their inputs differ from those of ``VERIFIED_COMMIT``. The parent commit would not do for that,
+because it may never have been tested.
 """
 
 import hashlib
@@ -15,6 +17,8 @@ from pathlib import Path
 from tests.ci.stages import SHARED_INPUTS, STAGES, Stage, is_within
 
 PASS_VALID_SECONDS = 24 * 3600
+#: Every required stage has passed with the inputs that it has in this commit. Move it only to another such commit.
+VERIFIED_COMMIT = "b61b9d93801a94b0b0ee07e585edac536f58387a"
 
 
 class Checkout:
@@ -37,10 +41,28 @@ class Checkout:
         """Return whether ``stage`` has passed with these inputs within a day."""
         return _passed_at(self.record_of(stage)) >= time.time() - PASS_VALID_SECONDS
 
+    def must_run(self, stage: Stage) -> bool:
+        """Return whether a default run cannot pass without ``stage``."""
+        if stage.may_be_postponed or self.has_passed(stage):
+            return False
+        changed = _changed_since(VERIFIED_COMMIT)
+        return stage.is_fixed or changed is None or any(self._is_input(path, stage) for path in changed)
+
     def _is_input(self, path: str, stage: Stage) -> bool:
         """Every file is an input of a fixed stage."""
         parents = (*SHARED_INPUTS, *stage.inputs, *stage.paths)
         return stage.is_fixed or any(is_within(path, parent) for parent in parents)
+
+
+def _changed_since(commit: str) -> list[str] | None:
+    """Return the files that were edited, added or deleted, or None if the commit is unknown, as in a shallow clone."""
+    tracked = subprocess.run(
+        ["git", "diff", "-z", "--name-only", "--no-renames", commit, "--"], capture_output=True, text=True, check=False
+    )
+    if tracked.returncode:
+        return None
+    untracked = subprocess.check_output(["git", "ls-files", "-z", "--others", "--exclude-standard"], text=True)
+    return (tracked.stdout + untracked).split("\0")[:-1]
 
 
 def _records(stage: Stage) -> Path:

@@ -30,8 +30,7 @@ def run_stages(
     not repeated.
     """
     checkout = Checkout()
-    unverified = [stage for stage in stages if not stage.may_be_postponed and not checkout.has_passed(stage)]
-    mandatory = [stage for stage in stages if stage in unverified or stage.name in ALWAYS_RUN]
+    mandatory = [stage for stage in stages if stage.name in ALWAYS_RUN or checkout.must_run(stage)]
     failed = []
     for stage in stages:
         began = elapsed_seconds()

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.ci import plan
 from tests.ci.plan import PASS_VALID_SECONDS, Checkout, choose, due_stages
 from tests.ci.runner import ALWAYS_RUN, run_stages
 from tests.ci.stages import BY_NAME, STAGES
@@ -35,6 +36,13 @@ def write(path, text="changed"):
     Path(path).parent.mkdir(parents=True, exist_ok=True)
     Path(path).write_text(text)
     return True
+
+
+def commit():
+    subprocess.run(["git", "add", "--all"], check=True)
+    author = "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"
+    subprocess.run(["git", *author, "commit", "--quiet", "--message=change"], check=True)
+    return subprocess.check_output(["git", "rev-parse", "HEAD"], text=True).strip()
 
 
 def run(*names, passes=lambda stage: True, budget_minutes=math.inf, may_record=True, slowdown=1):
@@ -155,6 +163,35 @@ def test_no_budget_postpones_the_stages_of_the_write_path_and_the_profiler(path,
     run(*OTHERS)
     write(path)
     assert run(budget_minutes=-1) == [*FIXED, *stages]
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+@pytest.mark.parametrize(
+    ("change", "stages"),
+    [
+        (lambda: write("docs/tutorial.md"), []),
+        (lambda: write("ring/new.py"), ["cluster", "hosts"]),
+        (lambda: write(SOURCE), REQUIRED),
+        (lambda: Path(SOURCE).chmod(0o755), REQUIRED),
+        (lambda: Path(SOURCE).rename("moved.txt"), REQUIRED),
+    ],
+)
+def test_a_new_machine_must_run_the_required_stages_whose_inputs_differ_from_the_verified_commit(
+    monkeypatch, change, stages, is_committed
+):
+    monkeypatch.setattr(plan, "VERIFIED_COMMIT", commit())
+    change()
+    if is_committed:
+        commit()
+        write("README.txt")
+        commit()
+    assert run(budget_minutes=-1) == [*FIXED, *stages]
+    assert due() == set(OTHERS) - set(stages)
+
+
+def test_without_the_verified_commit_all_required_stages_run():
+    commit()
+    assert run(budget_minutes=-1) == [*FIXED, *REQUIRED]
 
 
 def test_an_unknown_stage_is_rejected():
