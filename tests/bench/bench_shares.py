@@ -2,6 +2,8 @@
 
 One gunicorn per number of workers serves routes of Zipf popularity. All run at the same time, through the profiler's
 warm-up and ten minutes of its steady state. A function's share is of the CPU time of all functions that have a clock.
+
+``--baseline`` runs the same under the profiler of another checkout, at the same time.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ import tempfile
 import time
 import urllib.request
 from collections import Counter
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -27,7 +30,7 @@ from phlareweb.agent.delivery.worker_groups import WARM_UP_SECONDS
 from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.bench.bench_end_to_end import running, show
 from tests.bench.fleet.clocked_app import ROUTES
-from tests.bench.profiler_cpu import SETTLING_SECONDS, STEADY, YOUNG, phlare_of
+from tests.bench.profiler_cpu import SETTLING_SECONDS, STEADY, YOUNG, phlare_of, python_path
 from tests.bench.size import sized
 from tests.support.cluster.cluster import Cluster, clean_environment
 
@@ -66,14 +69,16 @@ def shown_time(cluster: Cluster, service: str, start_seconds: float, end_seconds
     return shown
 
 
-def measure(cluster: Cluster, folder: str, seconds: int, workers: int) -> dict[str, dict[str, float]]:
+def measure(
+    cluster: Cluster, folder: str, seconds: int, baseline: Path | None, workers: int
+) -> dict[str, dict[str, float]]:
     """Print the figures of one gunicorn. Return each function's error in percentage points, by phase."""
-    service, rng, phases = f"workers-{workers}", random.Random(workers), {}
+    service, rng, phases = f"{'baseline' if baseline else 'workers'}-{workers}", random.Random(workers), {}
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        command = [phlare_of(None), "run", f"--service={service}", f"--url=http://127.0.0.1:{cluster.port}", "--"]
+        command = [phlare_of(baseline), "run", f"--service={service}", f"--url=http://127.0.0.1:{cluster.port}", "--"]
         command += [sys.executable, "-m", "gunicorn", f"--bind=fd://{listener.fileno()}", f"--workers={workers}"]
         command += ["--preload", "--log-level=warning", f"--pythonpath={Path(__file__).with_name('fleet')}"]
-        environment = clean_environment() | {"HOME": tempfile.mkdtemp(dir=folder)}
+        environment = clean_environment() | {"HOME": tempfile.mkdtemp(dir=folder), "PYTHONPATH": python_path(baseline)}
         environment["PHLARE_AGENT_UPLOAD_SECONDS"] = str(_UPLOAD_SECONDS)
         send = partial(send_requests, listener.getsockname()[1], rng=rng)
         with subprocess.Popen([*command, "clocked_app:app"], env=environment, pass_fds=[listener.fileno()]) as master:
@@ -93,28 +98,41 @@ def measure(cluster: Cluster, folder: str, seconds: int, workers: int) -> dict[s
         shown = shown_time(cluster, service, started, ended)
         clocked_ns = sum(shown[name] for name in truth)
         errors[phase] = {name: 100 * (shown[name] / clocked_ns - truth[name] / truth.total()) for name in truth}
-        title = f"{workers} workers, {phase}"
+        title = f"{_title(baseline)}, {workers} workers, {phase}"
         show(f"{title}: not sampled", 100 * shown[NOT_SAMPLED] / shown[_TOTAL], "%", "<= 2")
         show(f"{title}: time shown, relative to the clocks", clocked_ns / truth.total(), "x")
         show(f"{title}: largest error of a share", max(map(abs, errors[phase].values())), "points")
     return errors
 
 
+def _title(baseline: Path | None) -> str:
+    return "the baseline" if baseline else "this checkout"
+
+
+def show_mean_errors(title: str, runs: Sequence[Mapping[str, Mapping[str, float]]]) -> None:
+    for phase in (YOUNG, STEADY):
+        errors = {name: mean(run[phase].get(name, 0) for run in runs) for name in sorted(runs[0][phase])}
+        note = ", ".join(f"{name} {error:+.1f}" for name, error in errors.items())
+        show(f"{title}, {phase}: largest mean error of a share", max(map(abs, errors.values())), "points", "<= 2", note)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--workers", type=int, nargs="+", default=sized([4, 16, 64], [2]))
     parser.add_argument("--seconds", type=int, default=sized(600, 3), help="of the steady state")
+    parser.add_argument("--baseline", type=Path, help="another checkout, with its .venv")
     options = parser.parse_args()
     with (
         tempfile.TemporaryDirectory() as scratch,
         running(1, Path(scratch), web_workers=1) as cluster,
-        ThreadPoolExecutor(len(options.workers)) as threads,
+        ThreadPoolExecutor(2 * len(options.workers)) as threads,
     ):
-        runs = list(threads.map(partial(measure, cluster, scratch, options.seconds), options.workers))
-    for phase in (YOUNG, STEADY):
-        errors = {name: mean(run[phase].get(name, 0) for run in runs) for name in sorted(runs[0][phase])}
-        note = ", ".join(f"{name} {error:+.1f}" for name, error in errors.items())
-        show(f"{phase}: largest mean error of a share", max(map(abs, errors.values())), "points", "<= 2", note)
+        runs = {
+            baseline: threads.map(partial(measure, cluster, scratch, options.seconds, baseline), options.workers)
+            for baseline in dict.fromkeys((None, options.baseline))
+        }
+        for baseline, errors in runs.items():
+            show_mean_errors(_title(baseline), list(errors))
 
 
 if __name__ == "__main__":
