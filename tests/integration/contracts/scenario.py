@@ -7,7 +7,7 @@ from typing import Any
 from phlareweb.common.time_units import NS_PER_SECOND
 from tests.integration.contracts.player import HERE
 from tests.integration.contracts.steps import CPU, command, querier, request, rpc
-from tests.integration.contracts.stored_data import HOUR, SPAN, Timetable
+from tests.integration.contracts.stored_data import DAY, HOUR, SPAN, Timetable
 from tests.integration.contracts.transcript import Step
 from tests.support.cluster.cluster import ROOT
 from tests.support.profiles.pprof import pprof
@@ -59,6 +59,16 @@ def reads(times: Timetable, profile_types: list[str]) -> Iterator[Step]:
     yield querier("Diff", {"left": selection, "right": {**selection, "labelSelector": _SEARCH}})
     yield request("/prometheus/api/v1/query", {"query": "orders_total[7d]", "time": times.end})
     yield from _calls(times)
+    yield from _long_ranges(times)
+
+
+def _long_ranges(times: Timetable) -> Iterator[Step]:
+    """Yield queries that include the period with views."""
+    weeks = {"from": times.viewed_period, "until": times.end, "query": _STORED, "profile_type": CPU}
+    yield request("/api/v1/timeline", {**weeks, "group_by": "service_name", "step": DAY}, ignores=("profiles",))
+    yield request("/api/v1/timeline", {**weeks, "group_by": "route", "step": DAY}, ignores=("profiles",))
+    yield request("/api/v1/top", {**weeks, "limit": 8}, ignores=("profiles",))
+    yield request("/api/v1/calls", {**weeks, "query": _SHOP}, ignores=("profiles", "change"))
 
 
 def _calls(times: Timetable) -> Iterator[Step]:
@@ -265,6 +275,12 @@ def _programs() -> Iterator[Step]:
     yield command("phlare run --save work.run --service saved -- python -m work", output="any")
     yield command("phlare run --against work.run --service saved -- python -m work", output="any")
     yield command("phlare show work.run --json", mentions=("work.py",))
+    yield command("phlare show work.run --tree --packages django", mentions=("work.py",))
+    yield command("phlare show work.run work.py:burn", mentions=("burn",))
+    yield command("phlare show work.run --against work.run --json", mentions=('"verdict"', '"has_changed"'))
+    yield command("phlare run -- python dumped.py", mentions=("MainThread", "dumped.py"))
+    yield command("phlare --version", mentions=("phlare 0.",))
+    yield command("phlare running shop", output="any")
     yield command("phlare push work.run --service saved", output="any")
     yield from run("library", "python app.py", PHLARE_AGENT_URL="$URL")
     yield values("library", "step", profile_type=CPU)

@@ -27,12 +27,15 @@ from ingest.wiring.compaction import get_sum_maintenance
 plan.MIN_ROWS = 0
 assert get_sum_maintenance().run()
 """
+#: The shortest period whose sums have views. It begins at a multiple of its length.
+_VIEW_SECONDS = 8 * DAY
 
 
 @dataclass(frozen=True)
 class Timetable:
     """When the data of each form begins, in Unix seconds."""
 
+    viewed_period: int
     daily_block: int
     hourly_block: int
     uncompacted: int
@@ -41,7 +44,9 @@ class Timetable:
     @classmethod
     def until(cls, now: int) -> Timetable:
         midnight = now // DAY * DAY
-        return cls(midnight - 4 * DAY, midnight - DAY, midnight - DAY + 6 * HOUR, midnight + 2 * DAY)
+        daily_block = midnight - 4 * DAY
+        viewed_period = (daily_block // _VIEW_SECONDS - 1) * _VIEW_SECONDS
+        return cls(viewed_period, daily_block, midnight - DAY, midnight - DAY + 6 * HOUR, midnight + 2 * DAY)
 
 
 def capture_uploads(player: Player, service: str, release: int) -> list[Step]:
@@ -81,6 +86,9 @@ def fill(player: Player, times: Timetable) -> list[Step]:
             player.require(step)
         return steps[: len(uploads[release]) + 1]
 
+    # A period gets views only if its first and its last day have sums.
+    push(times.viewed_period + HOUR, 1)
+    push(times.viewed_period + _VIEW_SECONDS - DAY + HOUR, 1)
     for hour in range(3):
         push(times.daily_block + hour * HOUR, 1)
     player.require(command("phlareweb flush"))

@@ -122,25 +122,32 @@ def _argparse_command(subject: str, parser: argparse.ArgumentParser) -> Subjects
     yield subject, facts
 
 
+def _options_in_help(name: str) -> list[str]:
+    """Return the options of a ``phlare`` command. The help of ``run`` hides ``--json``."""
+    command = [Path(sys.executable).with_name("phlare"), name]
+    usage = subprocess.check_output([*command, "--help"], text=True)
+    if (
+        name == "run"
+        and "unrecognized" not in subprocess.run([*command, "--json"], capture_output=True).stderr.decode()
+    ):
+        usage += "  --json"
+    spellings = re.findall(r"^  (-.*?)(?:  |$)", usage, re.MULTILINE)
+    return re.findall(r"(?<!\S)--?[\w-]+", " ".join(spellings))
+
+
 def _commands() -> Subjects:
     from django.core.management import get_commands, load_command_class
 
+    from phlareweb.cli.attach import create_parser
     from phlareweb.cli.main import cli
 
     yield from _click_command("phlare", cli)
-    # This command has its own parser, so its options are taken from the help, which hides --json.
-    run = [Path(sys.executable).with_name("phlare"), "run"]
-    usage = subprocess.check_output([*run, "--help"], text=True)
-    if "unrecognized" not in subprocess.run([*run, "--json"], capture_output=True, text=True).stderr:
-        usage += "  --json"
-    options = re.findall(r"^  (?:(-\w)(?: \S+)?, )?(--[\w-]+)", usage, re.MULTILINE)
-    yield "phlare run", [f"option {name}" for names in options for name in names if name]
-    if not cli.commands["attach"].params:  # it has its own parser too, whose help names the variables
-        from phlareweb.cli.attach import create_parser
-
-        variables = re.findall(r"\((PHLARE_\w+)\)", create_parser().format_help())
-        for subject, facts in _argparse_command("phlare attach", create_parser()):
-            yield subject, [*facts, *(f"variable {name}" for name in variables)]
+    # These commands have their own parsers, whose help names the variables.
+    for name in ("run", "show", "dump"):
+        yield f"phlare {name}", [f"option {option}" for option in _options_in_help(name)]
+    variables = re.findall(r"\((PHLARE_\w+)\)", create_parser().format_help())
+    for subject, facts in _argparse_command("phlare attach", create_parser()):
+        yield subject, [*facts, *(f"variable {name}" for name in variables)]
     for name, package in get_commands().items():
         if package.startswith(("phlareweb", "ingest", "ring")):
             yield from _argparse_command(f"phlareweb {name}", load_command_class(package, name).create_parser("", name))
