@@ -34,7 +34,7 @@ class Migration(migrations.Migration):
 
     operations = [
         migrations.AlterField("attentionrecord", "state", models.BinaryField(db_default=b"")),
-        # The table keeps the empty column, because the preceding release still writes it.
+        # The table keeps the empty column, because 0.16.0 writes it during the upgrade.
         migrations.SeparateDatabaseAndState(state_operations=[migrations.RemoveField("attentionrecord", "state")]),
         migrations.RunPython(remove_url_prefixes, migrations.RunPython.noop),
         migrations.RunPython(store_exact_kinds, migrations.RunPython.noop),

@@ -11,7 +11,7 @@ from phlareweb.agent.release import Checkout
 from phlareweb.common.variables import Problem, ProblemId, Variables
 
 #: As in pyproject.toml. The profiler may run in an environment that lacks its metadata.
-VERSION = "0.17.0"
+VERSION = "0.18.0"
 DEFAULT_SAMPLE_RATE_HZ = 100
 #: Above this rate the overhead outweighs the gain in resolution.
 MAX_SAMPLE_RATE_HZ = 1000

@@ -56,8 +56,7 @@ def why_inconclusive(result: Mapping[str, Any], limit: Limit) -> str | None:
     """Return why a comparison cannot rule out a change that ``limit`` forbids, or None if it can."""
     if result["verdict"] == "load":
         return _LOAD
-    # The preceding release's server sends no `may_be_worse`.
-    if limit.sign == "+" and not result.get("may_be_worse", True):
+    if limit.sign == "+" and not result["may_be_worse"]:
         return None
     why_unsure: str = result["why_unsure"]
     return why_unsure if why_unsure or result["verdict"] == "unsure" else None

@@ -66,7 +66,7 @@ class Manifest(msgspec.Struct, array_like=True, frozen=True):
 
     blocks: dict[str, int] = {}  #: the size in bytes of each sum block, by ULID
     hours: tuple[SummedHour, ...] = ()
-    #: A worker of the preceding release that updates the day deletes these with their files. They are then built again.
+    #: An update of the day drops these, and their files are deleted. They are then built again.
     periods: tuple[SummedPeriod, ...] = ()
 
     @property

@@ -26,9 +26,9 @@ def running_lines(document: _Document) -> Iterator[str]:
         yield f"{name}: {calls}{stuck}, the oldest for {elapsed(entry['age_seconds'])}{usual}"
         for line in entry["lines"]:
             yield f"  {line['calls']} for up to {elapsed(line['age_seconds'])} {_position(line['stack'])}"
-            if pid := line.get("pid"):  # a server of the preceding release has neither field
+            if pid := line["pid"]:
                 yield ", in ".join(filter(None, (f"    the oldest has pid {pid}", line["process"]["title"])))
-            if lock := line.get("lock"):
+            if lock := line["lock"]:
                 yield f"    {lock_sentence(**lock)}"
             yield from _frames(line["stack"]) if entry["stuck"] else ()
 

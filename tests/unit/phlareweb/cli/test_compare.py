@@ -28,7 +28,8 @@ def finding(function: str, points: float, **more: Any) -> dict[str, Any]:
 
 def comparison(*findings: dict[str, Any], **more: Any) -> dict[str, Any]:
     sentence = f"{findings[0]['function']} grew, called from main." if findings else "No function changed."
-    return {"sentence": sentence, "verdict": "slower", "why_unsure": "", "findings": list(findings)} | more
+    doubts = {"why_unsure": "", "may_be_worse": True}
+    return {"sentence": sentence, "verdict": "slower", **doubts, "findings": list(findings)} | more
 
 
 @pytest.fixture
