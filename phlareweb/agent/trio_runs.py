@@ -28,8 +28,12 @@ class TrioRuns:
 
     def hook(self, module: Any) -> None:
         """Hook the module with Trio's scheduler. Its instruments do not say which task has woken another."""
-        for name in ("reschedule", "task_exited"):
-            setattr(module.Runner, name, _native.observe_wakeups(getattr(module.Runner, name), name))
+        for owner, name in (
+            (module.Runner, "reschedule"),
+            (module.Runner, "task_exited"),
+            (module.Task, "_attempt_delivery_of_any_pending_cancel"),
+        ):
+            setattr(owner, name, _native.observe_wakeups(getattr(owner, name), name))
         wrap(module.Runner, "close", after=self._end)
         wrap(module.Runner, "init", before=self._watch)
         wrap(module, "setup_runner", after=self._begin)

@@ -35,6 +35,7 @@ static struct {
 
 static PyTypeObject *observer_type;
 static PyObject *context_names;                /* the tuple ("context",) */
+static PyObject *next_step_name;               /* an attribute of a Trio task */
 static THREAD_LOCAL PyObject *exiting_context; /* of the Trio task whose end is being reported, or NULL */
 
 /* The loop would copy the current context itself. Its address must be known before another thread can run it. */
@@ -125,15 +126,15 @@ static PyObject *call_soon(PyObject *self, PyObject *const *arguments, size_t fl
     return handle;
 }
 
-/* Returns the context of the task that a method of Trio's runner receives, or NULL. */
-static PyObject *context_of_trio_task(PyObject *const *arguments, size_t flags) {
-    if (!is_recording || (flags & ~ARGUMENTS_OFFSET) < 2 || !is_in_profiled_interpreter()) return nullptr;
-    PyObject *context = stored_attribute(arguments[1], PyTuple_GetItem(context_names, 0));
+/* Returns the context of the Trio task that is the argument at `position`, or NULL. */
+static PyObject *context_of_trio_task(PyObject *const *arguments, size_t flags, size_t position) {
+    if (!is_recording || (flags & ~ARGUMENTS_OFFSET) <= position || !is_in_profiled_interpreter()) return nullptr;
+    PyObject *context = stored_attribute(arguments[position], PyTuple_GetItem(context_names, 0));
     return context && Py_TYPE(context) == python.context_type ? context : nullptr;
 }
 
 static PyObject *reschedule(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
-    PyObject *context = context_of_trio_task(arguments, flags);
+    PyObject *context = context_of_trio_task(arguments, flags, 1);
     if (context && exiting_context)
         wake_context_after(context, exiting_context);
     else if (context)
@@ -142,12 +143,21 @@ static PyObject *reschedule(PyObject *self, PyObject *const *arguments, size_t f
 }
 
 static PyObject *task_exited(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
-    PyObject *context = Py_XNewRef(context_of_trio_task(arguments, flags));
+    PyObject *context = Py_XNewRef(context_of_trio_task(arguments, flags, 1));
     exiting_context = context;
     PyObject *result = cpython.call(((struct observer *)self)->original, arguments, flags, names);
     exiting_context = nullptr;
     Py_XDECREF(context);
     return result;
+}
+
+/* A task that is already scheduled is cancelled without a wake-up, but still ends because of its canceller. Trio stores
+ * how it will resume a task only while that is scheduled. */
+static PyObject *deliver_cancel(PyObject *self, PyObject *const *arguments, size_t flags, PyObject *names) {
+    PyObject *context = context_of_trio_task(arguments, flags, 0);
+    PyObject *next_step = context ? stored_attribute(arguments[0], next_step_name) : nullptr;
+    if (next_step && next_step != Py_None) wake_context(context, false);
+    return cpython.call(((struct observer *)self)->original, arguments, flags, names);
 }
 
 static PyObject *bind(PyObject *self, PyObject *instance, [[maybe_unused]] PyObject *type) {
@@ -202,11 +212,13 @@ static bool create_type(void) {
         HAVE_VECTORCALL | Py_TPFLAGS_METHOD_DESCRIPTOR | Py_TPFLAGS_IMMUTABLETYPE | Py_TPFLAGS_DISALLOW_INSTANTIATION;
     PyType_Spec spec = {"phlareweb.agent._native.WakeupObserver", sizeof(struct observer), 0, flags, slots};
     return (context_names = Py_BuildValue("(N)", PyUnicode_InternFromString("context"))) &&
+           (next_step_name = PyUnicode_InternFromString("_next_send_fn")) &&
            (observer_type = (PyTypeObject *)PyType_FromSpec(&spec));
 }
 
 static vector_call observer_named(const char *name) {
     if (strcmp(name, "reschedule") == 0) return reschedule;
+    if (strcmp(name, "_attempt_delivery_of_any_pending_cancel") == 0) return deliver_cancel;
     return strcmp(name, "task_exited") == 0 ? task_exited : call_soon;
 }
 
