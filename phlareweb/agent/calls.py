@@ -54,6 +54,13 @@ class Call(Protocol):
     def end(self) -> None:
         """Count the call, unless it has ended already. No context is charged to it afterwards."""
 
+    @property
+    def discard(self) -> Callable[[object], object]:
+        """The callback of a weak reference, which ends a suspended call without counting it.
+
+        It runs no Python code, because Python would drop an exception that arrived there, such as a time limit's.
+        """
+
 
 #: May refer to a call that has ended.
 current_call: ContextVar[Call | None] = ContextVar("phlare_call", default=None)

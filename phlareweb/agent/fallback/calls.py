@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 import sys
 from collections import deque
 from collections.abc import Callable
@@ -75,6 +76,7 @@ class PythonCall:
         self.status = 0
         self.failure: Stack = ()
         self._counter, self._has_exception = counter, False
+        self._discarding: list[Callable[[], object]] = []  #: the steps of `discard`, until the call ends
         self._parent = parent = running_call()
         self.outer_pairs: LabelPairs = with_defaults(parent.pairs, parent.outer_pairs) if parent else ()
         self.record = CallRecord(pairs, self.outer_pairs, now_ns())
@@ -121,11 +123,24 @@ class PythonCall:
             self._counter.on_switch()
 
     def end(self) -> None:
+        self._discarding.clear()
         self.suspend()
         if not self.has_ended:
             self._counter.running.pop(self.record, None)
             self.record.has_ended = True
             self._counter.add_call(self, now_ns() - self.record.start_ns)
+
+    @property
+    def discard(self) -> Callable[[object], object]:
+        self._discarding[:] = (
+            partial(self._counter.running.pop, self.record, None),
+            partial(setattr, self.record, "pairs", ()),
+            partial(setattr, self.record, "has_ended", True),
+            partial(setattr, self, "state", None),
+            self._discarding.clear,
+        )
+        # The first item of this iterator is the list of the steps' results. The weak reference is the unused default.
+        return partial(next, map(list, [map(operator.call, self._discarding)]))
 
 
 class CallCounter:

@@ -102,8 +102,7 @@ class StreamedBody:
         self._request, self._body = request, body
         self._chunks: Iterator[Any] | None = None
         # A test client may neither read nor close a stream. Such a request has no duration, so it is not counted.
-        # `__del__` would run for every stream, and lose an exception that arrives meanwhile.
-        self._on_abandoned: object = ref(self, lambda _: request.abort(None))
+        self._on_abandoned: object = ref(self, request.call.discard)
         request.call.suspend()
 
     def __iter__(self) -> StreamedBody:

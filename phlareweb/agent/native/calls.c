@@ -257,6 +257,17 @@ static PyObject *call_end(struct call *call, [[maybe_unused]] PyObject *argument
     return Py_NewRef(Py_None);
 }
 
+static PyObject *call_discard(struct call *call, [[maybe_unused]] PyObject *reference) {
+    HOLD_HOOK_LOCK;
+    if (call->has_ended) return Py_NewRef(Py_None);
+    log_lock();
+    call->head.identity.labels = 0;
+    log_unlock();
+    replace(&call->pairs, PyTuple_New(0));
+    replace(&call->state, Py_NewRef(Py_None));
+    return call_end(call, nullptr);
+}
+
 static int call_traverse(struct call *call, visitproc visit, void *arg) {
     Py_VISIT(call->state);
     Py_VISIT(call->parent);
@@ -293,6 +304,7 @@ static PyMethodDef methods[] = {
     METHOD(resume, METH_NOARGS),
     METHOD(run, METH_VARARGS | METH_KEYWORDS),
     METHOD(end, METH_NOARGS),
+    METHOD(discard, METH_O),
     {0},
 };
 

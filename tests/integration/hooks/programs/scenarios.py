@@ -40,6 +40,23 @@ def flask():
     return lambda name: serve_wsgi(app, name)
 
 
+def abandoned_stream():
+    """Each request follows one whose client has dropped the body without reading or closing it."""
+    import flask
+
+    app = flask.Flask("shop")
+    app.testing = True
+    for phase in (*PHASES, "dropped"):
+        app.get(f"/abandoned_stream/{phase}", endpoint=phase)(lambda: iter([b"o", b"k"]))
+
+    def run(name):
+        setup_testing_defaults(environ := {"PATH_INFO": "/abandoned_stream/dropped"})
+        app(environ, lambda *_: None)
+        serve_wsgi(app, name)
+
+    return run
+
+
 def starlette():
     from starlette.applications import Starlette
     from starlette.responses import Response
@@ -143,9 +160,9 @@ def redis():
     return lambda _name: client.get("key")
 
 
-#: The sample type that each scenario adds one to. A scenario has the name of its package.
+#: The sample type that each scenario adds one to.
 SCENARIOS = {
-    **dict.fromkeys((flask, starlette, celery), "calls"),
+    **dict.fromkeys((flask, abandoned_stream, starlette, celery), "calls"),
     **dict.fromkeys((sqlite3, django, sqlalchemy), "queries"),
     **dict.fromkeys((http, urllib3, httpcore2, redis), "requests"),
 }
