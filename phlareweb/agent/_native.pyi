@@ -57,6 +57,9 @@ def start(cpu_period_ns: int, wall_period_ns: int, may_signal_threads: bool, /) 
 def flush() -> None:
     """Log the CPU time of each thread, and end the log's current interval."""
 
+def sample_now() -> None:
+    """Wait for a new wall-clock sample of all threads, and then of all tasks. For tests; see ``pace`` in system.h."""
+
 def stop() -> None:
     """Flush, delete the timers, end the sampling threads and close the log."""
 
@@ -115,7 +118,8 @@ def is_in_run() -> bool:
 def observe_wakeups(method: Callable[..., Any], name: str, /) -> Callable[..., Any]:
     """Return a stand-in for a loop's method. Raises OSError.
 
-    ``name`` is asyncio's ``call_soon`` or ``call_soon_threadsafe``, or Trio's ``reschedule`` or ``task_exited``.
+    ``name`` is asyncio's ``call_soon`` or ``call_soon_threadsafe``, or Trio's ``reschedule``, ``task_exited`` or
+    ``_attempt_delivery_of_any_pending_cancel``.
     """
 
 def join_context(context: Context, /) -> None:

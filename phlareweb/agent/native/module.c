@@ -195,6 +195,14 @@ FUNCTION(flush) {
     return Py_NewRef(Py_None);
 }
 
+FUNCTION(sample_now) {
+    Py_BEGIN_ALLOW_THREADS
+    await_cycle(&sampling_thread);
+    await_cycle(&task_thread);
+    Py_END_ALLOW_THREADS
+    return Py_NewRef(Py_None);
+}
+
 FUNCTION(stop) {
     stop_recording();
     return Py_NewRef(Py_None);
@@ -497,6 +505,7 @@ static PyMethodDef methods[] = {
     METHOD(open_log, METH_NOARGS),
     METHOD(start, METH_VARARGS),
     METHOD(flush, METH_NOARGS),
+    METHOD(sample_now, METH_NOARGS),
     METHOD(stop, METH_NOARGS),
     METHOD(expect_spans, METH_NOARGS),
     METHOD(encode_tables, METH_VARARGS),
