@@ -7,7 +7,7 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 ARGS   ?=
 # Parallel test workers: more than a small machine has cores, because tests of real servers mostly wait.
-JOBS   ?= 5
+JOBS   ?= 6
 PYTEST := $(BIN)/python -m pytest
 SIDE_BY_SIDE = -n $(JOBS) --dist loadgroup --no-loadscope-reorder
 C_SOURCES := $(wildcard phlareweb/agent/native/*.[ch] tests/integration/agent/programs/*.c tests/support/hosts/*.c)
@@ -18,32 +18,32 @@ PRETTIER := $(BUNX) prettier@3.10.3 --log-level warn
 TSC      := $(BUNX) --package typescript@7.1.2 tsc
 SCRIPT_FOLDERS := static/phlare tests/js tests/support
 SCRIPTS_AND_STYLES := $(SCRIPT_FOLDERS:%='%/**/*.{js,mjs,ts,css}') docs/site.css
-# Prefix of the stages that need root (for network namespaces, mounts and a change of user), such as sudo.
+# Prefix of the tests that need root (for network namespaces, mounts and a change of user), such as sudo.
 AS_ROOT ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help up shell fix test test-all newcomer check lint docs reference kernels pictures integration profilecli clients chaos chaos-hosts collector containers kubernetes contract bench bench-ui soak drill histories model simulate mutants replay fuzz browser pythons cpython-tests library-tests wheels clean distclean
+.PHONY: help up shell fix test test-all test-slow test-processes test-oldest test-alone test-profiler check lint docs reference kernels pictures profilecli clients chaos chaos-hosts containers kubernetes contract bench bench-ui soak drill histories model simulate mutants replay fuzz pythons cpython-tests library-tests wheels clean distclean
 .DELETE_ON_ERROR:
 
 # The groups of the help, in their order. Each target's line is the comment after its name.
 define HELP_GROUPS
 Start here: up test check
 Develop: fix lint shell docs reference pictures clean distclean
-Other tests: test-% test-all integration browser newcomer pythons
+Other tests: test-profiler test-all test-slow test-processes test-oldest test-alone pythons
 Long runs: fuzz model simulate mutants histories drill chaos chaos-hosts soak replay
-Beside other programs: clients collector profilecli containers kubernetes cpython-tests library-tests
+Beside other programs: clients profilecli containers kubernetes cpython-tests library-tests
 Measure and release: bench bench-ui wheels contract
 endef
 
 help: export GROUPS_OF_HELP = $(HELP_GROUPS)
 help:
 	@echo "$$GROUPS_OF_HELP" | awk ' \
-		FILENAME != "-" { if (/^[a-z%-]+:.*## /) { split($$0, parts, ":.*## "); text[parts[1]] = parts[2] }; next } \
+		FILENAME != "-" { if (/^[a-z-]+:.*## /) { split($$0, parts, ":.*## "); text[parts[1]] = parts[2] }; next } \
 		{ split($$0, group, ": "); print (FNR > 1 ? "\n" : "") group[1]; count = split(group[2], names, " "); \
 		  for (i = 1; i <= count; i++) printf "  make %-14s %s\n", names[i], text[names[i]] }' Makefile -
 
 # Tests start hundreds of processes. Without a bytecode cache, each one would compile all modules again.
-test test-% check lint docs reference kernels integration browser chaos chaos-hosts: export PYTHONDONTWRITEBYTECODE =
+test test-% check lint docs reference kernels chaos chaos-hosts: export PYTHONDONTWRITEBYTECODE =
 
 up: $(VENV)/runtime.stamp $(VENV)/native.stamp  ## Start everything on this machine, e.g. make up ARGS="--port 4041"
 	@exec $(BIN)/python manage.py up $(ARGS)
@@ -58,44 +58,43 @@ fix: $(VENV)/dev.stamp  ## Format the code and fix what the linter can
 	$(PRETTIER) --write $(SCRIPTS_AND_STYLES)
 	$(BIN)/djangofmt templates
 
-# tests/ci/stages.py has the tests and the number of workers of each stage.
-STAGE = $(PYTEST) -n auto --dist loadgroup --no-loadscope-reorder --stage
+# tests/ci/parts.py says which tests each part has. With RELEASE=1, it includes those that are marked release.
+PART = $(PYTEST) $(SIDE_BY_SIDE) $(if $(RELEASE),--release) --part
 
+test test-slow: JOBS = logical
 test: kernels  ## Run all quick tests, and one real cluster from end to end; needs no other programs
-ifeq ($(ARGS),)
-	$(STAGE)=unit
-else
-	$(PYTEST) $(SIDE_BY_SIDE) -m "not (alone or collector or browser)" $(ARGS)
-endif
+	$(if $(ARGS),$(PYTEST) $(SIDE_BY_SIDE) $(ARGS),$(PART)=quick)
 
-# One stage after the other, because servers under load do more work the longer a test takes.
-test-all: kernels  ## Run the tests that make test leaves out; CONTRIBUTING.md lists the programs they need
-	@$(MAKE) --keep-going --jobs=1 $(addprefix test-,$(filter-out docs unit lint newcomer,$(shell $(BIN)/python -m tests.ci.plan all)))
+test-all: kernels  ## Run the four targets below, one after the other; .ci/run installs the programs that they need
+	@$(MAKE) --keep-going --jobs=1 test-slow test-processes test-oldest test-alone
 
-test-%: kernels  ## Run the tests of one stage of CI, e.g. make test-external
-	$(if $(filter alone deployment hosts profiler,$*),$(AS_ROOT)) $(STAGE)=$* $(ARGS)
+test-slow: kernels  ## Run the unit and Django tests that make test leaves out
+	$(PART)=slow $(ARGS)
 
-test-profiler: pythons
-test-clients: $(VENV)/pythons/3.11/bin/python
-test-deployment containers: $(VENV)/pythons/3.11/bin/python $(VENV)/pythons/3.15/bin/python
+test-processes: kernels pythons  ## Run the tests of real servers, programs and pages, e.g. ARGS=tests/integration/cluster
+	$(AS_ROOT) $(PART)=processes $(ARGS)
 
-# pytest itself runs on the oldest Python, with the client alone. Tests that need a server start it from $(VENV).
-# The cases that name another Python are left to test-profiler.
+test-oldest: ARGS = $(PROFILER_TESTS) $(if $(RELEASE),,-m 'not release and (oldest or not integration)')
+test-oldest: test-profiler  ## Run a part of the profiler's tests on Python 3.11
+
+test-alone: JOBS = 4
+test-alone: kernels  ## Run the tests that bring the machine to its limits: storms of faults, full disks, cut networks
+	$(AS_ROOT) $(PART)=alone $(ARGS)
+
+# pytest itself runs on the oldest Python that the profiler supports, with the client alone.
 OLDEST := $(VENV)/oldest
 PROFILER_TESTS := $(addprefix tests/integration/,agent hooks) \
 	$(addprefix tests/unit/phlareweb/,agent attach cli/run_summary host pytest_budget)
-test-profiler-oldest: JOBS = 4
-test-profiler-oldest: kernels pythons $(VENV)/oldest.stamp
-	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) -o DJANGO_SETTINGS_MODULE= \
-		-k 'not (3.10 or 3.12 or 3.13 or 3.14 or 3.15)' $(or $(ARGS),$(PROFILER_TESTS))
+test-profiler: pythons $(VENV)/oldest.stamp $(VENV)/native.stamp  ## Run the profiler's tests, without the server's packages; needs micromamba
+	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) -o DJANGO_SETTINGS_MODULE= -m 'not release' \
+		$(or $(ARGS),$(PROFILER_TESTS))
 
-$(VENV)/oldest.stamp: tests/requirements-oldest.txt $(VENV)/pythons/3.11/bin/python | $(VENV)/native.stamp
+# The extension is that of native.stamp, so this installation builds none.
+$(VENV)/oldest.stamp: tests/requirements-oldest.txt $(VENV)/pythons/3.11/bin/python
 	$(VENV)/pythons/3.11/bin/python -m venv --clear $(OLDEST)
-	CC=false $(BIN)/uv pip install --quiet --system-certs --compile-bytecode --python $(OLDEST)/bin/python -r $< --editable .
+	CC=false $(BIN)/uv pip install --quiet --system-certs --python $(OLDEST)/bin/python -r $< --editable .
+	@$(OLDEST)/bin/python -W ignore -m compileall -qq -j 0 -x '$(UNUSED)' $(OLDEST)/lib || true
 	@touch $@
-
-newcomer:  ## Run make up and make test as a new user; needs micromamba
-	$(PYTHON) -m tests.ci.newcomer
 
 check: lint kernels  ## Run the quick checks: format, lint, types, settings, migrations, unit tests
 	$(PYTEST) -q -n logical --dist loadgroup tests/unit tests/test_architecture.py
@@ -123,26 +122,16 @@ reference: $(VENV)/dev.stamp  ## Write the reference pages of settings, limits a
 kernels: $(VENV)/dev.stamp
 	@$(BIN)/python manage.py compile_kernels
 
-integration: kernels  ## Run the tests of tests/integration that need no idle machine, whatever their stage
-	$(PYTEST) $(SIDE_BY_SIDE) -m "integration and not (alone or collector or smoke)" $(or $(ARGS),tests/integration)
-
 chaos: $(VENV)/dev.stamp  ## Inject every fault into a cluster under load, for longer than the tests do, and count losses
-	PHLARE_CHAOS_ROUNDS=20 PHLARE_CHAOS_LONG=1 $(PYTEST) -s tests/integration/chaos \
+	PHLARE_CHAOS_SEED=$${PHLARE_CHAOS_SEED:-$$(date +%s)} PHLARE_CHAOS_ROUNDS=21 PHLARE_CHAOS_LONG=1 $(PYTEST) -s tests/integration/chaos \
 		tests/integration/archive/test_mishaps.py tests/integration/cluster/test_kill_nine.py $(ARGS)
 
 chaos-hosts: $(VENV)/dev.stamp  ## Cut, delay and unplug hosts for minutes; needs root, ip, PostgreSQL and cc
 	PHLARE_CHAOS_HOSTS=long $(PYTEST) -s tests/integration/hosts $(ARGS)
 
-browser: JOBS = 4
-browser: kernels  ## Run the tests of tests/browser that need no idle machine, whatever their stage
-	$(PYTEST) $(SIDE_BY_SIDE) -m "browser and not alone" $(or $(ARGS),tests/browser)
-
 pictures: $(VENV)/dev.stamp  ## Take screenshots of all pages (light, dark, phone, desktop) into build/pictures, and the README's into docs/images
 	PICTURES=1 $(PYTEST) tests/browser/test_page_layout.py tests/browser/test_readme_pictures.py $(ARGS)
 	for name in endpoint explore ring diff; do cp build/pictures/readme-$$name.png docs/images/$$name.png; done
-
-collector: kernels  ## Build the OpenTelemetry Collector with Go and run it against real servers
-	$(PYTEST) --stage=collector $(ARGS)
 
 profilecli: $(VENV)/dev.stamp  ## Run profilecli against a real server: make profilecli PROFILECLI=/path/of/the/program
 	@test -x "$(PROFILECLI)" || { echo "make: PROFILECLI=$(PROFILECLI) is no program" >&2; exit 1; }
@@ -252,7 +241,7 @@ $(VENV)/runtime.stamp: requirements.txt | $(VENV)/bin/pip
 # The profiler's C extension is built in place by the installation above, and again when its sources change. Without a C
 # compiler there is none, and the profiler falls back to Python.
 NATIVE := $(wildcard phlareweb/agent/native/*)
-$(VENV)/native.stamp: $(NATIVE) | $(VENV)/runtime.stamp
+$(VENV)/native.stamp: $(NATIVE) | $(VENV)/bin/pip
 	@[ -e phlareweb/agent/_native.abi3.so ] && [ -z "$$(find $(NATIVE) -newer phlareweb/agent/_native.abi3.so)" ] || { \
 		$(INSTALL) --no-deps --editable .; }
 	@touch $@

@@ -3,9 +3,8 @@
 With ``NO_SKIPS=1``, which CI sets, a skipped test fails. Tests of the external profiles in ``PHLARE_CORPUS_DIR`` are
 exempt, because those profiles are not in the repository. The summary lists them as not tested.
 
-``--stage=NAME`` selects the tests of a stage of CI; see :mod:`tests.ci.stages`. They run in parallel with pytest-xdist.
-Each file runs on one worker, so that its fixtures are created once. Files that share a cluster also run on one worker.
-Tests that measure or saturate the machine are marked ``alone``, and run with little else in parallel.
+The tests run in parallel with pytest-xdist. Each file runs on one worker, so that its fixtures are created once. Files
+that share a cluster also run on one worker.
 """
 
 import gc
@@ -21,15 +20,15 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.ci.stages import BY_NAME, ROOT, Stage, stage_of
+from tests.support.cluster.launcher import ROOT
+
+pytest_plugins = ["tests.ci.cpu_meter", "tests.ci.leftovers", "tests.ci.parts"]
 
 NO_SKIPS = os.environ.get("NO_SKIPS") == "1"
 #: Folders whose files all share one cluster.
 WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli", "clients", "otlp"))
 #: Cluster fixtures that files in any folder may share.
 CLUSTERS = ("shared_cluster", "harmed_cluster")
-#: ``make test`` plays one in this many cases of a test that is marked ``generated``.
-GENERATED_STRIDE = 5
 
 # A script's background jobs ignore SIGINT. The programs that tests start and stop with SIGINT would inherit that.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
@@ -74,40 +73,6 @@ def cases_dir(corpus_dir: Path) -> Path:
     return folder
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--stage", choices=list(BY_NAME), help="run only the tests of this stage of CI")
-    parser.addoption("--check-slow", action="store_true", help="fail quick tests that make test leaves out")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    if config.getoption("check_slow"):  # the hooks of this file are not called for session fixtures
-        config.pluginmanager.import_plugin("tests.ci.slow_check")
-
-
-def _stage(config: pytest.Config) -> Stage | None:
-    return BY_NAME.get(config.getoption("stage"))
-
-
-def is_collected(path: Path, stage: Stage) -> bool:
-    return stage.may_have_tests_in(path.relative_to(ROOT).as_posix())
-
-
-def is_selected(item: pytest.Item, stage: Stage) -> bool:
-    return stage_of(item.nodeid.partition("::")[0], {marker.name for marker in item.iter_markers()}) is stage
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Skip the files of other stages. Importing them would take longer than some stages."""
-    stage = _stage(config)
-    return True if stage and not is_collected(collection_path, stage) else None
-
-
-@pytest.hookimpl(optionalhook=True)  # some tests run pytest without xdist
-def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
-    stage = _stage(config)
-    return stage and (stage.workers or len(os.sched_getaffinity(0)))
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
     """Disable garbage collection meanwhile. Collection creates a million long-lived objects, and scanning them takes a
@@ -144,13 +109,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.external)
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Select the stage's tests, and group those that must share a worker. Start slow tests first, so that all workers
-    finish together.
-    """
-    _mark_surplus_cases(items)
-    if stage := _stage(config):
-        items[:] = [item for item in items if is_selected(item, stage)]
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Group the tests that must share a worker. Start long groups first, so that all workers finish together."""
     if "PYTEST_XDIST_WORKER" not in os.environ:
         return
     groups = {item: _group(item) for item in items}
@@ -160,17 +120,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(
         key=lambda item: (not _has(item, "integration"), groups[item] not in WITH_A_CLUSTER, not _has(item, "slow"))
     )
-
-
-def _mark_surplus_cases(items: list[pytest.Item]) -> None:
-    """Move most cases of generated tests to the stage of the slow tests, which is part of every CI run."""
-    seen: Counter[str] = Counter()
-    for item in items:
-        if _has(item, "generated") and not _has(item, "slow"):
-            function = item.nodeid.partition("[")[0]
-            if seen[function] % GENERATED_STRIDE:
-                item.add_marker(pytest.mark.slow)
-            seen[function] += 1
 
 
 def _group(item: pytest.Item) -> str:

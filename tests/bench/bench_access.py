@@ -25,7 +25,8 @@ import psutil
 
 from tests.bench.load import recorded_profile, requests, run
 from tests.bench.size import sized
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port
+from tests.support.waiting import wait_for
 
 GOAL = "<= 1.10"
 CONNECTIONS = 16
@@ -105,7 +106,7 @@ def second_server(cluster: Cluster, environment: Mapping[str, str]) -> Iterator[
         )
     try:
         probe = Cluster(cluster.data_dir, port=port)
-        wait_for(lambda: responds(probe), 120, f"the second server is ready (see {cluster.data_dir / 'second.log'})")
+        wait_for(lambda: responds(probe), f"the second server is ready (see {cluster.data_dir / 'second.log'})")
         yield Server(port, psutil.Process(started.pid))
     finally:
         started.terminate()

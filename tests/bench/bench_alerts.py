@@ -28,8 +28,9 @@ from ingest.alerting.rules.groups import METRICS_OFFSET_MS
 from tests.bench.bench_end_to_end import show
 from tests.bench.bench_rules import load_rules, stock
 from tests.bench.size import sized
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.promql.prometheus_servers import alerting_prometheus, is_ready
+from tests.support.waiting import wait_for
 
 INTERVAL_SECONDS = sized(60, 5)
 #: A phase outlasts an interval, so each fault overlaps an evaluation. Gauges stay high longer than any alert may take.
@@ -98,7 +99,7 @@ def alertmanager(folder: Path) -> Iterator[str]:
     command = ["prometheus-alertmanager", *options, "--cluster.listen-address="]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
         try:
-            wait_for(lambda: is_ready(f"http://{address}"), 60, "Alertmanager is ready")
+            wait_for(lambda: is_ready(f"http://{address}"), "Alertmanager is ready")
             yield f"http://{address}"
         finally:
             process.terminate()
@@ -135,7 +136,7 @@ def cause_troubles(cluster: Cluster, watch: Watch) -> None:
     with meanwhile(*[query_heavily] * 4):
         lasts("heavy queries")
         watch.is_rising = False
-        wait_for(lambda: len(watch.received) == 2 * len(watch.rises), HIGH_SECONDS, "all alerts have come")
+        wait_for(lambda: len(watch.received) == 2 * len(watch.rises), "all alerts have come", HIGH_SECONDS)
 
 
 def bench(folder: Path, count: int) -> None:

@@ -21,9 +21,10 @@ from pathlib import Path
 
 from tests.bench.bench_end_to_end import show
 from tests.bench.size import sized
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
 from tests.support.cluster.faults import displaced
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.waiting import wait_for
 
 TENANTS = sized((1, 2000, 5000), (2,))
 #: The minimum number of pushes before the first backup. Every tenant pushes at least once.
@@ -85,7 +86,7 @@ def pushing(cluster: Cluster, tenants: int) -> Iterator[list[tuple[str, str]]]:
     with ThreadPoolExecutor(PUSHERS) as threads:
         pushers = [threads.submit(run) for _ in range(PUSHERS)]
         try:
-            wait_for(lambda: len(acknowledged) >= first, PATIENCE_SECONDS, "every tenant has pushed")
+            wait_for(lambda: len(acknowledged) >= first, "every tenant has pushed", PATIENCE_SECONDS)
             yield acknowledged
         finally:
             stopping.set()

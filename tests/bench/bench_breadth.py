@@ -39,7 +39,7 @@ from tests.bench.breadth.files import WRITERS, call_tree
 from tests.bench.checkouts import checkouts, running
 from tests.bench.side_by_side import formatted
 from tests.bench.size import sized
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 
 class Size(NamedTuple):
@@ -84,7 +84,7 @@ def wait_until_idle(installation: Installation) -> None:
     def is_idle() -> bool:
         return cpu_ms(installation, partial(time.sleep, _IDLE_MS / 1000)) < _IDLE_MS * _IDLE_CORES
 
-    wait_for(is_idle, 600, "the server is idle")
+    wait_for(is_idle, "the server is idle", 600)
 
 
 def fill(installations: Mapping[str, Installation], size: Size) -> dict[str, float]:

@@ -26,9 +26,10 @@ from tests.bench.bench_storage import TENANT, server, show, write_month
 from tests.bench.bench_ui import ARGUMENTS, RUNS
 from tests.bench.size import sized
 from tests.support.browser.screens import CHROMIUM
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.python_stacks import python_stack
 from tests.support.profiles.stack_model import build_profile
+from tests.support.waiting import wait_for
 
 BUSY = 30
 #: The code that all services share.
@@ -118,7 +119,7 @@ def main() -> None:
         write_month(Path(folder), partial(day_of, services), more_days=1)
         with server(Path(folder)) as cluster:
             began = time.monotonic()
-            wait_for(lambda: judged_ms(cluster), PATIENCE_SECONDS, "the profiles were looked at")
+            wait_for(lambda: judged_ms(cluster), "the profiles were looked at", PATIENCE_SECONDS)
             show("first page: first look at the profiles", time.monotonic() - began, "s")
             for name in PAGES:
                 measure(browser, cluster.port, name)

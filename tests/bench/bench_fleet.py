@@ -37,8 +37,9 @@ from phlareweb.common.profiles.call_types import CPU_TIME
 from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record
 from tests.bench.size import sized
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.memory import MIB, cluster_memory
+from tests.support.waiting import wait_for
 
 _WORKERS_PER_SERVICE, _WORKERS_PER_POD = sized((20, 4), (2, 1))
 _CONNECTIONS = 4
@@ -231,7 +232,7 @@ def server_cpu_seconds(cluster: Cluster) -> Counter[str]:
 
 
 def wait_for_compaction(cluster: Cluster) -> None:
-    wait_for(lambda: cluster.manage("compaction", "status").startswith("0 jobs"), 1800, "compaction ends")
+    wait_for(lambda: cluster.manage("compaction", "status").startswith("0 jobs"), "compaction ends", 1800)
 
 
 def compact_all(cluster: Cluster) -> None:

@@ -27,7 +27,7 @@ from tests.bench.bench_end_to_end import cpu_seconds, running, show
 from tests.bench.load import run
 from tests.bench.side_by_side import Report, Server
 from tests.bench.size import sized
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 from tests.support.writing.remote_write import series, snappy, varint
 
 STEP_MS = 15_000
@@ -172,7 +172,7 @@ def wait_for_blocks(bucket: Path, samples: int) -> int:
     def metas() -> list[dict[str, Any]]:
         return [json.loads(path.read_text()) for path in bucket.glob("*/metrics/*/meta.json")]
 
-    wait_for(lambda: sum(meta["stats"]["samples"] for meta in metas()) >= samples, 300, "all samples are in blocks")
+    wait_for(lambda: sum(meta["stats"]["samples"] for meta in metas()) >= samples, "all samples are in blocks")
     return sum(file["size_bytes"] for meta in metas() for file in meta["files"])
 
 

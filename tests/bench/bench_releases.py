@@ -29,8 +29,9 @@ from urllib.parse import urlencode
 from tests.bench.bench_end_to_end import show
 from tests.bench.size import sized
 from tests.integration.agent.receiver import PROGRAMS, environment
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.comparing.scoreboard import HELD_OUT_SEEDS, TUNING_SEEDS, scores
+from tests.support.waiting import wait_for
 
 SECONDS = int(os.environ.get("PHLARE_BENCH_SECONDS", sized(300, 6)))
 COMPARISONS = int(os.environ.get("PHLARE_BENCH_ROUNDS", sized(100, 1)))
@@ -146,7 +147,7 @@ def compare_real_releases() -> None:
             names = [(service, release) for service in SERVERS for release in RELEASES]
             ports = [programs.enter_context(running(cluster, *name)) for name in names]
             for port in ports:
-                wait_for(lambda port=port: call(port, "search"), 120, "the application responds")
+                wait_for(lambda port=port: call(port, "search"), "the application responds")
             start = int(time.time())
             responses = pool.map(send_traffic, ports, range(len(ports)))
             if IS_CROWDED:

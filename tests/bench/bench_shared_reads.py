@@ -18,8 +18,9 @@ from urllib.parse import urlencode
 import psutil
 
 from tests.bench.size import sized
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.stored_blocks import OF_TENANTS, PROFILE_TYPE, put_hours
+from tests.support.waiting import wait_for
 
 LONG_QUERIES = 10
 GIVEN_UP = 5
@@ -89,7 +90,7 @@ def bench_cancellation() -> None:
             used.append(cpu_seconds(worker))
             return used[-1] - used[-2] < 0.1
 
-        wait_for(is_idle, 300, "the worker is idle")
+        wait_for(is_idle, "the worker is idle")
         show("shared_reads.cpu_for_nobody", used[-1] - used[0], "s of CPU", "<= 3")
 
 

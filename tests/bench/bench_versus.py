@@ -36,7 +36,8 @@ from tests.bench.bench_end_to_end import Load, cpu_seconds, push, running, show
 from tests.bench.load import PROFILES, Connection
 from tests.bench.side_by_side import Server, formatted
 from tests.bench.size import sized
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
 #: The time span of the profiles. It ends before now, because servers reject profiles from the future.
 _LENGTH_MS = 50 * 60_000
@@ -281,7 +282,7 @@ def flush(server: ProfileServer) -> None:
         server.call("ingester.v1.IngesterService/Flush", b"{}")
         return
     cluster.manage("flush")
-    wait_for(lambda: not any(one["head_profiles"] for one in ingester_statuses(cluster)), 120, "all heads are blocks")
+    wait_for(lambda: not any(one["head_profiles"] for one in ingester_statuses(cluster)), "all heads are blocks")
 
 
 def compact_segments(server: ProfileServer, sent: Sequence[hour.Push]) -> None:

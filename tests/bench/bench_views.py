@@ -34,8 +34,9 @@ from tests.bench.bench_end_to_end import show
 from tests.bench.fleet.history import SERVICE, WEEKLY_LABEL, labels_of, write_history, write_sums
 from tests.bench.fleet.recording import UPLOAD_SECONDS, Upload, load, record
 from tests.bench.size import sized
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
 from tests.support.hosts.wrong_clock import wrong_clock
+from tests.support.waiting import wait_for
 
 #: The time at which every server starts, in Unix seconds: half past an hour.
 NOW = 1_798_785_000
@@ -154,7 +155,7 @@ def template_block(folder: Path, uploads: Sequence[Upload]) -> Path:
         with running(template) as cluster:
             push(cluster, uploads, 1, NOW - UPLOAD_SECONDS * len(uploads), NOW)
             cluster.manage("flush")
-            wait_for(lambda: any(template.glob("bucket/*/*/meta.json")), 60, "the recording is stored")
+            wait_for(lambda: any(template.glob("bucket/*/*/meta.json")), "the recording is stored")
     [meta] = template.glob("bucket/*/*/meta.json")
     return meta.parent
 

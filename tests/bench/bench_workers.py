@@ -39,8 +39,9 @@ from tests.bench.profiler_cpu import (
 )
 from tests.bench.size import sized
 from tests.support.agent.uploaders import uploader_of
-from tests.support.cluster.cluster import Cluster, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, clean_environment, free_port
 from tests.support.cluster.memory import MIB
+from tests.support.waiting import wait_for
 
 _RESIDENT = "memory:inuse_resident_space:bytes:space:bytes"
 
@@ -79,7 +80,7 @@ def measure(cluster: Cluster, folder: Path, options: argparse.Namespace, checkou
     sent, costs, ranges = 0, {}, {}
     with psutil.Popen(command, cwd=home, env=environment) as master:
         try:
-            wait_for(lambda: len(master.children()) == options.workers, 120 + options.workers, "the workers start")
+            wait_for(lambda: len(master.children()) == options.workers, "the workers start", 120 + options.workers)
             family, uploader, started = [master, *master.children()], uploader_of(master), time.monotonic()
             for phase in (YOUNG, STEADY):
                 if phase == STEADY:
@@ -98,7 +99,7 @@ def measure(cluster: Cluster, folder: Path, options: argparse.Namespace, checkou
             master.terminate()
     ended = time.time()
     for program, process in (("gunicorn", master), ("the uploader", uploader)):
-        wait_for(partial(_has_exited, process), 60, f"{program} exits")
+        wait_for(partial(_has_exited, process), f"{program} exits")
         calls = sum(row["per_call"]["calls"] for row in query("calls", began, ended)["handlers"])
         name = f"{service}: miscounted requests once {program} has exited"
         show(name, abs(sent - calls), "", "<= 0", f"{calls} of {sent}")

@@ -21,9 +21,10 @@ from pathlib import Path
 import psutil
 
 from tests.bench.worst_cases import Case, cases, stored_data
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.sender import Sender
+from tests.support.waiting import wait_for
 
 MIB = 1 << 20
 #: The benchmark stops at a request that exceeds one of these. The memory is well above the budget of a request.
@@ -87,7 +88,7 @@ class WebProcess:
         return sum(self._process.cpu_times()[:2])
 
     def wait_until_idle(self) -> None:
-        wait_for(lambda: self._process.cpu_percent(1) < 100 * IDLE_SHARE, MAX_SECONDS, "the web process is idle")
+        wait_for(lambda: self._process.cpu_percent(1) < 100 * IDLE_SHARE, "the web process is idle", MAX_SECONDS)
 
 
 def longest_seconds(call: Callable[[], int], requests: Requests) -> float:

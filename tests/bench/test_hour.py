@@ -2,13 +2,10 @@
 
 import gzip
 
-import pytest
-
 from ingest.demo.library import load_recordings
 from tests.bench import hour
 
 
-@pytest.mark.quick
 def test_a_file_gives_the_same_totals_with_and_without_gzip(tmp_path):
     content = next(recording for recording in load_recordings() if recording.kind == "go_cpu").raw()
     (gzipped := tmp_path / "cpu.pb.gz").write_bytes(content)

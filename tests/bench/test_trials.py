@@ -20,8 +20,6 @@ from tests.support.promql.prometheus_servers import storing_prometheus
 
 BENCHMARKS = sorted(path.stem.removeprefix("bench_") for path in Path(__file__).parent.glob("bench_*.py"))
 
-pytestmark = pytest.mark.timeout(900)
-
 
 @pytest.fixture
 def arguments(name: str, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[str]]:
@@ -45,9 +43,7 @@ def arguments(name: str, request: pytest.FixtureRequest, tmp_path: Path) -> Iter
 @pytest.mark.parametrize("name", [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in BENCHMARKS])
 def test_a_benchmark_prints_figures(name: str, arguments: list[str]) -> None:
     command = [sys.executable, "-m", "tests.bench", name, *arguments]
-    # As a pytest-xdist worker, a benchmark would tie its preloader to its parent, which waits for the preloader.
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_XDIST_")}
-    environment["BENCH_TRIAL"] = "1"
+    environment = {**os.environ, "BENCH_TRIAL": "1"}
     with psutil.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE, text=True) as benchmark:
         try:
             output, _ = benchmark.communicate()

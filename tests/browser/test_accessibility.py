@@ -17,7 +17,6 @@ from tests.support.browser.screens import OpenPage, answer_with
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 
-PATIENCE_MS = 60_000
 UNAVAILABLE = '{"message": "No ingester answers.", "reason": "ingester_unavailable"}'
 LOADED = re.compile("^loaded")
 STACKS = {
@@ -49,8 +48,8 @@ def diff(page: Page, **state: str) -> None:
 def diff_as_a_table(page: Page, _files: dict[str, Path]) -> None:
     """The table loads after the graph, and is dimmed until then."""
     diff(page, view="table")
-    expect(page.locator("#view tbody tr").first).to_be_visible(timeout=PATIENCE_MS)
-    expect(page.locator("[aria-busy=true]")).to_have_count(0, timeout=PATIENCE_MS)
+    expect(page.locator("#view tbody tr").first).to_be_visible()
+    expect(page.locator("[aria-busy=true]")).to_have_count(0)
 
 
 def diff_with_one_side(page: Page, _files: dict[str, Path]) -> None:
@@ -66,13 +65,13 @@ def diff_of_nothing(page: Page, _files: dict[str, Path]) -> None:
 def diff_that_failed(page: Page, _files: dict[str, Path]) -> None:
     answer_with(page, "**/api/v1/diff?**", 503, UNAVAILABLE)
     page.goto("/diff")
-    expect(page.locator("#notices")).to_contain_text("No ingester answers.", timeout=PATIENCE_MS)
+    expect(page.locator("#notices")).to_contain_text("No ingester answers.")
 
 
 def diff_of_labels(page: Page, _files: dict[str, Path]) -> None:
     diff(page)
     page.get_by_text(controls.COMPARE_LABELS).click()
-    expect(page.locator("select[name=left_value] option").first).to_be_attached(timeout=PATIENCE_MS)
+    expect(page.locator("select[name=left_value] option").first).to_be_attached()
 
 
 def upload(page: Page, *paths: Path) -> None:
@@ -95,14 +94,14 @@ def inbox_with_details(page: Page, _files: dict[str, Path]) -> None:
 
 def inbox_without_matches(page: Page, _files: dict[str, Path]) -> None:
     page.goto("/inbox?service_name=nobody")
-    expect(page.locator("#empty section")).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator("#empty section")).to_be_visible()
 
 
 def failing(path: str, api: str) -> Callable[[Page, dict[str, Path]], None]:
     def show(page: Page, _files: dict[str, Path]) -> None:
         answer_with(page, f"**{api}**", 503, UNAVAILABLE)
         page.goto(path)
-        expect(page.locator("#notices")).to_contain_text("No ingester answers.", timeout=PATIENCE_MS)
+        expect(page.locator("#notices")).to_contain_text("No ingester answers.")
         expect(page.locator("#notices code")).to_have_text("feedc0de")
         expect(page.get_by_role("button", name=controls.RETRY)).to_be_visible()
 

@@ -14,7 +14,8 @@ from tests.support.browser.admin_session import signed_in
 from tests.support.browser.axe import COLOURS, violations
 from tests.support.browser.pages import in_pixels
 from tests.support.browser.screens import PHONE, WIDE, fits_its_width, picture
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -80,7 +81,7 @@ def pages(cluster: Cluster) -> dict[str, str]:
         return any(one["status"].get("last_upload_seconds") for one in json.loads(body)["instances"])
 
     cluster.manage("flush")
-    wait_for(is_uploaded, 120, "an ingester has uploaded a block")
+    wait_for(is_uploaded, "an ingester has uploaded a block")
     rows = json.loads(cluster.manage("shell", "-c", CREATE).splitlines()[-1])
     return {name: path.format(**rows) for name, path in PAGES.items()}
 

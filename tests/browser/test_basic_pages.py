@@ -18,7 +18,7 @@ def test_the_ring_shows_each_ingester_with_its_state_and_keeps_refreshing(page: 
     stamp = page.locator("#status")
     has_status(page, "live")
     before = stamp.inner_text()
-    expect(stamp).not_to_have_text(before, timeout=10_000)
+    expect(stamp).not_to_have_text(before)
     picture(page, "ring")
 
 

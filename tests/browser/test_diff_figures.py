@@ -17,7 +17,6 @@ from tests.support.browser import controls
 from tests.support.cluster.cluster import ROOT, Cluster
 
 RECORDINGS = ROOT / "ingest" / "demo" / "recordings"
-PATIENCE_MS = 60_000
 FIELDS = ("left_self", "right_self", "left_total", "right_total")
 
 
@@ -104,7 +103,7 @@ def test_a_diff_of_queries_shows_the_api_figures(
     page: Page, pair: Pair, state: dict[str, str], changes: list[dict[str, Any]]
 ) -> None:
     page.goto(f"/diff?{urlencode({**state, 'type': pair.profile_type, 'view': 'table', 'mode': 'absolute'})}")
-    expect(page.locator(".changes tbody tr").first).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator(".changes tbody tr").first).to_be_visible()
     for one in changes:
         assert shown(page, one["name"]) == expected(one, pair.unit)
 
@@ -113,18 +112,18 @@ def test_only_memory_in_use_is_compared_in_absolute_values_by_default(
     page: Page, pair: Pair, state: dict[str, str]
 ) -> None:
     page.goto(f"/diff?{urlencode({**state, 'type': pair.profile_type})}")
-    expect(page.locator(".changes tbody tr").first).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator(".changes tbody tr").first).to_be_visible()
     expect(page.locator("#view")).to_have_attribute("data-mode", "absolute" if pair.unit == "bytes" else "share")
     page.get_by_role("button", name=controls.PERCENT, exact=True).click()
     page.reload()
-    expect(page.locator(".changes tbody tr").first).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator(".changes tbody tr").first).to_be_visible()
     expect(page.locator("#view")).to_have_attribute("data-mode", "share")
 
 
 def test_a_diff_of_files_shows_the_api_figures(page: Page, pair: Pair, changes: list[dict[str, Any]]) -> None:
     page.goto("/upload?view=table&mode=absolute")
     page.locator("#picker").set_input_files([RECORDINGS / pair.left, RECORDINGS / pair.right])
-    expect(page.locator("#compare")).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator("#compare")).to_be_visible()
     tab = page.get_by_role("tab", name=re.compile(rf"^{re.escape(pair.tab)} \d"))
     if tab.count():
         tab.click()

@@ -21,8 +21,6 @@ CATALOG = '{service_name="catalog"}'
 LOADED = re.compile("^loaded")
 #: The timeline's text once it has data to split.
 CUT = re.compile(r"\d:\d")
-#: Allows for a busy machine.
-PATIENCE_MS = 60_000
 
 
 def sides(**changes: str) -> dict[str, str]:
@@ -191,7 +189,7 @@ def test_presets_swap_and_halves_change_both_sides_and_back_undoes_them(page: Pa
 
 def test_a_click_splits_the_timeline_and_a_drag_selects_a_range(page: Page) -> None:
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT))
-    expect(page.locator("#timeline canvas")).to_have_attribute("aria-valuetext", CUT, timeout=PATIENCE_MS)
+    expect(page.locator("#timeline canvas")).to_have_attribute("aria-valuetext", CUT)
     box = page.locator("#timeline canvas").bounding_box()
     assert box is not None
     middle = box["y"] + box["height"] / 2
@@ -301,7 +299,7 @@ def test_a_failure_shows_its_request_id_and_can_be_retried(open_page: OpenPage) 
     page = open_page(expected=("503",))
     answer_with(page, "**/api/v1/diff?**", 503, '{"message": "No ingester answers.", "reason": "ingester_unavailable"}')
     page.goto(f"/diff?{urlencode(sides())}")
-    expect(page.locator("#notices")).to_contain_text("No ingester answers.", timeout=PATIENCE_MS)
+    expect(page.locator("#notices")).to_contain_text("No ingester answers.")
     expect(page.locator("#notices code")).to_have_text("feedc0de")
     picture(page, "diff-failed")
     page.unroute("**/api/v1/diff?**")
@@ -323,8 +321,8 @@ def test_a_long_wait_is_shown_and_can_be_cancelled(page: Page) -> None:
     held: list[Route] = []
     page.route("**/api/v1/diff?**", lambda route: held.append(route))
     page.goto(f"/diff?{urlencode(sides())}")
-    expect(page.locator("#view")).to_have_attribute("aria-busy", "true", timeout=PATIENCE_MS)
-    expect(page.locator(".waiting")).to_contain_text("Comparing", timeout=PATIENCE_MS)
+    expect(page.locator("#view")).to_have_attribute("aria-busy", "true")
+    expect(page.locator(".waiting")).to_contain_text("Comparing")
     page.locator(".waiting").get_by_role("button", name=controls.CANCEL).click()
     expect(page.locator("#view")).not_to_have_attribute("aria-busy", "true")
     has_status(page, "cancelled")
@@ -360,7 +358,7 @@ def test_a_partial_result_is_labelled(page: Page) -> None:
 
 def test_every_control_is_reachable_by_keyboard(page: Page) -> None:
     visit(page, sides(left_query=CHECKOUT, right_query=CHECKOUT))
-    expect(page.locator("#timeline canvas")).to_have_attribute("aria-valuetext", CUT, timeout=PATIENCE_MS)
+    expect(page.locator("#timeline canvas")).to_have_attribute("aria-valuetext", CUT)
     page.locator("#timeline canvas").focus()
     page.keyboard.press("ArrowRight")
     expect(page.locator("#timeline canvas")).to_have_attribute("aria-valuetext", CUT)

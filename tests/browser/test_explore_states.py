@@ -81,7 +81,7 @@ def test_a_slow_query_shows_its_elapsed_time_and_can_be_cancelled(page: Page) ->
     answer_with(page, "**/api/v1/queries/*", 200, json.dumps({"blocks_read": 40, "blocks": 120}))
     page.goto("/explore")
     waiting = page.locator(".waiting")
-    expect(waiting).to_contain_text(re.compile(r"Merging profiles: \d+ s, 40 of 120 blocks"), timeout=10_000)
+    expect(waiting).to_contain_text(re.compile(r"Merging profiles: \d+ s, 40 of 120 blocks"))
     picture(page, "explore-loading")
     with page.expect_event("requestfailed", lambda request: "/flamegraph" in request.url):
         waiting.get_by_role("button", name=controls.CANCEL).click()

@@ -18,13 +18,13 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browser.admin_session import signed_in
 from tests.support.browser.explore_page import CPU, explore
-from tests.support.browser.home_page import PATIENCE_SECONDS
 from tests.support.browser.pages import TrackedPage, in_pixels
 from tests.support.browser.screens import WIDE, picture
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import push
 from tests.support.profiles.pprof import pprof
 from tests.support.site.push_requests import PUSH, push_request
+from tests.support.waiting import wait_for
 
 MEMORY = "memory:inuse_space:bytes:space:bytes"
 MIB = 1 << 20
@@ -138,7 +138,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
         for _ in range(REJECTED):
             assert push(cluster, pprof(), {"service_name": "search", "path": "x" * 5000}) == 400
         cluster.manage("shell", "-c", ADMIN)
-        wait_for(lambda: judged_ms(cluster) >= pushed_ms, PATIENCE_SECONDS, "the profiles are analysed")
+        wait_for(lambda: judged_ms(cluster) >= pushed_ms, "the profiles are analysed")
         yield made
     finally:
         cluster.kill_everything()

@@ -12,12 +12,13 @@ from playwright.sync_api import Page, expect
 from ingest.ui.services import MAX_ROWS
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
-from tests.support.browser.home_page import PATIENCE_SECONDS, is_listed
+from tests.support.browser.home_page import is_listed
 from tests.support.browser.screens import OpenPage, fits_its_width, picture, screens
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.profiles.pprof import pprof
+from tests.support.waiting import wait_for
 
 #: Services are checked one by one, so another service's finding of the same kind may be listed earlier.
 FINDINGS = (
@@ -48,7 +49,7 @@ def troubled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         assert push(made, b"no profile", {"service_name": "billing"}) == 400
         full.write_text("ingester-1")
         for text in FINDINGS:
-            wait_for(partial(is_listed, made, text), PATIENCE_SECONDS, f"the home page lists {text!r}")
+            wait_for(partial(is_listed, made, text), f"the home page lists {text!r}")
         yield made
     finally:
         made.kill_everything()

@@ -9,10 +9,11 @@ from playwright.sync_api import expect
 
 from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.support.browser.service_pages import check_layout, open_row
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.drill.recording import load
 from tests.support.drill.scenarios import REPAIR_SECONDS, SCENARIOS
 from tests.support.drill.shop import http_server
+from tests.support.waiting import wait_for
 
 [CASCADE] = (scenario for scenario in SCENARIOS if scenario.name == "cascade")
 BATCH, MINUTE_NS = 200, 60 * 10**9
@@ -56,7 +57,7 @@ def cluster(tmp_path_factory):
     try:
         with cluster.halted("worker"):  # twenty minutes arrive at once, which no check is meant to see in parts
             push_until_repair(cluster)
-        wait_for(lambda: incident_services(cluster) == [{CASCADE.service, *CASCADE.affected}], 300, "one incident")
+        wait_for(lambda: incident_services(cluster) == [{CASCADE.service, *CASCADE.affected}], "one incident")
         yield cluster
     finally:
         cluster.kill_everything()
@@ -72,7 +73,7 @@ def test_a_pasted_url_gets_one_message_that_leads_to_the_line(page, cluster):
         page.get_by_label("Webhook URL").fill(f"{url}/first")
         check_layout(page, "cascade-receiver")
         page.get_by_role("button", name="Add receiver").click()
-        wait_for(lambda: "/first" in texts, 120, "the opening message")
+        wait_for(lambda: "/first" in texts, "the opening message")
 
         [text] = texts["/first"]
         assert text.startswith("inventory is slow since ")
@@ -84,7 +85,7 @@ def test_a_pasted_url_gets_one_message_that_leads_to_the_line(page, cluster):
         cluster.kill("worker")
         second = json.dumps({"name": "second", "url": f"{url}/second", "incidents": True}).encode()
         assert cluster.request("POST", "/api/v1/receivers", second, {"Content-Type": "application/json"})[0] == 204
-        wait_for(lambda: "/second" in texts, 300, "a message from the restarted worker")
+        wait_for(lambda: "/second" in texts, "a message from the restarted worker")
         page.goto("/")
         expect(page.locator("#no-receiver")).to_have_count(0)
         assert texts["/first"] == [text]

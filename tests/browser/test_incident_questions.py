@@ -15,9 +15,8 @@ from tests.support.browser.screens import picture
 from tests.support.browser.service_pages import follow, open_row, seconds
 from tests.support.browser.shop_incident import SLOW_SECONDS, USUAL_SECONDS, cause_incident, position
 from tests.support.clients.coding_agent import run_against_server, text_of
-from tests.support.cluster.cluster import Cluster, wait_for
-
-pytestmark = pytest.mark.timeout(900)
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +33,7 @@ def cluster(tmp_path_factory):
 @pytest.fixture(scope="module")
 def incident(cluster, tmp_path_factory):
     with cause_incident(f"http://127.0.0.1:{cluster.port}", tmp_path_factory.mktemp("programs")) as incident:
-        wait_for(lambda: is_listed(cluster, "is stuck"), 180, "the refund is stuck")
+        wait_for(lambda: is_listed(cluster, "is stuck"), "the refund is stuck")
         yield incident
 
 

@@ -15,11 +15,12 @@ from playwright.sync_api import expect
 from tests.support.browser.home_page import is_listed
 from tests.support.browser.screens import picture
 from tests.support.browser.service_pages import check_layout, open_row
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import push
 from tests.support.comparing.requests import View, Work, serve
 from tests.support.comparing.traffic import Traffic
 from tests.support.profiles.pprof_model import Profile, Sample
+from tests.support.waiting import wait_for
 
 MINUTE_MS, USUAL_MINUTES, SLOW_MINUTES = 60_000, 20, 10
 SERVICES, FINDINGS = 20, 14
@@ -57,10 +58,9 @@ def incident(tmp_path_factory):
         for number in range(1, SERVICES):
             push_calls(cluster, traffic.start_ms, f"service-{number:02}", factor=3 if number < FINDINGS else 1)
         for service in ("shop", *(f"service-{number:02}" for number in range(1, FINDINGS))):
-            wait_for(partial(is_listed, cluster, f"{service} got slower without a deploy"), 300, f"a rise of {service}")
+            wait_for(partial(is_listed, cluster, f"{service} got slower without a deploy"), f"a rise of {service}")
         wait_for(
             lambda: cluster.request("GET", "/overview?all=1")[1].count(b"<article") == FINDINGS,
-            300,
             "an incident per rise",
         )
         yield cluster, traffic.start_ms + 1000 * start_s
@@ -148,7 +148,7 @@ def test_a_refresh_keeps_the_readers_place(open_page, incident):
     place = row.bounding_box()["y"]
     page.locator("#breakdown").evaluate("table => table.classList.add('replaced')")
     page.clock.fast_forward(61_000)
-    expect(page.locator(".replaced")).to_have_count(0, timeout=30_000)
+    expect(page.locator(".replaced")).to_have_count(0)
     expect(row).to_have_attribute("open", "")
     expect(row.locator("summary")).to_be_focused()
     assert page.evaluate("scrollY") > 0

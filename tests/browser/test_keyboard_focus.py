@@ -17,7 +17,7 @@ def test_a_row_of_the_inbox_keeps_the_focus_while_the_inbox_is_refreshed(page: P
     more.press("Enter")
     expect(page.locator("#inbox details[open]")).to_have_count(1)
     more.evaluate("one => { one.dataset.old = 'yes'; }")
-    expect(page.locator("#inbox summary[data-old]")).to_have_count(0, timeout=30_000)  # the row was re-rendered
+    expect(page.locator("#inbox summary[data-old]")).to_have_count(0)  # the row was re-rendered
     expect(more).to_be_focused()
 
 
@@ -26,7 +26,7 @@ def test_the_limits_keep_the_focus_while_they_are_refreshed(page: Page) -> None:
     second = page.locator("#limits .scrolls").nth(1)
     second.focus()
     second.evaluate("one => { one.dataset.old = 'yes'; }")
-    expect(page.locator("#limits [data-old]")).to_have_count(0, timeout=40_000)
+    expect(page.locator("#limits [data-old]")).to_have_count(0)
     expect(second).to_be_focused()
 
 

@@ -17,8 +17,9 @@ from tests.support.browser.metrics_pages import check_layout
 from tests.support.browser.screens import CHROMIUM, OpenPage, picture
 from tests.support.browser.sign_in import sign_in
 from tests.support.browser.status import has_status
-from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof import pprof
+from tests.support.waiting import wait_for
 from tests.support.writing.remote_write import series, snappy
 
 PROGRAM = shutil.which("prometheus-alertmanager")
@@ -55,7 +56,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     try:
         made.manage("shell", "-c", CREATE_USERS)
         made.wait_until_ready()
-        wait_for((made.data_dir / "alertmanager").exists, START_SECONDS, "the Alertmanagers are supervised")
+        wait_for((made.data_dir / "alertmanager").exists, "the Alertmanagers are supervised")
         yield made
     finally:
         made.kill_everything()
@@ -85,7 +86,7 @@ class Admin:
     def push(self, path: str, body: bytes) -> None:
         """Push with a token. A new token takes a few seconds to become valid."""
         headers = {"Authorization": f"Bearer {self._push_token}"}
-        wait_for(lambda: self.page.request.post(path, data=body, headers=headers).ok, 120, "the push is accepted")
+        wait_for(lambda: self.page.request.post(path, data=body, headers=headers).ok, "the push is accepted")
 
     def get(self, path: str) -> Any:
         return self.page.request.get(path, headers={"X-Scope-OrgID": self.tenant}).json()
@@ -107,7 +108,7 @@ class Admin:
         """Save rules, and wait until all of them fire."""
         group = {"name": "g", "interval": "10s", "query_offset": "0s", "rules": rules}
         self.post("/prometheus/config/v1/rules/n", yaml.safe_dump({"groups": [group]}))
-        wait_for(lambda: len(self.get("/api/v1/alerts/groups")["groups"]) == len(rules), 120, "the rules fire")
+        wait_for(lambda: len(self.get("/api/v1/alerts/groups")["groups"]) == len(rules), "the rules fire")
 
 
 def run_query(page: Page, query: str) -> None:
@@ -122,7 +123,7 @@ def test_the_first_remote_write_can_be_charted_and_its_query_saved_as_a_rule(
     admin = Admin(page, "new")
     expect(page.get_by_role("heading", name="No profiles yet")).to_be_visible()
     admin.write_memory()
-    wait_for(lambda: bool(admin.get("/api/v1/inbox")["rows"]), 60, "the inbox lists the write")
+    wait_for(lambda: bool(admin.get("/api/v1/inbox")["rows"]), "the inbox lists the write")
     page.reload()
     picture(page, "today-only-metrics")
     page.get_by_role("link", name="Open metrics").click()
@@ -228,11 +229,11 @@ def test_a_firing_alert_is_silenced_in_two_clicks(open_page: OpenPage, server: C
 
     expect(page.locator(".alert-group h3")).to_have_text(["MemoryHigh", "NearLimit"])
     expect(page.locator(".silence-note")).to_contain_text("by ada")
-    wait_for(lambda: suppressed() == [PODS[5]], 120, "Alertmanager suppresses the alert")
+    wait_for(lambda: suppressed() == [PODS[5]], "Alertmanager suppresses the alert")
     page.get_by_role("button", name=f"Silence: {PODS[1]}").click()
     page.get_by_role("button", name="Create silence").click()
     expect(page.locator(".alert-group header").first).to_contain_text("5 firing, 1 silenced")
-    wait_for(lambda: suppressed() == [PODS[1], PODS[5]], 120, "Alertmanager suppresses one pod's alert")
+    wait_for(lambda: suppressed() == [PODS[1], PODS[5]], "Alertmanager suppresses one pod's alert")
     check_layout(page, "alerts-groups")
 
     member = open_page(port=server.port)

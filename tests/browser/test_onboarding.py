@@ -35,10 +35,10 @@ def test_the_start_page_waits_reports_a_rejection_and_turns_green_on_a_profile(
     expect(page.get_by_role("link", name=controls.OPEN_FLAME_GRAPH)).to_be_hidden()
     picture(page, "start-waiting")
     assert empty.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")[0] == 400
-    expect(page.locator("#received .bad")).to_contain_text("not a pprof message", timeout=20_000)
+    expect(page.locator("#received .bad")).to_contain_text("not a pprof message")
     expect(page.locator("#waiting-clock")).to_have_text(re.compile(r"^\d\d:\d\d:\d\d$"))
     assert empty.request("POST", "/api/v1/upload?service_name=shop&sample_rate=100", STACKS)[0] == 200
-    expect(page.locator("#received .ok")).to_contain_text("shop", timeout=20_000)
+    expect(page.locator("#received .ok")).to_contain_text("shop")
     expect(page.locator("#waiting-clock")).to_be_empty()
     picture(page, "start-green")
     page.get_by_role("link", name=controls.OPEN_FLAME_GRAPH).click()
@@ -50,7 +50,7 @@ def test_the_limits_page_counts_stored_and_rejected_profiles(open_page: OpenPage
     assert empty.request("POST", "/api/v1/profiles?__name__=process_cpu&service_name=broken", b"no profile")[0] == 400
     page.goto("/limits")
     row = page.locator("#rejections tbody tr", has_text="malformed_profile")
-    expect(row).to_be_visible(timeout=20_000)
+    expect(row).to_be_visible()
     counts = page.request.get("/api/v1/inbox/hours").json()["counts"]
     rejected = sum(one["count"] for one in counts if one["reason"] == "malformed_profile")
     expect(row.locator("td").last).to_have_text(str(rejected))
@@ -63,7 +63,7 @@ def test_a_demo_profile_is_sent_by_a_button(open_page: OpenPage, empty: Cluster)
     page = open_page(port=empty.port)
     page.goto("/start")
     page.get_by_role("button", name=controls.SEND_DEMO).click()
-    expect(page.locator("#received .ok", has_text="demo")).to_be_visible(timeout=20_000)
+    expect(page.locator("#received .ok", has_text="demo")).to_be_visible()
 
 
 def test_the_error_of_a_failed_button_stays_visible(open_page: OpenPage, empty: Cluster) -> None:
@@ -79,7 +79,7 @@ def test_the_error_of_a_failed_button_stays_visible(open_page: OpenPage, empty: 
     expect(page.locator("#outcome")).to_contain_text("No ingester is ACTIVE.")
     page.unroute("**/api/v1/upload**")
     page.get_by_role("button", name=controls.SEND_DEMO).click()
-    expect(page.locator("#outcome")).to_be_empty(timeout=20_000)
+    expect(page.locator("#outcome")).to_be_empty()
 
 
 def test_snippets_name_this_server_and_omit_credentials_that_it_does_not_need(page: Page, cluster: Cluster) -> None:

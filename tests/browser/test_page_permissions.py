@@ -59,7 +59,7 @@ def test_an_administrator_creates_a_token_that_pushes_the_first_profile(open_pag
         if guarded.request("POST", path, STACKS, headers)[0] == 200:
             break
         page.wait_for_timeout(300)
-    expect(page.locator("#received .ok")).to_contain_text("shop", timeout=30_000)
+    expect(page.locator("#received .ok")).to_contain_text("shop")
 
 
 def test_the_tenant_is_switched_in_the_bar_and_persists_across_pages(open_page: OpenPage, guarded: Cluster) -> None:
@@ -90,7 +90,7 @@ def test_switching_tenants_in_another_tab_does_not_affect_an_open_page(open_page
     page.get_by_role("combobox", name="Tenant").fill("team-a")
     page.keyboard.press("Enter")
     expect(page.locator("#figures")).to_contain_text("team-a")
-    with other.expect_response(lambda response: "/api/v1/limits" in response.url, timeout=60_000) as again:
+    with other.expect_response(lambda response: "/api/v1/limits" in response.url) as again:
         other.bring_to_front()  # the page polls every ten seconds while it is visible
     assert again.value.json()["tenant"] == "team-b"
     expect(other.locator("#figures")).to_contain_text("team-b")
@@ -111,7 +111,7 @@ def test_a_user_who_may_change_rules_can_test_receivers(open_page: OpenPage, gua
     page = open_page(port=guarded.port)
     sign_in(page, "ada", "/alerts?tenant=team-a")
     test = page.get_by_role("button", name="Test alertmanager")
-    expect(test).to_be_visible(timeout=60_000)  # a worker must announce the receiver after the start
+    expect(test).to_be_visible()  # a worker must announce the receiver after the start
     test.click()
     expect(page.locator("#outcome")).to_contain_text(
         "alertmanager: The receiver cannot be reached: Connection refused."

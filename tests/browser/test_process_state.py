@@ -11,8 +11,9 @@ from phlareweb.common.profiles.process_state import HEAP_PEAK, LAST_STACKS
 from phlareweb.common.proto import push_pb2
 from tests.support.browser.axe import violations
 from tests.support.browser.screens import OpenPage, fits_its_width, picture, screens
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.findings.simulated_process import MIB, Call, SimulatedProcess, added, at_line, steady
+from tests.support.waiting import wait_for
 
 #: The uploads reach this far into the future, so that they are current for as long as the tests take.
 AHEAD = 540
@@ -55,7 +56,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
                 finding["kind"] for finding in json.loads(cluster.request("GET", "/api/v1/attention")[1])["findings"]
             }
 
-        wait_for(lambda: kinds() >= {"stuck", "death", "limit"}, 180, "the findings are listed")
+        wait_for(lambda: kinds() >= {"stuck", "death", "limit"}, "the findings are listed")
         yield cluster
     finally:
         cluster.kill_everything()
@@ -130,4 +131,4 @@ def test_the_form_creates_alerts_for_stuck_calls_deaths_and_silence(home: Page) 
         home.locator("#rules").wait_for()
         return "shop POST /pay has 4 stuck calls" in home.locator("#alerts").inner_text()
 
-    wait_for(has_fired, 180, "the alert fires")
+    wait_for(has_fired, "the alert fires")

@@ -15,8 +15,9 @@ from tests.support.browser.explore_page import has_state, loaded
 from tests.support.browser.library_service import position, serve
 from tests.support.browser.screens import OpenPage, picture
 from tests.support.browser.service_pages import check_layout, follow, open_row, seconds
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.site.page_text import figures
+from tests.support.waiting import wait_for
 
 SECONDS = 15
 SERVICE = "/service?service=library"
@@ -42,7 +43,7 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Library]:
         def stored() -> str:
             return figures(cluster.request("GET", f"{SERVICE}&tab=releases")[1].decode(), "1.5.0")["calls"]
 
-        wait_for(lambda: stored() == f"{responses.total():,}", 60, "every request is counted")
+        wait_for(lambda: stored() == f"{responses.total():,}", "every request is counted")
         yield Library(cluster, responses)
     finally:
         cluster.kill_everything()

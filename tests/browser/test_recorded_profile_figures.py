@@ -14,8 +14,9 @@ from playwright.sync_api import Page, expect
 
 from tests.support.browser.explore_page import CPU, api, expect_functions, explore
 from tests.support.browser.screens import CHROMIUM
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.site.page_modules import NODE
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later")
 
@@ -62,7 +63,7 @@ def cluster(corpus_dir: Path, reader: dict[str, Any], tmp_path_factory: pytest.T
             path = f"/api/v1/profiles?{urlencode({'service_name': file, '__delta__': 'false'})}"
             status, body, _ = made.request("POST", path, folders[file].read_bytes())
             assert status == 200, body
-        wait_for(are_all_read, 60, "every file is a service")
+        wait_for(are_all_read, "every file is a service")
         yield made
     finally:
         made.kill_everything()
@@ -103,7 +104,7 @@ def test_a_diff_of_two_profiles_has_the_figures_of_each(page: Page, cluster: Clu
         state |= {f"{side}_query": query, f"{side}_from": ALL_TIME["from"], f"{side}_until": ALL_TIME["until"]}
     page.goto(f"/diff?{urlencode(state)}")
     for side, top in tops.items():
-        expect(page.locator(f"#{side}-total")).to_have_attribute("title", f"{top['total']:,} bytes", timeout=60_000)
+        expect(page.locator(f"#{side}-total")).to_have_attribute("title", f"{top['total']:,} bytes")
     own = {side: {row["name"]: row for row in top["functions"]} for side, top in tops.items()}
     names = {*own["left"], *own["right"]}
     values = {

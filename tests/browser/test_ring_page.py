@@ -210,7 +210,7 @@ def test_a_server_failure_leaves_the_last_ring_with_its_age_and_a_retry_button(o
             route.fulfill(status=503, json={"message": "Not now."}, headers={"X-Request-ID": "feedc0de"})
 
     page.route("**/api/v1/ring", reject)
-    expect(page.get_by_role("alert")).to_contain_text("Not now.", timeout=20_000)
+    expect(page.get_by_role("alert")).to_contain_text("Not now.")
     expect(page.get_by_role("alert")).to_contain_text("feedc0de")
     has_status(page, "stale")
     expect(page.locator("article")).to_have_count(3)
@@ -245,7 +245,7 @@ def test_a_hidden_page_sends_no_requests(open_page: OpenPage) -> None:
     has_status(page, "stale")
     assert greyed(page), "what is old looks old, whether or not anybody said why"
     seen = len(requested)
-    expect(page.locator("#status")).to_contain_text(re.compile(r"\b(1[3-9]|[2-9]\d)\.\d s\b"), timeout=30_000)
+    expect(page.locator("#status")).to_contain_text(re.compile(r"\b(1[3-9]|[2-9]\d)\.\d s\b"))
     assert len(requested) == seen, "three periods went by without a request"
     with page.expect_request("**/api/v1/ring"):
         page.evaluate(hide, False)

@@ -23,7 +23,6 @@ CREATE_USER = (
     "from django.contrib.auth.models import User; User.objects.create_user('ada', password='right', is_staff=True)"
 )
 SERIES = 'process_cpu{service_name="web"}'
-LONG_MS = 60_000
 
 
 pytestmark = pytest.mark.slow
@@ -71,22 +70,20 @@ def test_an_action_needs_confirmation_shows_its_result_and_is_audited_on_the_car
     expect(page.locator("#outcome")).to_be_empty()
     act(page, "ingester-1", controls.READ_ONLY).get_by_role("button", name=controls.READ_ONLY).click()
     expect(page.locator("#outcome .ok")).to_contain_text("ingester-1")
-    expect(card(page, "ingester-1").get_by_role("heading")).to_have_text(
-        "ingester-1ACTIVE · READ-ONLY", timeout=LONG_MS
-    )
+    expect(card(page, "ingester-1").get_by_role("heading")).to_have_text("ingester-1ACTIVE · READ-ONLY")
     rejected = act(page, "ingester-2", controls.READ_ONLY)
     expect(rejected.locator(".notice.bad").first).to_have_text("All pushes are rejected, queries are answered.")
     rejected.get_by_role("button", name=controls.CANCEL).click()
-    expect(page.locator("#history tbody tr").first).to_contain_text("read-only, by ada", timeout=LONG_MS)
+    expect(page.locator("#history tbody tr").first).to_contain_text("read-only, by ada")
     expect(card(page, "ingester-1")).to_contain_text(re.compile("set-read-only by ada, .* ago: done"))
     act(page, "ingester-1", controls.READ_WRITE).get_by_role("button", name=controls.READ_WRITE).click()
-    expect(card(page, "ingester-1").get_by_role("heading")).to_have_text("ingester-1ACTIVE", timeout=LONG_MS)
+    expect(card(page, "ingester-1").get_by_role("heading")).to_have_text("ingester-1ACTIVE")
     act(page, "ingester-0", controls.PREPARE_SHUTDOWN).get_by_role("button", name=controls.PREPARE_SHUTDOWN).click()
     expect(page.locator("#outcome .ok")).to_contain_text("ingester-0")
     planned = card(page, "ingester-0").locator("[data-text=nextStop]")
-    expect(planned).to_be_visible(timeout=LONG_MS)
+    expect(planned).to_be_visible()
     act(page, "ingester-0", controls.CLEAR_SHUTDOWN).get_by_role("button", name=controls.CLEAR_SHUTDOWN).click()
-    expect(planned).to_be_hidden(timeout=LONG_MS)
+    expect(planned).to_be_hidden()
     picture(page, f"ring-staff-{theme}")
 
 
@@ -112,7 +109,7 @@ def test_everything_works_by_keyboard(open_page: OpenPage, cluster: Cluster) -> 
     page.keyboard.press("Enter")
     page.keyboard.press("Tab")
     page.keyboard.press("Enter")
-    expect(page.locator("#outcome .ok")).to_contain_text("ingester-2", timeout=LONG_MS)
+    expect(page.locator("#outcome .ok")).to_contain_text("ingester-2")
     expect(card(page, "ingester-2")).to_contain_text(re.compile(r"Last upload\s*\d.* ago ✓"))
 
 
@@ -155,8 +152,8 @@ def test_a_suspended_ingester_goes_stale_builds_a_queue_and_is_forgotten_by_name
     with cluster.halted("ingester-2"):
         for _ in range(3):  # the suspended process may already hold one message
             assert cluster.request("POST", "/ingest?name=web&format=folded", b"main;work 7\n")[0] == 200
-        expect(two).to_contain_text(re.compile(r"Queue\s*\d · oldest \d"), timeout=LONG_MS)
-        expect(two.get_by_role("heading")).to_have_text("ingester-2UNHEALTHY", timeout=LONG_MS)
+        expect(two).to_contain_text(re.compile(r"Queue\s*\d · oldest \d"))
+        expect(two.get_by_role("heading")).to_have_text("ingester-2UNHEALTHY")
         expect(page.get_by_role("alert")).to_contain_text(re.compile("ingester-2.*heartbeat"))
         expect(two.locator("dd").first).to_have_class("lost")
         expect(two.get_by_role("button", name=controls.FLUSH)).to_be_disabled()
@@ -173,11 +170,11 @@ def test_a_suspended_ingester_goes_stale_builds_a_queue_and_is_forgotten_by_name
         expect(go).to_be_enabled()
         picture(page, "ring-forget", whole=False)
         page.keyboard.press("Enter")
-        expect(page.locator("#outcome .ok")).to_contain_text("ingester-2", timeout=LONG_MS)
-        expect(page.locator("article")).to_have_count(2, timeout=LONG_MS)
-        expect(page.locator("#history tbody tr").first).to_contain_text("ACTIVE → absent", timeout=LONG_MS)
-        expect(page.get_by_role("alert")).to_contain_text(re.compile(r"\b2\b"), timeout=LONG_MS)
-    expect(two.get_by_role("heading")).to_have_text("ingester-2ACTIVE", timeout=LONG_MS)
+        expect(page.locator("#outcome .ok")).to_contain_text("ingester-2")
+        expect(page.locator("article")).to_have_count(2)
+        expect(page.locator("#history tbody tr").first).to_contain_text("ACTIVE → absent")
+        expect(page.get_by_role("alert")).to_contain_text(re.compile(r"\b2\b"))
+    expect(two.get_by_role("heading")).to_have_text("ingester-2ACTIVE")
 
 
 def test_an_ingester_without_a_ring_entry_is_counted_and_can_be_forgotten(open_page: OpenPage) -> None:
@@ -210,12 +207,12 @@ def test_an_action_is_confirmed_again_if_its_consequences_have_changed(open_page
 def test_an_ingester_that_was_shut_down_can_be_restarted(open_page: OpenPage) -> None:
     page = signed_in(open_page(expected=("404",)))
     act(page, "ingester-0", controls.SHUT_DOWN).get_by_role("button", name=controls.SHUT_DOWN).click()
-    expect(page.locator("article")).to_have_count(2, timeout=LONG_MS)
+    expect(page.locator("article")).to_have_count(2)
     left = page.locator("#shut-down")
     expect(left).to_contain_text("ingester-0 was shut down")
     picture(page, "ring-shut-down")
     left.get_by_role("button", name=controls.RESTART).click()
-    expect(card(page, "ingester-0").get_by_role("heading")).to_have_text("ingester-0ACTIVE", timeout=LONG_MS)
+    expect(card(page, "ingester-0").get_by_role("heading")).to_have_text("ingester-0ACTIVE")
     expect(left).to_be_hidden()
 
 
@@ -227,8 +224,8 @@ def test_a_killed_ingester_is_shown_returning(open_page: OpenPage, cluster: Clus
     expect(lines.first).to_be_visible()
     before = lines.count()
     cluster.kill("ingester-1")
-    expect(lines.nth(before)).to_be_visible(timeout=LONG_MS)
-    expect(card(page, "ingester-1").get_by_role("heading")).to_have_text("ingester-1ACTIVE", timeout=LONG_MS)
+    expect(lines.nth(before)).to_be_visible()
+    expect(card(page, "ingester-1").get_by_role("heading")).to_have_text("ingester-1ACTIVE")
 
 
 def test_while_redis_hangs_the_last_ring_stays_grey_and_then_recovers(open_page: OpenPage, cluster: Cluster) -> None:
@@ -236,7 +233,7 @@ def test_while_redis_hangs_the_last_ring_stays_grey_and_then_recovers(open_page:
     page.goto("/ring")
     has_status(page, "live")
     with cluster.halted("redis"):
-        expect(page.get_by_role("alert")).to_contain_text("Redis", timeout=LONG_MS)
+        expect(page.get_by_role("alert")).to_contain_text("Redis")
         has_status(page, "stale")
         expect(page.locator("article")).to_have_count(3)
         expect(page.locator("body")).to_have_class(re.compile("stale"))

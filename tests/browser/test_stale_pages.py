@@ -9,9 +9,9 @@ from playwright.sync_api import Page, Route, expect
 from tests.support.browser import controls
 from tests.support.browser.screens import PHONE, OpenPage, answer_with, picture
 from tests.support.browser.status import has_status
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
-PATIENCE_MS = 60_000
 UNAVAILABLE = '{"message": "Redis cannot be reached.", "reason": "unavailable"}'
 FRESH = re.compile("^(refreshed|live)")
 #: Each page's path, the endpoint that it polls, and an element that it has once it has loaded.
@@ -52,11 +52,11 @@ def test_a_long_first_wait_is_shown_and_can_be_cancelled(page: Page, path: str) 
     held: list[Route] = []
     page.route(endpoint, lambda route: held.append(route))
     page.goto(f"/{path}")
-    page.locator(".waiting").get_by_role("button", name=controls.CANCEL).click(timeout=PATIENCE_MS)
+    page.locator(".waiting").get_by_role("button", name=controls.CANCEL).click()
     has_status(page, "cancelled")
     page.unroute(endpoint)
     page.get_by_role("button", name=controls.RETRY).click()
-    expect(page.locator(rows).first).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator(rows).first).to_be_visible()
 
 
 def test_a_paused_inbox_shows_that_it_is_paused_and_refreshes_on_request(page: Page) -> None:
@@ -76,7 +76,7 @@ def test_a_row_of_the_inbox_is_a_card_on_a_phone(open_page: OpenPage) -> None:
     page = open_page(size=PHONE)
     page.goto("/inbox")
     row = page.locator("#inbox tbody tr").first
-    expect(row).to_be_visible(timeout=PATIENCE_MS)
+    expect(row).to_be_visible()
     box = row.bounding_box()
     assert box is not None
     assert box["height"] < 260
@@ -86,7 +86,7 @@ def test_a_row_of_the_inbox_is_a_card_on_a_phone(open_page: OpenPage) -> None:
 def test_unset_settings_are_shown_by_search_or_on_request(page: Page) -> None:
     page.goto("/status")
     settings = page.locator("#settings tbody tr")
-    expect(settings.filter(has_text="PHLARE_DATA_DIR")).to_be_visible(timeout=PATIENCE_MS)
+    expect(settings.filter(has_text="PHLARE_DATA_DIR")).to_be_visible()
     expect(settings.filter(has_text="PHLARE_TICK_SECONDS")).to_have_count(0)
     page.get_by_label(controls.SEARCH).fill("tick")
     expect(settings.filter(has_text="PHLARE_TICK_SECONDS")).to_be_visible()
@@ -102,7 +102,7 @@ def test_the_status_page_charts_the_server_metrics(page: Page, cluster: Cluster)
         found = json.loads(cluster.request("GET", f"/prometheus/api/v1/query?query={query}")[1])["data"]["result"]
         return int(found[0]["value"][1]) if found else 0
 
-    wait_for(lambda: rounds() > 1, 60, "the worker has stored the metrics of all processes twice")
+    wait_for(lambda: rounds() > 1, "the worker has stored the metrics of all processes twice")
     page.goto("/status")
     chart = page.locator(".own-metric").filter(has_text="Memory of heads")
     expect(chart.locator("canvas")).to_have_attribute("aria-valuetext", "no point selected")

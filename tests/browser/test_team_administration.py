@@ -14,8 +14,9 @@ from tests.support.browser.pages import PagePool
 from tests.support.browser.screens import WIDE, answer_with, picture
 from tests.support.browser.sign_in import sign_in
 from tests.support.clients.scripted_server import ScriptedResponse, serving
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof import pprof
+from tests.support.waiting import wait_for
 
 ROUTE = '/books/<b>{{ id }}"'
 CREATE_USERS = """
@@ -105,7 +106,7 @@ def test_alerts_are_created_sent_silenced_and_deleted(page: Page) -> None:
     with serving(ScriptedResponse(200, "private response")) as chat:
 
         def messages(count: int) -> list[str]:
-            wait_for(lambda: len(chat.requests) >= count, 180, f"{count} messages arrive")
+            wait_for(lambda: len(chat.requests) >= count, f"{count} messages arrive")
             return [json.loads(body)["text"] for _, _, body in chat.requests]
 
         button(page, "New receiver").click()
@@ -147,14 +148,14 @@ def test_a_ci_token_is_created_used_and_revoked(page: Page, server: Cluster) -> 
     from_home(page, menu.locator("summary"), menu.get_by_role("link", name="Tokens"), button(page, "Create CI token"))
     expect(page.locator("#tokens")).to_contain_text("push, query")
     headers = {"Authorization": f"Bearer {page.locator('#variables').inner_text().rpartition('=')[2]}"}
-    wait_for(lambda: server.request("GET", "/api/v1/labels", None, headers)[0] == 200, 60, "the token works")
+    wait_for(lambda: server.request("GET", "/api/v1/labels", None, headers)[0] == 200, "the token works")
     status, body, _ = server.request("GET", "/api/v1/tokens", None, headers)
     assert (status, "may not administer this server" in body.decode()) == (403, True)
     check_layout(page, "tokens")
     button(page, "Revoke CI").click()
     button(page, "Revoke").click()
     expect(page.locator("#created")).to_be_hidden()
-    wait_for(lambda: server.request("GET", "/api/v1/labels", None, headers)[0] == 401, 60, "the token is rejected")
+    wait_for(lambda: server.request("GET", "/api/v1/labels", None, headers)[0] == 401, "the token is rejected")
 
 
 def test_a_member_learns_which_role_is_required(page: Page) -> None:

@@ -14,8 +14,6 @@ from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof_model import Profile, Sample
 
-#: Allows for a busy machine.
-PATIENCE_MS = 60_000
 BEFORE = "main;work;parse 30\nmain;work;hash 20\nmain;idle 50\nmain;work;old 5\n"
 AFTER = "main;work;parse 60\nmain;work;hash 20\nmain;idle 30\nmain;work;new 12\n"
 #: Two threads with samples, which give one profile each.
@@ -150,7 +148,7 @@ def test_adding_a_second_file_opens_a_comparison(page: Page, files: dict[str, Pa
     bring(page, files["before.folded"])
     expect(page.locator("#single")).to_be_visible()
     page.locator("#picker").set_input_files(files["after.folded"])
-    expect(page.locator("#compare")).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator("#compare")).to_be_visible()
     expect(page.locator("#single")).to_be_hidden()
 
 
@@ -202,16 +200,16 @@ def test_reading_can_be_cancelled_and_adding_a_file_does_not_cancel_it(page: Pag
     has_status(page, "loading")
     page.unroute("**/api/v1/inspect?**")
     page.locator("#picker").set_input_files(files["after.folded"])  # both files are read now
-    expect(page.locator("#compare")).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator("#compare")).to_be_visible()
     expect(page.locator("#file-list .notice")).to_have_count(0)
     page.route("**/api/v1/inspect?**", lambda route: held.append(route))
     page.get_by_role("button", name="Remove after.folded").click()
     page.locator("#picker").set_input_files(files["threads.json"])
-    page.locator(".waiting").get_by_role("button", name=controls.CANCEL).click(timeout=PATIENCE_MS)
+    page.locator(".waiting").get_by_role("button", name=controls.CANCEL).click()
     expect(page.locator("#file-list .notice.bad")).to_be_visible()
     page.unroute("**/api/v1/inspect?**")
     page.get_by_role("button", name=controls.RETRY).click()
-    expect(page.locator("#file-list")).to_contain_text("speedscope", timeout=PATIENCE_MS)
+    expect(page.locator("#file-list")).to_contain_text("speedscope")
 
 
 def test_a_profile_is_pasted_or_dropped(page: Page) -> None:
@@ -225,10 +223,10 @@ def test_a_profile_is_pasted_or_dropped(page: Page) -> None:
         : new DragEvent('drop', { dataTransfer: data, bubbles: true, cancelable: true }));
     }"""
     page.evaluate(send, ["paste", BEFORE])
-    expect(page.locator("#file-list")).to_contain_text("pasted text", timeout=PATIENCE_MS)
-    expect(page.locator("#single")).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator("#file-list")).to_contain_text("pasted text")
+    expect(page.locator("#single")).to_be_visible()
     page.evaluate(send, ["drop", AFTER])
-    expect(page.locator("#compare")).to_be_visible(timeout=PATIENCE_MS)
+    expect(page.locator("#compare")).to_be_visible()
     expect(page.locator("#file-list")).to_contain_text("dropped.folded")
 
 
@@ -239,7 +237,7 @@ def test_a_file_is_stored_on_request(page: Page, cluster: Cluster, files: dict[s
     expect(page.get_by_label(controls.SERVICE_NAME)).to_have_value("after")
     page.get_by_label(controls.SERVICE_NAME).fill("saved-in-a-test")
     page.get_by_role("dialog").get_by_role("button", name=controls.SAVE, exact=True).click()
-    expect(page.locator("#file-list .notice.ok")).to_contain_text("1 profile", timeout=PATIENCE_MS)
+    expect(page.locator("#file-list .notice.ok")).to_contain_text("1 profile")
     query = urlencode({"query": '{service_name="saved-in-a-test"}', "profile_type": "process_cpu:samples:count::"})
     status, body, _ = cluster.request("GET", f"/api/v1/flamegraph?{query}")
     assert (status, json.loads(body).get("total")) == (200, 122)

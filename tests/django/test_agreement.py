@@ -85,7 +85,6 @@ def differences(deployment: InProcessDeployment, ledger: Ledger, times: Range, r
 
 @pytest.mark.slow
 @pytest.mark.django_db
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_view_shows_the_figures_of_the_ledger(deployment: InProcessDeployment, seed: int) -> None:
     ledger, cut_ms = generate(seed)

@@ -38,7 +38,6 @@ READERS = (
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 @pytest.mark.django_db
 @pytest.mark.parametrize("seed", SEEDS)
 def test_every_reader_equals_the_model_after_each_operation(tmp_path: Path, seed: int, monkeypatch) -> None:

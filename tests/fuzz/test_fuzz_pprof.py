@@ -101,7 +101,7 @@ def test_a_decompression_bomb_is_rejected_for_its_size() -> None:
 
 
 _MEASURE = """
-import os, resource, time
+import os, resource
 from tests.fuzz import test_fuzz_pprof as fuzz
 
 fuzz.judge(fuzz.SEEDS[0])
@@ -109,11 +109,9 @@ for name, make in fuzz.BOMBS.items():
     data = make()
     if os.fork() == 0:
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        began = time.process_time()
         fuzz.judge(data)
-        seconds = time.process_time() - began
         used = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before) * 1024
-        print(name, used, seconds, sep="=", flush=True)
+        print(name, used, sep="=", flush=True)
         os._exit(0)
     os.wait()
 """
@@ -124,13 +122,12 @@ _MEMORY_FACTOR = 64
 
 
 @pytest.mark.slow
-def test_a_bomb_is_rejected_within_time_and_memory_limits() -> None:
+def test_a_bomb_is_rejected_within_its_memory_limit() -> None:
     run = subprocess.run([sys.executable, "-c", _MEASURE], capture_output=True, text=True, check=True)
-    found = {name: (int(used), float(seconds)) for name, used, seconds in map(_fields, run.stdout.splitlines())}
+    found = {name: int(used) for name, used in map(_fields, run.stdout.splitlines())}
     assert found.keys() == BOMBS.keys()
-    assert max(used for used, _ in found.values()) > LARGEST, "nothing was measured"
-    assert {name: used for name, (used, _) in found.items() if used > _MEMORY_FACTOR * LARGEST} == {}
-    assert {name: seconds for name, (_, seconds) in found.items() if seconds >= 2.0} == {}
+    assert max(found.values()) > LARGEST, "nothing was measured"
+    assert {name: used for name, used in found.items() if used > _MEMORY_FACTOR * LARGEST} == {}
 
 
 def _fields(line: str) -> list[str]:

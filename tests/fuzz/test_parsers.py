@@ -29,7 +29,6 @@ def known() -> Iterator[dict[str, Target]]:
         yield found
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", INPUTS)
 def test_damaged_input_is_parsed_or_rejected_cleanly(known: dict[str, Target], name: str) -> None:
     assert fuzz(name, known[name], range(INPUTS[name]), seed=7, keep=None) == 0

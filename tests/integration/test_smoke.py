@@ -10,11 +10,12 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import Cluster, clean_environment
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.smoke, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 PHLARE = Path(sys.executable).with_name("phlare")
 BUSY_PROGRAM = """
@@ -63,7 +64,7 @@ def test_a_retried_push_is_deduplicated_before_and_after_a_flush(cluster: Cluste
 def test_phlare_run_shows_the_function_that_used_the_cpu(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "busy.py").write_text(BUSY_PROGRAM, encoding="utf-8")
     command = [PHLARE, "run", f"--url=http://127.0.0.1:{cluster.port}", "--", sys.executable, "busy.py"]
-    subprocess.run(command, cwd=tmp_path, env=clean_environment(), check=True, timeout=120)
+    subprocess.run(command, cwd=tmp_path, env=clean_environment(), check=True, timeout=HANG_SECONDS)
 
     query = urlencode({"query": '{service_name="busy"}', "profile_type": "process_cpu:cpu:nanoseconds:cpu:nanoseconds"})
 
@@ -72,7 +73,7 @@ def test_phlare_run_shows_the_function_that_used_the_cpu(cluster: Cluster, tmp_p
         assert status == 200, body
         return sum(row["total"] for row in json.loads(body)["functions"] if row["name"].endswith(function)) / 1e9
 
-    wait_for(lambda: seconds("compute") > 0, 30, "the profile arrives")
+    wait_for(lambda: seconds("compute") > 0, "the profile arrives")
     assert seconds("compute") == pytest.approx(1.0, abs=0.3)
     assert seconds("rest") < 0.3
 
@@ -80,10 +81,10 @@ def test_phlare_run_shows_the_function_that_used_the_cpu(cluster: Cluster, tmp_p
 def test_kill_nine_of_every_process_loses_and_duplicates_nothing(cluster: Cluster) -> None:
     book, start_ms = PushLedger(service="killed"), now_ms() - 1000
     with Pushers(cluster, book, "smoke", pushers=8) as pushers:
-        pushers.wait_for_more(16, 60)
+        pushers.wait_for_more(16)
         cluster.kill_everything()
         cluster.start()
-        pushers.wait_for_more(16, 60)
+        pushers.wait_for_more(16)
 
     found = audit(cluster, book, start_ms)
     assert found.is_clean, found

@@ -17,11 +17,12 @@ from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import urlencode
 
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, suspend, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, suspend
 from tests.support.model.deployment import INGESTERS
 from tests.support.model.reference import Query
 from tests.support.model.scenario import EPISODE_MS, Scenario
 from tests.support.model.workload import DAY_MS, MINUTE_MS
+from tests.support.waiting import wait_for
 
 _SETTINGS = {
     **OF_ANY_TIME,
@@ -82,7 +83,7 @@ class RealDeployment:
     def expire(self, before_ms: int) -> None:
         period_seconds = round(time.time() - before_ms / 1000)
         self._cluster.manage("tenant", "set", _TENANT, "retention-period", f"{period_seconds}s", "--yes")
-        wait_for(lambda: not self._has_blocks_before(before_ms), _PATIENCE_SECONDS, "retention deletes the blocks")
+        wait_for(lambda: not self._has_blocks_before(before_ms), "retention deletes the blocks", _PATIENCE_SECONDS)
         self._cluster.manage("tenant", "set", _TENANT, "retention-period", "default", "--yes")
 
     def copy_database(self) -> None:
@@ -93,7 +94,7 @@ class RealDeployment:
         recoveries = self._cluster.log().count("database_recovered")
         with self._database() as primary:
             self._replica.backup(primary)
-        wait_for(lambda: self._cluster.log().count("database_recovered") > recoveries, _PATIENCE_SECONDS, "a recovery")
+        wait_for(lambda: self._cluster.log().count("database_recovered") > recoveries, "a recovery", _PATIENCE_SECONDS)
 
     def clock_ahead(self, lead_ms: int) -> AbstractContextManager[None]:
         return nullcontext()
@@ -120,7 +121,7 @@ class RealDeployment:
             responses.append(self._cluster.request(method, path, body, headers, _PATIENCE_SECONDS)[:2])
             return responses[-1][0] not in (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE)
 
-        wait_for(is_served, _PATIENCE_SECONDS, f"{path} is served")
+        wait_for(is_served, f"{path} is served", _PATIENCE_SECONDS)
         status, content = responses[-1]
         assert status < HTTPStatus.MULTIPLE_CHOICES, (path, status, content)
         return content

@@ -27,8 +27,9 @@ from phlareweb.common.profiles.process_state import HEARTBEATS
 from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.bench.load import with_head
 from tests.bench.size import sized
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.profiles.pprof_model import number
+from tests.support.waiting import wait_for
 
 UPLOAD_SECONDS = 10
 _REQUESTS_PER_SECOND = 10
@@ -55,7 +56,7 @@ def record(folder: Path, phlare: Path, seconds: int, with_tracing: bool) -> None
         environment["PHLARE_AGENT_UPLOAD_SECONDS"] = str(sized(UPLOAD_SECONDS, 1))
         with subprocess.Popen(command, cwd=folder, env=environment) as server:
             try:
-                wait_for(lambda: send_requests(address, 1, 1) > 0, 120, "the application responds")
+                wait_for(lambda: send_requests(address, 1, 1) > 0, "the application responds")
                 send_requests(address, seconds, _REQUESTS_PER_SECOND)
             finally:
                 server.terminate()

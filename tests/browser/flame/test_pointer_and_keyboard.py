@@ -8,7 +8,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browser.flame import graphs
 from tests.support.browser.flame.stage import graph, show
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 ROW = 20
 
@@ -280,7 +280,7 @@ def test_a_name_and_a_stack_are_copied(flame: Page, is_secure: bool) -> None:
     flame.locator("#flame").focus()
     for key in ("ArrowDown", "ArrowDown", "ArrowDown", "c", "Shift+C"):
         flame.keyboard.press(key)
-    wait_for(lambda: flame.evaluate("stage.actions.length") == 2, 90, "both copies are reported")
+    wait_for(lambda: flame.evaluate("stage.actions.length") == 2, "both copies are reported")
     assert flame.evaluate("copied") == ["main.main", "runtime.main\nmain.main"]
     assert flame.evaluate("stage.actions") == [["copied", None], ["copied", None]]
     expect(flame.locator("#flame")).to_be_focused()
@@ -290,7 +290,7 @@ def test_a_copy_that_the_browser_denies_is_reported(flame: Page) -> None:
     flame.evaluate("Object.defineProperty(navigator, 'clipboard', {}); document.execCommand = () => false;")
     click(flame, "main.main", button="right")
     flame.get_by_role("menuitem", name="Copy name").click()
-    wait_for(lambda: flame.evaluate("stage.actions.length") == 1, 90, "the failure is reported")
+    wait_for(lambda: flame.evaluate("stage.actions.length") == 1, "the failure is reported")
     assert flame.evaluate("stage.actions") == [["not copied", None]]
 
 

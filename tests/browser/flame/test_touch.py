@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import Browser, CDPSession, Page, expect
 
 from tests.support.browser.flame.stage import show
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 Point = tuple[float, float]
 
@@ -61,7 +61,7 @@ def comes_true(page: Page, expression: str) -> None:
     """Poll a condition from the test, because the page's content security policy forbids evaluating strings in the
     page.
     """
-    wait_for(lambda: bool(page.evaluate(expression)), 30, expression)
+    wait_for(lambda: bool(page.evaluate(expression)), expression)
 
 
 def steps(page: Page) -> list[str]:

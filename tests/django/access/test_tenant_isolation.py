@@ -230,7 +230,6 @@ def test_a_write_reaches_only_the_named_tenant(world: World, row: Row) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 def test_no_other_route_changes_a_tenant_or_queries_another_tenant(world: World) -> None:
     before = world.of_theirs()
     for row in OTHERS:

@@ -9,6 +9,7 @@ from django.contrib.admin.sites import site
 from django.urls import reverse
 
 from ingest.models import Tenant
+from tests.support.waiting import HANG_SECONDS
 
 
 def test_the_web_server_registers_the_pages_and_they_pass_the_checks() -> None:
@@ -19,5 +20,7 @@ def test_the_web_server_registers_the_pages_and_they_pass_the_checks() -> None:
 
 def test_a_process_that_resolves_no_url_does_not_load_the_pages() -> None:
     code = "import sys, django; django.setup(); print({'ingest.models', 'ingest.admin'} & set(sys.modules))"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, check=True)
+    done = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, timeout=HANG_SECONDS, check=True
+    )
     assert done.stdout == "{'ingest.models'}\n"

@@ -26,13 +26,14 @@ from ingest.querier.types import MissingSource, SourceReport
 from ingest.scheduling.fair_scheduler import Capacity
 from ingest.scheduling.memory_pool import MemoryPool
 from phlareweb.common.proto import push_pb2
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.profiles.pprof import pprof
 from tests.support.ring.rings import snapshot
 from tests.support.singletons import override
 from tests.support.site.api_site import Site
 from tests.support.site.health import FixedHealth
 from tests.support.site.push_requests import PUSH, push_request
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 TYPES = "querier.v1.QuerierService/ProfileTypes"
 HEALTH = "grpc.health.v1.Health/Check"
@@ -95,7 +96,7 @@ def trailers(error: grpc.RpcError) -> dict[str, object]:
 @pytest.mark.parametrize("compression", [grpc.Compression.NoCompression, grpc.Compression.Gzip])
 def test_a_push_is_stored(served: Served, compression: grpc.Compression) -> None:
     response, call = served.channel.unary_unary(f"/{PUSH}").with_call(
-        push_request(pprof()).SerializeToString(), timeout=20, compression=compression
+        push_request(pprof()).SerializeToString(), timeout=HANG_SECONDS, compression=compression
     )
     assert response == b""
     assert len(served.site.distributor.rows) == 1
@@ -107,7 +108,9 @@ def test_queries_succeed_and_name_missing_sources(served: Served) -> None:
     served.call(PUSH, push_request(pprof()))
     request = querier_pb2.ProfileTypesRequest(start=1, end=served.site.now_ms + 1000)
 
-    response, call = served.channel.unary_unary(f"/{TYPES}").with_call(request.SerializeToString(), timeout=20)
+    response, call = served.channel.unary_unary(f"/{TYPES}").with_call(
+        request.SerializeToString(), timeout=HANG_SECONDS
+    )
 
     types = querier_pb2.ProfileTypesResponse.FromString(response).profile_types
     assert [one.ID for one in types] == ["process_cpu:cpu:nanoseconds:cpu:nanoseconds"]
@@ -220,7 +223,7 @@ def test_a_call_that_expired_in_the_queue_is_not_processed(serve: Callable[..., 
 
     def hold(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
         reached.set()
-        release.wait(20)
+        release.wait(HANG_SECONDS)
         raise ZeroDivisionError
 
     def work(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
@@ -231,16 +234,16 @@ def test_a_call_that_expired_in_the_queue_is_not_processed(serve: Callable[..., 
     one = serve(
         [Rpc(path, push_pb2.PushRequest, handler, scope=scope) for path, handler in handlers.items()], threads=1
     )
-    first = one.channel.unary_unary("/a.B/Hold").future(b"", timeout=30)
-    assert reached.wait(20)
+    first = one.channel.unary_unary("/a.B/Hold").future(b"", timeout=HANG_SECONDS)
+    assert reached.wait(HANG_SECONDS)
     assert (
         one.fails("a.B/Work", push_pb2.PushRequest(series=[{}]), timeout=0.2).code()
         is grpc.StatusCode.DEADLINE_EXCEEDED
     )
     # The server's deadline begins when the call arrives, so it ends later than the client's.
-    wait_for(lambda: not any(one.server._pending_bytes.values()), 15, "the server has dropped the call")
+    wait_for(lambda: not any(one.server._pending_bytes.values()), "the server has dropped the call")
     release.set()
-    first.exception(timeout=20)
+    first.exception(timeout=HANG_SECONDS)
     # The only thread is free again, so it has handled all earlier calls.
     assert one.fails("a.B/Hold").code() is grpc.StatusCode.INTERNAL
     assert worked == []
@@ -251,19 +254,19 @@ def test_in_flight_calls_complete_when_the_server_stops(site: Site) -> None:
 
     def hold(call: RpcCall, request: push_pb2.PushRequest) -> RpcResponse:
         reached.set()
-        release.wait(20)
+        release.wait(HANG_SECONDS)
         return RpcResponse(_Bytes(b"\x0a\x00"))
 
     port = free_port()
     server = start_server((Rpc("a.B/C", push_pb2.PushRequest, hold),), port, 2)
     with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
-        under_way = channel.unary_unary("/a.B/C").future(b"", timeout=30)
-        assert reached.wait(20)
+        under_way = channel.unary_unary("/a.B/C").future(b"", timeout=HANG_SECONDS)
+        assert reached.wait(HANG_SECONDS)
         stopping = threading.Thread(target=server.stop, args=(20,))
         stopping.start()
         release.set()
-        assert under_way.result(timeout=20) == b"\x0a\x00"
-    stopping.join(20)
+        assert under_way.result(timeout=HANG_SECONDS) == b"\x0a\x00"
+    stopping.join(HANG_SECONDS)
     assert not stopping.is_alive()
 
 
@@ -314,7 +317,7 @@ def test_connections_and_streams_are_bounded() -> None:
 def test_a_client_that_pings_endlessly_is_disconnected(serve: Callable[..., Served]) -> None:
     """A raw HTTP/2 client's pings are acknowledged until there are too many."""
     served = serve()
-    with socket.create_connection(("127.0.0.1", served.port), timeout=20) as connection:
+    with socket.create_connection(("127.0.0.1", served.port), timeout=HANG_SECONDS) as connection:
         connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\x04\0\0\0\0\0")
         received = b""
         deadline = time.monotonic() + 20

@@ -22,6 +22,7 @@ from phlareweb.server.gateway.application import Gateway
 from phlareweb.server.gateway.event_loop import _InlineTask
 from tests.support.cluster.cluster import free_port
 from tests.support.site.routes import ROWS, Kind, admin_paths, routes
+from tests.support.waiting import HANG_SECONDS
 
 PROBES = {"ready", "ready/pages", "healthz", "api/v1/health"}
 #: Datadog's libraries call the last two beside their pushes.
@@ -61,7 +62,7 @@ class GatewayClient:
         )  # fmt: skip
         protocol = SimpleNamespace(write_bytes=lambda _status, _headers, content: responses.put(content))
         _InlineTask(self._gateway(scope, protocol)).resume()
-        return responses.get(timeout=60).decode()
+        return responses.get(timeout=HANG_SECONDS).decode()
 
 
 @pytest.mark.parametrize("base_path", ["", "/profiles"])

@@ -23,6 +23,7 @@ from ingest.storage.parts.deletions import Deletion
 from phlareweb.common.time_units import NS_PER_DAY
 from tests.support.catalogue.compaction import START_NS, Clocked, Scene, SetMerger
 from tests.support.storage.memory_bucket import MemoryBucket
+from tests.support.waiting import HANG_SECONDS
 
 PROFILES = list(range(40, 100))
 LEASE_NS = LEASE_SECONDS * 10**9
@@ -210,7 +211,7 @@ def test_a_worker_keeps_renewing_its_lease_during_a_database_outage(scene: Scene
             raise CompactionDatabaseError("away")
 
     def wait(_: object) -> None:
-        assert all(tried.acquire(timeout=30) for _ in range(3))
+        assert all(tried.acquire(timeout=HANG_SECONDS) for _ in range(3))
 
     scene.merger, scene.renew_seconds = Meddling(wait), 0.01
     done = scene.run(scene.plan()[0], Unavailable(lambda: scene.now_ns))

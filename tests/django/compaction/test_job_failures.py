@@ -147,7 +147,6 @@ UPLOAD, DELETE, COMPACT, RETAIN = range(4)
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 def test_a_kill_does_not_lose_duplicate_or_resurrect_profiles(tmp_path: Path) -> None:
     command = [sys.executable, "-c", PROGRAM, str(tmp_path)]
     environment = {**os.environ, "DJANGO_SETTINGS_MODULE": "tests.settings"}

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from phlareweb.server.web.bundling import bundled
-from tests.support.cluster.cluster import START_SECONDS
 from tests.support.site.page_modules import NODE, ROOT
+from tests.support.waiting import HANG_SECONDS
 
 TESTS = sorted((ROOT / "tests" / "js").glob("*.test.js"))
 
@@ -36,7 +36,7 @@ def test_the_javascript_unit_tests_pass(form: str, tmp_path: Path) -> None:
     program = tmp_path / "all.mjs"
     program.write_text("".join(f"import '{(root / path.relative_to(ROOT)).as_uri()}';\n" for path in TESTS), "utf-8")
     command = [NODE, "--test", "--test-reporter=tap", program]
-    run = subprocess.run(command, capture_output=True, text=True, timeout=START_SECONDS, check=False)
+    run = subprocess.run(command, capture_output=True, text=True, timeout=HANG_SECONDS, check=False)
     assert run.returncode == 0, run.stdout[-6000:] + run.stderr[-2000:]
     passed = re.search(r"^# pass (\d+)$", run.stdout, re.MULTILINE)
     assert passed is not None

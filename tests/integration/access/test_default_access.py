@@ -16,11 +16,12 @@ import pytest
 
 from ingest.access.types import Scope
 from ingest.api.services import RPCS
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.cluster.forwarded_port import OTHER_USER, forwarded_port
 from tests.support.site.routes import ROWS, Kind, Row, admin_paths
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
 SMALL = ("--ingesters=1", "--zones=1", "--replication-factor=1")
 SERVICES = "/api/v1/labels/service_name/values"
@@ -100,7 +101,7 @@ def refused_methods(port: int, headers: Mapping[str, str]) -> set[str]:
     metadata, refused = [(name.lower(), value) for name, value in headers.items()], set()
     with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
         for rpc in RPCS:
-            code = channel.unary_unary(f"/{rpc.path}").future(b"", timeout=60, metadata=metadata).code()
+            code = channel.unary_unary(f"/{rpc.path}").future(b"", timeout=HANG_SECONDS, metadata=metadata).code()
             assert code is not grpc.StatusCode.UNAVAILABLE
             if code in (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED):
                 refused.add(rpc.path)
@@ -127,7 +128,7 @@ def test_a_refusal_says_how_to_get_in_and_that_works(cluster: Cluster) -> None:
         assert "phlareweb createsuperuser" in page
         token = cluster.manage("tokens", "create", "anonymous", "--name=grafana", "--scope=query", "--yes").strip()
         headers = {"Authorization": f"Bearer {token}"}
-        wait_for(lambda: b"payroll" in client.request("GET", SERVICES, headers=headers)[1], 30, "the token reads")
+        wait_for(lambda: b"payroll" in client.request("GET", SERVICES, headers=headers)[1], "the token reads")
         assert client.request("GET", "/api/v1/tokens", headers=headers)[0] == 403
 
 

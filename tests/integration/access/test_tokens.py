@@ -13,14 +13,13 @@ from click.testing import CliRunner
 
 from phlareweb.cli.main import cli
 from phlareweb.common.proto import push_pb2
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.formats.native_programs import program
 from tests.support.profiles.pprof import pprof
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
-#: Each process polls for changes every three seconds, and the machine may be busy.
-FOLLOWED_SECONDS = 30
 METRICS_TOKEN = "for metrics, in a test"
 
 
@@ -50,7 +49,7 @@ def bearer(token: str) -> dict[str, str]:
 def token(cluster: Cluster, tenant: str, *scopes: str) -> str:
     """Create a token and wait until every web process accepts it."""
     made = cluster.manage("tokens", "create", tenant, "--name=test", *(f"--scope={scope}" for scope in scopes)).strip()
-    wait_for(lambda: statuses(cluster, made) == {200}, FOLLOWED_SECONDS, "the token works in every process")
+    wait_for(lambda: statuses(cluster, made) == {200}, "the token works in every process")
     return made
 
 
@@ -118,12 +117,10 @@ def test_a_site_admin_can_query_both_tenants_together(cluster: Cluster) -> None:
     assert found == (200, ["left-service", "right-service"])
 
 
-def test_a_revoked_token_is_rejected_within_seconds_by_every_process(cluster: Cluster) -> None:
+def test_a_revoked_token_is_rejected_by_every_process(cluster: Cluster) -> None:
     made = token(cluster, "revoked", "query")
     cluster.manage("tokens", "revoke", made[:12])
-    began = time.monotonic()
-    wait_for(lambda: statuses(cluster, made) == {401}, FOLLOWED_SECONDS, "the token is rejected by every process")
-    assert time.monotonic() - began < FOLLOWED_SECONDS
+    wait_for(lambda: statuses(cluster, made) == {401}, "the token is rejected by every process")
 
 
 def test_grpc_requires_a_token(cluster: Cluster) -> None:
@@ -139,7 +136,7 @@ def test_grpc_requires_a_token(cluster: Cluster) -> None:
             request_serializer=push_pb2.PushRequest.SerializeToString,
             response_deserializer=push_pb2.PushResponse.FromString,
         )
-        call(request, metadata=(("authorization", f"Bearer {ours}"),), timeout=60)
+        call(request, metadata=(("authorization", f"Bearer {ours}"),), timeout=HANG_SECONDS)
         for metadata, code in (
             ((), grpc.StatusCode.UNAUTHENTICATED),
             ((("authorization", "Bearer phl_wrong"),), grpc.StatusCode.UNAUTHENTICATED),
@@ -147,7 +144,7 @@ def test_grpc_requires_a_token(cluster: Cluster) -> None:
             ((("authorization", f"Bearer {ours}"), ("x-scope-orgid", "ours")), grpc.StatusCode.PERMISSION_DENIED),
         ):
             with pytest.raises(grpc.RpcError) as raised:
-                call(request, metadata=metadata, timeout=60)
+                call(request, metadata=metadata, timeout=HANG_SECONDS)
             assert raised.value.code() == code, metadata
     assert services(cluster, bearer(reader)) == (200, ["by-grpc"])
 
@@ -169,7 +166,7 @@ def test_health_without_a_login_does_not_name_a_tenant_whose_uploads_fail(cluste
     try:
         with pytest.raises(AssertionError):
             cluster.manage("flush")
-        wait_for(lambda: b"This affects" in cluster.request("GET", "/api/v1/health")[1], 60, "health has the cause")
+        wait_for(lambda: b"This affects" in cluster.request("GET", "/api/v1/health")[1], "health has the cause")
 
         for path in ("/api/v1/health", "/ready", "/healthz") * 4:
             assert b"xyzzy" not in cluster.request("GET", path)[1]

@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Callable
 
+from tests.integration.agent.receiver import ProfileReceiver
+from tests.support.waiting import wait_for
+
+#: Their tolerance is 0.28, and samples that follow the wall clock instead are off by 0.4 or more.
+MIN_SAMPLES = 80
 KINDS = ("bursts", "short_bursts", "threads", "short_threads", "event_loop", "native_threads", "fork_per_job")
 
 
@@ -18,3 +24,20 @@ def score(true: dict[str, float], shown_seconds: Callable[[str], float]) -> floa
     shown = {function: shown_seconds(function) for function in true}
     right = sum(min(true[function], shown[function]) for function in true)
     return right / max(sum(true.values()), sum(shown.values()))
+
+
+def share_tolerance(samples: int) -> float:
+    """Return five standard deviations of a share of one half, which varies the most, among so many samples.
+
+    Too few samples are an error, because any result would pass.
+    """
+    assert samples >= MIN_SAMPLES, f"only {samples} samples"
+    return 5 * math.sqrt(0.5 * 0.5 / samples)
+
+
+def assert_true_shares(receiver: ProfileReceiver, true: dict[str, float]) -> None:
+    """Check the CPU time of a program that has worked for a given CPU time, and so for a given number of samples."""
+    wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), "all CPU time arrives")
+    tolerance = share_tolerance(receiver.total("samples", __name__="process_cpu"))
+
+    assert score(true, receiver.cpu_seconds) >= 1 - tolerance, {name: receiver.cpu_seconds(name) for name in true}

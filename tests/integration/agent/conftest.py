@@ -12,6 +12,13 @@ from tests.support.clients.disclosure import disclosed_names, profiler_source
 from tests.support.cluster.cluster import ROOT
 
 
+@pytest.fixture(autouse=True)
+def fixed_pace(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """By default, the profiler takes fewer samples on a slower core, so their number would depend on the machine."""
+    if not request.node.get_closest_marker("default_pace"):
+        monkeypatch.setenv("_PHLARE_PACE", "fixed")
+
+
 @pytest.fixture
 def receiver() -> Iterator[ProfileReceiver]:
     with receiving() as made:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.integration.agent.receiver import ProfileReceiver, ReceivedSample, run
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 MIB = 1 << 20
 _WORKER = "worker"
@@ -128,7 +128,7 @@ def measure(command: Sequence[str], path: Path, tool: str = "", **variables: str
 
 def last_snapshot(receiver: ProfileReceiver) -> list[ReceivedSample]:
     """Return the memory in use of a program that has ended."""
-    wait_for(lambda: receiver.select("runs"), 120, "the last upload arrives")
+    wait_for(lambda: receiver.select("runs"), "the last upload arrives")
     samples = receiver.select("inuse_space")
     last_ns = max(sample.time_ns for sample in samples)
     return [sample for sample in samples if sample.time_ns == last_ns]

@@ -13,7 +13,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from phlareweb.common.proto import profile_pb2, push_pb2
-from tests.support.cluster.cluster import ROOT, clean_environment, wait_for
+from tests.support.cluster.cluster import ROOT, clean_environment
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 PROGRAMS = Path(__file__).parent / "programs"
 #: The profile that a sample type refers to by default, where several profiles have it.
@@ -51,7 +52,7 @@ class ProfileReceiver(ThreadingHTTPServer):
         """Run a command under ``phlare run``, and wait until it has succeeded and a profile has arrived."""
         done = run([*self.phlare_run(*options), *command], **variables)
         assert done.returncode == 0, done.stderr
-        wait_for(lambda: bool(self.samples), 30, f"a profile arrives; stderr: {done.stderr}")
+        wait_for(lambda: bool(self.samples), f"a profile arrives; stderr: {done.stderr}")
         return done
 
     def select(self, sample_type: str, function: str = "", **labels: str) -> list[ReceivedSample]:
@@ -155,5 +156,5 @@ def environment(**variables: str) -> dict[str, str]:
 def run(command: Sequence[str], **variables: str) -> subprocess.CompletedProcess[str]:
     """Run a command in the ``programs`` folder and wait for it to exit."""
     return subprocess.run(
-        command, cwd=PROGRAMS, env=environment(**variables), capture_output=True, text=True, timeout=240
+        command, cwd=PROGRAMS, env=environment(**variables), capture_output=True, text=True, timeout=HANG_SECONDS
     )

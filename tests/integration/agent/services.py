@@ -17,8 +17,9 @@ import celery
 import rq
 
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.queue_redis import QueueRedis
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 #: The mean CPU time of the two handlers.
 _REQUEST_SECONDS = 0.009
@@ -70,8 +71,8 @@ def shown_shares(
         first_sample = len(receiver.samples) if skipped_seconds else 0
         for _ in range(count):
             send()
-        wait_for(lambda: costs.read_bytes().count(b"\n") >= sent + count, 200, f"{service} has done its work")
-    wait_for(lambda: receiver.total("calls") >= costs.read_bytes().count(b"\n"), 30, "all calls arrive")
+        wait_for(lambda: costs.read_bytes().count(b"\n") >= sent + count, f"{service} has done its work")
+    wait_for(lambda: receiver.total("calls") >= costs.read_bytes().count(b"\n"), "all calls arrive")
     skipped_calls = receiver.total("calls")
     del receiver.samples[:first_sample]
     skipped_calls -= receiver.total("calls")
@@ -118,7 +119,7 @@ def _running(receiver: ProfileReceiver, command: Sequence[str], costs: Path, **v
     try:
         yield
         process.terminate()
-        process.wait(60)
+        process.wait(HANG_SECONDS)
     finally:
         process.kill()
         process.wait()
@@ -129,7 +130,7 @@ def _web_server(receiver: ProfileReceiver, service: str, costs: Path) -> Iterato
     port = free_port()
 
     def call(handler: str) -> None:
-        urllib.request.urlopen(f"http://127.0.0.1:{port}/{handler}", timeout=60).close()
+        urllib.request.urlopen(f"http://127.0.0.1:{port}/{handler}", timeout=HANG_SECONDS).close()
 
     def responds() -> bool:
         with suppress(OSError):
@@ -138,7 +139,7 @@ def _web_server(receiver: ProfileReceiver, service: str, costs: Path) -> Iterato
         return False
 
     with _running(receiver, [*WEB_SERVERS[service], str(port) if service == "uvloop" else f"127.0.0.1:{port}"], costs):
-        wait_for(responds, 120, f"{service} responds (see {costs.parent})")
+        wait_for(responds, f"{service} responds (see {costs.parent})")
         yield call
 
 

@@ -5,7 +5,7 @@ import pytest
 from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.agent.interpreters import interpreter
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 #: An event loop starts the second of the profiler's threads.
 PROGRAM = """

@@ -20,9 +20,9 @@ from phlareweb.attach.sampler import Sampler, find_program
 from phlareweb.attach.windows import Window, windows
 from tests.integration.agent.accuracy import score, true_costs
 from tests.integration.agent.receiver import PROGRAMS
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 #: Below the usual 90 to 99 %, for the sampling noise of short runs. Counting runnable threads scores 10 to 50 %.
 MIN_SCORE = 0.7
@@ -68,7 +68,6 @@ def test_cpu_time_is_attributed_to_the_function_that_used_it(kind: str) -> None:
     assert score(true, seconds.__getitem__) > MIN_SCORE, (true, seconds)
 
 
-@pytest.mark.quick
 def test_a_paused_program_loses_no_signal() -> None:
     with subprocess.Popen([sys.executable, "-c", SIGNALLED], stdout=subprocess.PIPE, text=True) as program:
         program.stdout.readline()
@@ -85,17 +84,16 @@ def test_native_adds_the_frames_of_c_libraries() -> None:
             Sampler(find_program(), program.pid, 50, False, False, with_native=True), 2, threading.Event()
         )
         try:
-            wait_for(lambda: "deflate" in seconds_by_function([next(profiles)]), 120, "a native frame")
+            wait_for(lambda: "deflate" in seconds_by_function([next(profiles)]), "a native frame")
         finally:
             profiles.close()
             program.send_signal(signal.SIGKILL)
 
 
-@pytest.mark.quick
 def test_a_child_of_a_sleeping_parent_is_found() -> None:
     with subprocess.Popen(["sh", "-c", "sleep 300 & echo $!; wait"], stdout=subprocess.PIPE) as parent:
         child = int(parent.stdout.readline())
-        wait_for(lambda: "State:\tS" in Path(f"/proc/{parent.pid}/status").read_text(), 30, "the parent waits")
+        wait_for(lambda: "State:\tS" in Path(f"/proc/{parent.pid}/status").read_text(), "the parent waits")
         sampler = ProcessSampler(parent.pid, CpuLedger(1), set(), {})
         sampler.skip_past_time()
         sampler.sample(None)

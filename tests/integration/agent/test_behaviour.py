@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, run
-from tests.support.agent.interpreters import PYTHONS
-from tests.support.cluster.cluster import wait_for
+from tests.support.agent.interpreters import PYTHONS, interpreter
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.default_pace]
 
 #: Each program, with its exit status and a part of its output that shows it did what it is meant to.
 PROGRAMS = {
@@ -43,7 +43,7 @@ def outcome(*command: str) -> tuple[int, str, list[str]]:
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
-@pytest.mark.quick
+@pytest.mark.oldest
 def test_output_and_exit_status_are_the_same(receiver: ProfileReceiver, name: str) -> None:
     command = (sys.executable, "behaviour.py", name)
     status, output = PROGRAMS[name]
@@ -59,7 +59,7 @@ def test_output_and_exit_status_are_the_same(receiver: ProfileReceiver, name: st
 @pytest.mark.parametrize("name", ["fork_alone", "fork_beside_thread"])
 @pytest.mark.external
 def test_the_profiler_does_not_change_fork_warnings(receiver: ProfileReceiver, python: str, name: str) -> None:
-    command = (python, "behaviour.py", name)
+    command = (interpreter(python), "behaviour.py", name)
 
     assert outcome(*receiver.phlare_run(), *command) == outcome(*command)
 
@@ -71,22 +71,24 @@ def test_one_binary_reads_stacks_labels_locks_and_exceptions_of_each_python(
 ) -> None:
     code = "import sys, resources; resources.all_types(); print(sys.version_info >= (3, 12))"
 
-    has_monitoring = receiver.profile([python, "-c", code], "--memory").stdout == "True\n"
+    has_monitoring = receiver.profile([interpreter(python), "-c", code], "--memory").stdout == "True\n"
 
-    wait_for(lambda: receiver.cpu_seconds("compute", step="all") > 0.05, 30, "the labelled CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("compute", step="all") > 0.05, "the labelled CPU time arrives")
     for sample_type in ("wall", "hold", "alloc_space"):
-        wait_for(lambda kind=sample_type: receiver.total(kind, "all_types", step="all") > 0, 30, sample_type)
+        wait_for(lambda kind=sample_type: receiver.total(kind, "all_types", step="all") > 0, sample_type)
     if has_monitoring:
-        wait_for(lambda: receiver.total("exceptions", "all_types", exception="builtins.KeyError") > 0, 30, "exceptions")
+        wait_for(lambda: receiver.total("exceptions", "all_types", exception="builtins.KeyError") > 0, "exceptions")
 
 
+@pytest.mark.slow
 def test_cpu_time_is_still_sampled_when_the_program_uses_its_own_signals(receiver: ProfileReceiver) -> None:
     receiver.profile([sys.executable, "behaviour.py", "use_own_signals"])
 
-    wait_for(lambda: receiver.cpu_seconds("compute") > 0.1, 30, "the CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("compute") > 0.1, "the CPU time arrives")
 
 
 @pytest.mark.parametrize("order", ["before", "after"])
+@pytest.mark.slow
 def test_opentelemetry_and_datadog_settings_do_not_displace_the_profiler(receiver: ProfileReceiver, order: str) -> None:
     instrument, profile = [str(Path(sys.executable).with_name("opentelemetry-instrument"))], receiver.phlare_run()
     wrappers = [*instrument, *profile] if order == "before" else [*profile, *instrument]
@@ -102,6 +104,4 @@ with trace.get_tracer("shop").start_as_current_span("checkout"):
     done = run([*wrappers, sys.executable, "-c", code], DD_SERVICE="shop", DD_ENV="test", **exporters)
 
     assert '"name": "checkout"' in done.stdout, done.stderr
-    wait_for(
-        lambda: receiver.cpu_seconds("compute") > 1.1, 30, f"the CPU time of both processes arrives; {done.stderr}"
-    )
+    wait_for(lambda: receiver.cpu_seconds("compute") > 1.1, f"the CPU time of both processes arrives; {done.stderr}")

@@ -12,9 +12,9 @@ import pytest
 from tests.integration.agent.programs.counted import CART_SECONDS, CARTS, FAILURES, ITEMS
 from tests.integration.agent.programs.short_requests import REQUESTS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, run
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 def calls_by_name(receiver: ProfileReceiver) -> Counter[str]:
@@ -25,7 +25,7 @@ def calls_by_name(receiver: ProfileReceiver) -> Counter[str]:
 
 
 def check_counts(receiver: ProfileReceiver, program: str) -> None:
-    wait_for(lambda: receiver.total("calls") > CARTS + FAILURES, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("calls") > CARTS + FAILURES, "all calls arrive")
     assert calls_by_name(receiver) == {"/cart": CARTS, "/fail": FAILURES, "[no route]": 1}
     assert receiver.total("failures") == receiver.total("failures", "OperationalError", route="/fail") == FAILURES
     assert receiver.total("calls", route="/cart") == CARTS
@@ -44,6 +44,7 @@ def check_counts(receiver: ProfileReceiver, program: str) -> None:
 
 
 @pytest.mark.parametrize("program", ["django_sync", "django_async", "flask", "fastapi"])
+@pytest.mark.oldest
 def test_concurrent_and_failing_requests_are_counted_with_the_lines_of_their_queries(
     receiver: ProfileReceiver, program: str, tmp_path: Path
 ) -> None:
@@ -58,7 +59,7 @@ def test_requests_shorter_than_a_tick_have_the_cpu_time_that_they_measured(
     receiver: ProfileReceiver, program: str, thread: str
 ) -> None:
     measured = json.loads(receiver.profile([sys.executable, "short_requests.py", program]).stdout)
-    wait_for(lambda: receiver.total("calls") == len(measured) * REQUESTS, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("calls") == len(measured) * REQUESTS, "all calls arrive")
 
     # Each route gets only a few samples, which alone would be off by tens of percent.
     shown = {route: receiver.cpu_seconds(route=route, thread=thread) for route in measured}
@@ -79,7 +80,7 @@ def test_a_sample_is_labelled_if_and_only_if_it_is_metered(receiver: ProfileRece
 
 def test_a_frequent_route_has_the_cpu_time_that_it_measured(receiver: ProfileReceiver) -> None:
     calls, seconds = json.loads(receiver.profile([sys.executable, "frequent_requests.py"]).stdout)
-    wait_for(lambda: receiver.total("calls") == calls, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("calls") == calls, "all calls arrive")
 
     assert receiver.cpu_seconds(route="/frequent") == pytest.approx(seconds, rel=0.25)
 
@@ -96,7 +97,7 @@ def test_calls_are_also_counted_without_the_native_extension(receiver: ProfileRe
 
 def test_nested_calls_and_calls_inherited_by_a_fork_count_once(receiver: ProfileReceiver) -> None:
     receiver.profile([sys.executable, "counted.py", "nested_and_forked"])
-    wait_for(lambda: receiver.total("calls") >= 13, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("calls") >= 13, "all calls arrive")
 
     assert calls_by_name(receiver) == {"/order": 4, "pay": 8, "/fork": 1}
     assert receiver.total("calls", route="/order") == 4

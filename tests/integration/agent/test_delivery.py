@@ -18,10 +18,10 @@ from phlareweb.agent.delivery.spool import spool_folder
 from phlareweb.common.proto import push_pb2
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.clients.scripted_server import ScriptedResponse, serving
-from tests.support.cluster.cluster import wait_for
 from tests.support.hosts.wrong_clock import wrong_clock
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 PRELUDE = """
 import os, sys, time
@@ -56,7 +56,6 @@ print(agent.flush())
     assert {one.labels["step"] for one in receiver.select("cpu") if "step" in one.labels} == {"first", "second"}
 
 
-@pytest.mark.quick
 def test_flush_returns_false_if_the_server_rejects_the_profile() -> None:
     with serving(ScriptedResponse(401, headers=(("Phlare-Reason", "unauthenticated"),))) as server:
         done = run(python("agent.start(); work('one'); print(agent.flush())"), PHLARE_AGENT_URL=server.url)
@@ -64,7 +63,6 @@ def test_flush_returns_false_if_the_server_rejects_the_profile() -> None:
     assert (done.stdout, done.stderr.count("HTTP 401")) == ("False\n", 1)
 
 
-@pytest.mark.quick
 def test_start_returns_false_if_the_uploader_cannot_run(receiver: ProfileReceiver) -> None:
     done = run(
         python("sys.executable = '/no/python'; print(agent.start()); work('one')"), PHLARE_AGENT_URL=receiver.url
@@ -77,7 +75,6 @@ def test_start_returns_false_if_the_uploader_cannot_run(receiver: ProfileReceive
 @pytest.mark.parametrize(
     ("options", "version"), [((), "7"), (("--release", "2"), "2"), (("--label", "release=3"), "3")]
 )
-@pytest.mark.quick
 def test_a_configured_release_precedes_a_detected_one(
     receiver: ProfileReceiver, options: tuple[str, ...], version: str
 ) -> None:
@@ -86,7 +83,6 @@ def test_a_configured_release_precedes_a_detected_one(
     assert {(one.labels["release"], one.labels["version"]) for one in receiver.samples} == {(version, version)}
 
 
-@pytest.mark.quick
 def test_a_detected_release_does_not_hide_a_label_of_the_program() -> None:
     code = "agent.start(); agent.labelled(version='own')(work)('one'); assert agent.flush()"
     with serving(ScriptedResponse(200)) as server:
@@ -175,14 +171,12 @@ assert agent.flush()
     assert list(Counter(one.labels["process"] for one in receiver.select("calls")).values()) == [200] * 16
 
 
-@pytest.mark.quick
 def test_resident_memory_needs_no_option(receiver: ProfileReceiver) -> None:
     receiver.profile(python("table = b'x' * (100 << 20); assert agent.flush()"))
 
     assert 100 < max(one.value for one in receiver.select("inuse_resident_space")) >> 20 < 140
 
 
-@pytest.mark.quick
 def test_mistyped_settings_are_reported_once(receiver: ProfileReceiver) -> None:
     code = "import subprocess; subprocess.run([sys.executable, '-c', 'pass'])"
     done = receiver.profile(python(code), "-l", "team=shop,region=eu", PHLARE_AGENT_LABEL="a=b")
@@ -195,7 +189,6 @@ def test_mistyped_settings_are_reported_once(receiver: ProfileReceiver) -> None:
 @pytest.mark.parametrize(
     ("flag", "variables", "cause"), [("-sE", "os.environ", "-E"), ("-s", "{'A': ''}", "PYTHONPATH")]
 )
-@pytest.mark.quick
 def test_a_launcher_that_escapes_is_reported(
     receiver: ProfileReceiver, tmp_path: Path, flag: str, variables: str, cause: str
 ) -> None:
@@ -247,7 +240,7 @@ def test_the_run_of_a_killed_uploader_is_counted_as_lost(
     assert re.fullmatch(
         r"phlare: job has lost 1 gap( of at least .*)? with 1 run, because the uploader .* killed\.", line
     )
-    wait_for(lambda: receiver.total("lost_runs") == 1, 30, "the server has the count")
+    wait_for(lambda: receiver.total("lost_runs") == 1, "the server has the count")
     assert (receiver.total("gap") >= 0.3e9, receiver.total("runs")) == (has_journal, 0)
     assert notices(receiver.profile(python("work('next')"), **state).stderr) == []
 
@@ -259,14 +252,13 @@ def test_a_profile_arrives_after_exit_once_the_server_has_started(tmp_path: Path
         [line], [spooled, *_] = done.stderr.splitlines(), sorted(spool_folder().iterdir())
         attempts, server.answers = len(server.requests), [ScriptedResponse(200)]
 
-        wait_for(lambda: not spooled.exists(), 60, "the copy on disk is deleted")
+        wait_for(lambda: not spooled.exists(), "the copy on disk is deleted")
 
     assert list(tmp_path.rglob("*.pb.gz")) == [], "pushing a saved profile would count the run twice"
     assert "is starting" in line
     assert server.requests[0][2] in [body for _, _, body in server.requests[attempts:]]
 
 
-@pytest.mark.quick
 def test_the_wall_clock_of_the_program_does_not_affect_timestamps(receiver: ProfileReceiver, tmp_path: Path) -> None:
     ahead, began_ns = [f"{name}={value}" for name, value in wrong_clock(tmp_path, 3600).items()], time.time_ns()
 

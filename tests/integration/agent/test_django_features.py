@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import time
 from collections import Counter
 from pathlib import Path
 
@@ -10,9 +11,9 @@ import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.clients.toolchains import python_with
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 #: As in ``programs/django_features.py``, which cannot be imported beside the tests' own settings.
 SECONDS, REQUESTS = 0.3, 6
@@ -30,14 +31,16 @@ def totals_by_task(receiver: ProfileReceiver, sample_type: str, **labels: str) -
 @pytest.mark.parametrize("package", ["django_tasks", *(["django.tasks"] if sys.version_info >= (3, 12) else [])])
 def test_each_task_is_a_call(receiver: ProfileReceiver, package: str) -> None:
     python = python_with(*BACKPORT) if package == "django_tasks" else sys.executable
+    began = time.monotonic()
     done = receiver.profile([str(python), "django_features.py", "run_tasks", package])
-    wait_for(lambda: receiver.total("calls") >= 15, 30, "the calls arrive")
+    elapsed_seconds = time.monotonic() - began
+    wait_for(lambda: receiver.total("calls") >= 15, "the calls arrive")
 
     assert totals_by_task(receiver, "calls") == {"charge": 3, "send_receipt": 6, "checkout": 3, "notify": 3}
     assert totals_by_task(receiver, "failures") == {"charge": 3}
     assert {sample.functions[0] for sample in receiver.select("failures")} == {"LookupError"}
     seconds = totals_by_task(receiver, "duration", __name__="calls")["send_receipt"] / 1e9
-    assert 6 * SECONDS < seconds < 12 * SECONDS
+    assert 6 * SECONDS < seconds < elapsed_seconds
     assert "a hook has raised" not in done.stderr
 
 
@@ -48,15 +51,15 @@ def test_a_worker_whose_tasks_are_unknown_is_a_run(
     (script := tmp_path / "manage.py").write_text(f"import time\ndef work(): time.sleep(1)\nwork()\n{ending}")
 
     run([*receiver.phlare_run(), sys.executable, str(script), "qcluster"])
-    wait_for(lambda: receiver.total("runs") + receiver.total("deaths") > 0, 30, "the end arrives")
+    wait_for(lambda: receiver.total("runs") + receiver.total("deaths") > 0, "the end arrives")
 
     assert (receiver.total("runs"), receiver.total("deaths")) == (runs, deaths)
-    assert receiver.total("backlog_wall", "work") / 1e9 == pytest.approx(runs, rel=0.4)
+    assert 0.6e9 * runs <= receiver.total("backlog_wall", "work") <= receiver.total("duration", __name__="runs")
 
 
 def test_what_an_async_view_runs_on_the_request_thread_is_below_the_view(receiver: ProfileReceiver) -> None:
     receiver.profile([sys.executable, "django_features.py", "async_view_under_wsgi"])
-    wait_for(lambda: receiver.total("calls") == REQUESTS, 30, "the calls arrive")
+    wait_for(lambda: receiver.total("calls") == REQUESTS, "the calls arrive")
 
     def is_in_view(functions: tuple[str, ...]) -> bool:
         """Return whether the view is inside the middleware, if the stack has that."""
@@ -65,4 +68,4 @@ def test_what_an_async_view_runs_on_the_request_thread_is_below_the_view(receive
 
     assert sum(sample.value for sample in receiver.select("queries") if is_in_view(sample.functions)) == REQUESTS
     wall_ns = sum(sample.value for sample in receiver.select("wall", method="GET") if is_in_view(sample.functions))
-    assert wall_ns / 1e9 == pytest.approx(2 * SECONDS * REQUESTS, rel=0.3)
+    assert 0.7e9 * 2 * SECONDS * REQUESTS < wall_ns < 1.3 * receiver.total("duration", __name__="calls")

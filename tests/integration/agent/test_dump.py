@@ -20,7 +20,10 @@ from phlareweb.attach.processes import family_of
 from phlareweb.cli.dump_view.collection import collect_dumps
 from tests.integration.agent.workloads import PROGRAMS
 from tests.support.agent.interpreters import interpreter
-from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, clean_environment, free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
+
+pytestmark = pytest.mark.integration
 
 PHLARE = [sys.executable, "-c", "from phlareweb.entry import phlare; phlare()"]
 RUN, STUCK = [*PHLARE, "run", "--"], str(PROGRAMS / "stuck.py")
@@ -68,7 +71,7 @@ class Programs:
 
     def stuck(self, name, python=sys.executable, **variables):
         program = self.start(*RUN, python, STUCK, name, **variables)
-        wait_for(lambda: program.pid in profiled_pids(), 60, "the profiler's start")
+        wait_for(lambda: program.pid in profiled_pids(), "the profiler's start")
         return program
 
     def dump(self, *arguments):
@@ -122,7 +125,7 @@ def test_one_stuck_worker_of_gunicorn_is_named_with_its_request_and_the_idle_one
     pytest.importorskip("gunicorn")
     port = free_port()
     server = programs.start(*RUN, sys.executable, "-m", "gunicorn", "-w16", f"-b127.0.0.1:{port}", "stuck:application")
-    wait_for(lambda: len(profiled_pids() & {*family_of(server.pid)}) == 17, 60, "all workers")
+    wait_for(lambda: len(profiled_pids() & {*family_of(server.pid)}) == 17, "all workers")
 
     with socket.create_connection(("127.0.0.1", port)) as client:
         client.sendall(b"GET /export HTTP/1.0\r\n\r\n")
@@ -144,7 +147,7 @@ def test_a_running_call_is_uploaded_with_its_pid_and_the_holder_of_its_lock(prog
         samples = receiver.select("samples", __name__="running_calls", task=task)
         return " ".join(name for sample in samples[-1:] for name in sample.functions if name.startswith("["))
 
-    wait_for(lambda: "holder" in notes("checkout"), 60, "the holder")
+    wait_for(lambda: "holder" in notes("checkout"), "the holder")
 
     place = r"contended_jobs.<locals>.refresh \(stuck.py:(\d+)\)"
     lock = rf"\[lock holder: refresh] \[lock held, seconds: \d+] \[lock taken in: {place}] \[lock holder in: {place}]"
@@ -195,7 +198,7 @@ def test_dumps_change_no_result_and_show_no_false_deadlock_under_contention(prog
             holders = () if entry.lock is None else dump.locks[entry.lock].holders
             assert all(holder.entry != index for holder in holders)
 
-    _, report = program.communicate(timeout=60)
+    _, report = program.communicate(timeout=HANG_SECONDS)
     assert program.returncode == 0, report
     assert "interrupted" not in report
 
@@ -260,7 +263,7 @@ def test_another_user_gets_no_response(programs):
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs a network namespace, in which no other test's program is listed")
 def test_without_a_pid_the_only_program_is_shown_and_several_are_listed(programs):
     namespace = programs.start("unshare", "--net", "sleep", "1000").pid
-    wait_for(lambda: Path(f"/proc/{namespace}/comm").read_text() == "sleep\n", 30, "the namespace")
+    wait_for(lambda: Path(f"/proc/{namespace}/comm").read_text() == "sleep\n", "the namespace")
     inside = ["nsenter", f"--net=/proc/{namespace}/ns/net"]
 
     def shows(text):
@@ -269,6 +272,6 @@ def test_without_a_pid_the_only_program_is_shown_and_several_are_listed(programs
 
     assert shows("None of your programs")
     first = programs.start(*inside, *RUN, sys.executable, STUCK, "lock_lost_in_fork")
-    wait_for(lambda: shows(f"process {first.pid}, and 1 more process"), 60, "the only program")
+    wait_for(lambda: shows(f"process {first.pid}, and 1 more process"), "the only program")
     programs.start(*inside, *RUN, sys.executable, STUCK, "two_locks")
-    wait_for(lambda: shows(f"Give the PID of one:\n  {first.pid}  "), 60, "the list")
+    wait_for(lambda: shows(f"Give the PID of one:\n  {first.pid}  "), "the list")

@@ -13,9 +13,9 @@ import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.agent.containers import CONTAINER
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 PRELUDE = """
 import ctypes, json, os, signal, subprocess, sys, time
@@ -52,12 +52,12 @@ def leaves(receiver: ProfileReceiver, sample_type: str) -> list[str]:
         ("os.abort()", -signal.SIGABRT, "signal SIGABRT", "process ended: signal SIGABRT"),
     ],
 )
-@pytest.mark.quick
+@pytest.mark.oldest
 def test_a_script_is_a_run_with_its_exit_status(
     receiver: ProfileReceiver, code: str, status: int, ending: str, failure: str | None
 ) -> None:
     assert run([*receiver.phlare_run(), *python(code)]).returncode == status
-    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+    wait_for(lambda: receiver.select("runs"), "the run arrives")
 
     assert leaves(receiver, "runs") == [ending]
     assert receiver.total("calls", task="python -c", call_kind="run") == 1
@@ -70,7 +70,7 @@ def test_a_job_that_is_stopped_has_failed_but_is_no_death(receiver: ProfileRecei
     # Below the init, the signal is known on any kernel.
     code = f"signal.signal(signal.{name}, signal.SIG_DFL); signal.raise_signal(signal.{name})"
     run([*receiver.phlare_run("--init"), *python(code)])
-    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+    wait_for(lambda: receiver.select("runs"), "the run arrives")
 
     assert leaves(receiver, "failures") == [f"process ended: signal {name}"] * (name != "SIGPIPE")
     assert leaves(receiver, "deaths") == []
@@ -92,21 +92,20 @@ def test_a_failed_run_has_the_line_that_ended_it(
 ) -> None:
     (tmp_path / "job.py").write_text(code)
     run([*receiver.phlare_run(), sys.executable, str(tmp_path / "job.py")])
-    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+    wait_for(lambda: receiver.select("runs"), "the run arrives")
 
     [sample] = receiver.select("failures")
     assert (sample.functions[0], sample.lines[1:]) == (failure, lines)
 
 
 @pytest.mark.parametrize(("variable", "code"), [("1", ""), ("", "import faulthandler; faulthandler.enable()")])
-@pytest.mark.quick
 def test_a_crash_is_reported_beside_the_faulthandler(receiver: ProfileReceiver, variable: str, code: str) -> None:
     code += "\nif os.fork() == 0: crash()\nprint(os.waitstatus_to_exitcode(os.wait()[1]))"
 
     done = receiver.profile(python(code), PYTHONFAULTHANDLER=variable)
 
     assert (int(done.stdout), done.stderr.count("Fatal Python error")) == (-signal.SIGSEGV, 1)
-    wait_for(lambda: receiver.total("deaths", "crash") == 1, 30, "the death arrives with its stack")
+    wait_for(lambda: receiver.total("deaths", "crash") == 1, "the death arrives with its stack")
 
 
 @pytest.mark.parametrize(
@@ -117,7 +116,6 @@ def test_a_crash_is_reported_beside_the_faulthandler(receiver: ProfileReceiver, 
         ("1", "os.abort()", "culprit()"),
     ],
 )
-@pytest.mark.quick
 def test_a_stack_overflow_and_an_abort_have_their_exact_stack(
     receiver: ProfileReceiver, faulthandler: str, statement: str, start: str
 ) -> None:
@@ -129,7 +127,7 @@ def culprit(): {statement}
 {start}
 """
     run([*receiver.phlare_run(), *python(code)], PYTHONFAULTHANDLER=faulthandler)
-    wait_for(lambda: receiver.total("deaths"), 60, "the death arrives")
+    wait_for(lambda: receiver.total("deaths"), "the death arrives")
 
     assert receiver.total("deaths", "culprit") == 1
 
@@ -164,13 +162,12 @@ def test_another_runtime_still_handles_a_crash(
     command = python(f"ctypes.CDLL('{library}').start({is_hotspot}); crash()")
 
     assert run(command).returncode == run([*receiver.phlare_run(), *command]).returncode == -number
-    wait_for(lambda: receiver.total("deaths", "crash") == 1, 60, "the death arrives with its stack")
+    wait_for(lambda: receiver.total("deaths", "crash") == 1, "the death arrives with its stack")
 
 
-@pytest.mark.quick
 def test_a_worker_that_calls_sys_exit_with_an_error_is_a_death(receiver: ProfileReceiver) -> None:
     receiver.profile(python("for status in (0, 1):\n if os.fork() == 0: serve(); sys.exit(status)\n os.wait()"))
-    wait_for(lambda: receiver.total("heartbeats", "stopped"), 60, "the last upload arrives")
+    wait_for(lambda: receiver.total("heartbeats", "stopped"), "the last upload arrives")
 
     assert leaves(receiver, "deaths") == ["exit status 1"]
 
@@ -203,7 +200,7 @@ def test_every_crash_is_a_failed_run_or_a_death(receiver: ProfileReceiver, role:
     def shown() -> int:
         return receiver.total("deaths", frame) + receiver.total("failures", frame)
 
-    wait_for(shown, 60, "the crash arrives")
+    wait_for(shown, "the crash arrives")
     assert shown() == 1
     assert receiver.total("deaths") <= 1
 
@@ -212,7 +209,7 @@ def test_every_crash_is_a_failed_run_or_a_death(receiver: ProfileReceiver, role:
 def test_a_child_that_exits_or_is_interrupted_is_no_death(receiver: ProfileReceiver, end: str) -> None:
     code = f"import multiprocessing as mp; child = mp.Process(target=exec, args=[{end!r}]); child.start(); child.join()"
     assert run([*receiver.phlare_run(), *python(code)]).returncode == 0
-    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+    wait_for(lambda: receiver.select("runs"), "the run arrives")
 
     assert receiver.select("deaths") == []
 
@@ -303,7 +300,7 @@ print(json.dumps([began, time.time_ns(), sum(os.times()[:4])]))
 """
     launched_ns = time.time_ns()
     began_ns, ended_ns, cpu_seconds = json.loads(receiver.profile(python(code)).stdout)
-    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+    wait_for(lambda: receiver.select("runs"), "the run arrives")
 
     [duration] = receiver.select("duration", __name__="runs")
     assert launched_ns < duration.time_ns - duration.value < began_ns < ended_ns < duration.time_ns < time.time_ns()
@@ -319,10 +316,9 @@ print(json.dumps([began, time.time_ns(), sum(os.times()[:4])]))
     assert 200 < receiver.total("peak_memory") >> 20 < 260
 
 
-@pytest.mark.quick
 def test_the_last_resident_memory_is_from_before_the_interpreter_frees_its_objects(receiver: ProfileReceiver) -> None:
     receiver.profile(python("table = b'x' * (100 << 20)"))
-    wait_for(lambda: receiver.select("runs"), 60, "the run arrives")
+    wait_for(lambda: receiver.select("runs"), "the run arrives")
 
     anonymous = receiver.select("inuse_resident_space", "[anonymous memory]")
     assert max(anonymous, key=lambda sample: sample.time_ns).value > 100 << 20
@@ -362,7 +358,7 @@ def test_a_program_is_a_server_if_its_main_thread_waits_for_connections(
         # The uploader searches for ports once per second.
         waits = ("accept", "serve_forever", "run_forever", "run")
         try:
-            wait_for(lambda: max(receiver.total("wall", name) for name in waits) > 3e9, 60, "it has waited for long")
+            wait_for(lambda: max(receiver.total("wall", name) for name in waits) > 3e9, "it has waited for long")
         finally:
             process.terminate()
 
@@ -372,7 +368,6 @@ def test_a_program_is_a_server_if_its_main_thread_waits_for_connections(
 
 
 @pytest.mark.parametrize("end", ["os.kill(os.getpid(), signal.SIGKILL)", "os._exit(0)"])
-@pytest.mark.quick
 def test_the_last_heap_of_a_worker_outlasts_its_successor(receiver: ProfileReceiver, end: str) -> None:
     code = f"""
 def load(): return b"x" * (100 << 20)
@@ -384,7 +379,7 @@ for size in (load, int):
 """
     receiver.profile(python(code), "--memory", PHLARE_AGENT_UPLOAD_SECONDS="300")
 
-    wait_for(lambda: receiver.total("inuse_peak_space", "load") >> 20 == 100, 30, "the peak arrives")
+    wait_for(lambda: receiver.total("inuse_peak_space", "load") >> 20 == 100, "the peak arrives")
 
 
 @pytest.mark.parametrize(
@@ -417,10 +412,10 @@ def test_the_fallback_reports_a_call_that_hangs_and_is_killed(receiver: ProfileR
 
     with subprocess.Popen(python(code), env=variables) as program:
         try:
-            wait_for(lambda: ages() - {">= 0 s", ">= 1 s"}, 60, "the call is two seconds old")
+            wait_for(lambda: ages() - {">= 0 s", ">= 1 s"}, "the call is two seconds old")
         finally:
             program.kill()
-    wait_for(lambda: receiver.total("deaths", "hang", task="hang") == 1, 30, "the death arrives")
+    wait_for(lambda: receiver.total("deaths", "hang", task="hang") == 1, "the death arrives")
 
     assert (receiver.total("calls"), receiver.total("failures", "hang")) == (21, 1)
 

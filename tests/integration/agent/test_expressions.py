@@ -7,8 +7,12 @@ import os
 import re
 import sys
 
+import pytest
+
 from tests.integration.agent.receiver import run
 from tests.integration.agent.workloads import MANY_SAMPLES
+
+pytestmark = pytest.mark.integration
 
 PHLARE = [sys.executable, "-c", "from phlareweb.entry import phlare; phlare()"]
 

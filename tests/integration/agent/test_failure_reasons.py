@@ -17,11 +17,11 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from tests.integration.agent.receiver import ProfileReceiver, run
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.queue_redis import QueueRedis
 from tests.support.histories.recorded_failures import LOCAL_FAILURES, SERVER_FAILURES, SYSTEMS
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 CLIENTS = 10
 
@@ -37,7 +37,7 @@ def connect(receiver: ProfileReceiver, is_listening: bool, **variables: str) -> 
             server.listen(64)
         port = server.getsockname()[1]
         done = receiver.profile([sys.executable, "unavailable.py", "connect", str(port)], no_proxy="*", **variables)
-    wait_for(lambda: receiver.total("outcomes") == CLIENTS, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("outcomes") == CLIENTS, "all calls arrive")
     assert "not counted" not in done.stderr
     assert "supported" not in done.stderr
     return port
@@ -93,7 +93,7 @@ def test_generated_histories_use_what_real_clients_upload(receiver: ProfileRecei
             stack.callback(server.shutdown)
         ports = {way: str(own.getsockname()[1]) for way, own in sockets.items()}
         receiver.profile([sys.executable, "unavailable.py", "use_servers", *ports.values()], no_proxy="*")
-    wait_for(lambda: receiver.total("outcomes") == len(SERVER_FAILURES), 30, "all calls arrive")
+    wait_for(lambda: receiver.total("outcomes") == len(SERVER_FAILURES), "all calls arrive")
 
     uploads = [by_call(receiver, sample_type) for sample_type in ("failures", "outcomes", "attempts")]
     assert {pair: [upload.get(" ".join(pair)) for upload in uploads] for pair in SERVER_FAILURES} == {
@@ -112,12 +112,11 @@ def write_expired_certificate(path: Path) -> None:
     path.write_bytes(private + builder.sign(key, None).public_bytes(Encoding.PEM))
 
 
-@pytest.mark.quick
 def test_an_exhausted_resource_is_the_reason_of_a_failure(receiver: ProfileReceiver, tmp_path: Path) -> None:
     write_expired_certificate(certificate := tmp_path / "expired.pem")
     with QueueRedis() as redis:
         receiver.profile([sys.executable, "unavailable.py", "exhaust", redis.url, str(certificate)])
-    wait_for(lambda: receiver.total("outcomes") == len(LOCAL_FAILURES) + 4, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("outcomes") == len(LOCAL_FAILURES) + 4, "all calls arrive")
 
     assert by_call(receiver, "outcomes") == {
         **{" ".join(pair): f"failed: {reason}" for pair, (_, reason) in LOCAL_FAILURES.items()},
@@ -132,10 +131,9 @@ def test_an_exhausted_resource_is_the_reason_of_a_failure(receiver: ProfileRecei
     assert not [text for text in receiver.texts if "xyzzy" in text or text == "<reason>"]
 
 
-@pytest.mark.quick
 def test_a_script_that_fails_has_a_reason_too(receiver: ProfileReceiver) -> None:
     run([*receiver.phlare_run(), sys.executable, "-c", "open('/dev/full', 'wb', 0).write(b'x')"])
-    wait_for(lambda: receiver.total("outcomes"), 30, "the run arrives")
+    wait_for(lambda: receiver.total("outcomes"), "the run arrives")
 
     assert list(by_call(receiver, "outcomes").values()) == ["failed: ENOSPC"]
     assert [sample.functions for sample in receiver.select("failures")] == [("OSError", "<module>")]

@@ -11,9 +11,10 @@ import pytest
 
 from tests.integration.agent.accuracy import score, true_costs
 from tests.integration.agent.receiver import ProfileReceiver
-from tests.support.cluster.cluster import ROOT, wait_for
+from tests.support.cluster.cluster import ROOT
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 TICK_MS = 4
 #: For each line of tick times, prints how often the test for periodic ticks is positive.
@@ -101,20 +102,22 @@ def test_random_requests_are_rarely_taken_for_a_schedule(count_positives, burst_
 @pytest.mark.parametrize(
     ("kind", "seconds", "idle"), [("fixed_schedule", "2.5", "1"), ("fixed_schedule_between_ticks", "1.5", "5")]
 )
+@pytest.mark.default_pace
 def test_work_on_a_fixed_schedule_is_attributed_to_its_function(
     receiver: ProfileReceiver, kind: str, seconds: str, idle: str
 ) -> None:
     true = true_costs(receiver.profile([sys.executable, "known_costs.py", kind, seconds, idle]).stdout)
-    wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), "all CPU time arrives")
 
     # If the phase lock is not detected, the score is 0.5 to 0.65 on an idle machine.
     assert score(true, receiver.cpu_seconds) >= 0.75, {name: receiver.cpu_seconds(name) for name in true}
 
 
+@pytest.mark.default_pace
 def test_a_fixed_schedule_on_one_core_is_right_or_has_a_notice(receiver: ProfileReceiver) -> None:
     confined = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0)))]
     done = receiver.profile([*confined, sys.executable, "known_costs.py", "fixed_schedule", "2.5"])
     true = true_costs(done.stdout)
-    wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), 30, "all CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), "all CPU time arrives")
 
     assert score(true, receiver.cpu_seconds) >= 0.75 or "fixed schedule" in done.stderr

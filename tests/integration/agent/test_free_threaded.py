@@ -11,15 +11,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.agent.accuracy import score, true_costs
+from tests.integration.agent.accuracy import assert_true_shares, score, true_costs
 from tests.integration.agent.installation import installed
 from tests.integration.agent.programs import linked_stacks, script_waits
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, run
 from tests.support.agent.interpreters import interpreter
+from tests.support.agent.parked_waits import assert_exact_path
 from tests.support.agent.stack_links import assert_linked
-from tests.support.cluster.cluster import ROOT, wait_for
+from tests.support.cluster.cluster import ROOT
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("free-threaded")]
+pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("free-threaded")]
 
 PYTHON = "3.14t"
 
@@ -46,10 +48,7 @@ def test_the_gil_stays_disabled(receiver: ProfileReceiver, site: Path) -> None:
 
 @pytest.mark.parametrize("kind", ["threads", "short_threads", "event_loop"])
 def test_cpu_time_has_the_right_function(receiver: ProfileReceiver, site: Path, kind: str) -> None:
-    true = true_costs(profile(receiver, site, "known_costs.py", kind, "2"))
-    wait_for(lambda: receiver.cpu_seconds() >= sum(true.values()), 30, "all CPU time arrives")
-
-    assert score(true, receiver.cpu_seconds) > 0.8
+    assert_true_shares(receiver, true_costs(profile(receiver, site, "known_costs.py", kind, "1")))
 
 
 def test_a_thread_with_its_own_copy_of_the_bytecode_has_the_right_lines(receiver: ProfileReceiver, site: Path) -> None:
@@ -57,7 +56,7 @@ def test_a_thread_with_its_own_copy_of_the_bytecode_has_the_right_lines(receiver
         "import sys, threading, line_costs; sys.stderr = sys.stdout; threading.Thread(target=line_costs.main).start()"
     )
     true = json.loads(profile(receiver, site, "-c", code, "2"))
-    wait_for(lambda: receiver.cpu_seconds() >= sum(true.values()), 30, "all CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds() >= sum(true.values()), "all CPU time arrives")
 
     source, shown = (PROGRAMS / "line_costs.py").read_text("utf-8").splitlines(), dict.fromkeys(true, 0.0)
     for sample in receiver.select("cpu", "checkout"):
@@ -73,18 +72,23 @@ def test_a_wait_in_a_child_task_or_a_pool_has_the_line_that_started_it(receiver:
     assert_linked(receiver, "wall", linked_stacks.WAITING)
 
 
-@pytest.mark.parametrize("name", ["tasks", "thread_pool"])
-def test_a_run_has_its_critical_path(receiver: ProfileReceiver, site: Path, name: str) -> None:
-    profile(receiver, site, "script_waits.py", name)
-    wait_for(lambda: receiver.total("runs") == 1, 30, "the run arrives")
+def test_a_run_has_the_waits_of_its_tasks(receiver: ProfileReceiver, site: Path) -> None:
+    profile(receiver, site, "parked_waits.py", "tasks", variables=["_PHLARE_PACE=on request"])
 
-    assert receiver.total("backlog_wall", script_waits.TRUTHS[name]) / 1e9 > 0.6 * script_waits.SECONDS
+    assert_exact_path(receiver, "tasks")
+
+
+def test_a_run_has_the_waits_of_its_jobs(receiver: ProfileReceiver, site: Path) -> None:
+    profile(receiver, site, "script_waits.py", "thread_pool")
+    wait_for(lambda: receiver.total("runs") == 1, "the run arrives")
+
+    assert receiver.total("backlog_wall", "download") / 1e9 > 0.6 * script_waits.SECONDS
 
 
 def test_counts_are_exact_despite_forks_and_restarts(receiver: ProfileReceiver, site: Path) -> None:
     calls, queries = json.loads(profile(receiver, site, "stress.py", "1", "300"))
 
-    wait_for(lambda: receiver.total("calls") >= calls and receiver.total("queries") >= queries, 60, "the counts arrive")
+    wait_for(lambda: receiver.total("calls") >= calls and receiver.total("queries") >= queries, "the counts arrive")
     assert (receiver.total("calls"), receiver.total("queries")) == (calls, queries)
 
 
@@ -107,5 +111,5 @@ def test_parallel_threads_have_exact_counts_and_no_data_race(
 
     calls, queries = json.loads(profile(receiver, tmp_path, "stress.py", "1", "150", "4", variables=variables))
 
-    wait_for(lambda: receiver.total("calls") >= calls and receiver.total("queries") >= queries, 60, "the counts arrive")
+    wait_for(lambda: receiver.total("calls") >= calls and receiver.total("queries") >= queries, "the counts arrive")
     assert (receiver.total("calls"), receiver.total("queries")) == (calls, queries)

@@ -8,9 +8,9 @@ import sys
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.default_pace]
 
 WAKE_UPS = """
 import asyncio, glob, json, time
@@ -128,6 +128,6 @@ def test_a_short_wait_of_a_script_is_right_after_a_long_one(
     receiver: ProfileReceiver, start: str, function: str
 ) -> None:
     seconds = float(receiver.profile([sys.executable, "-c", f"{SCRIPT}print({start})"]).stdout)
-    wait_for(lambda: receiver.total("runs") == 1, 30, "the run arrives")
+    wait_for(lambda: receiver.total("runs") == 1, "the run arrives")
 
     assert receiver.total("backlog_wall", function) / 1e9 == pytest.approx(seconds, abs=0.35)

@@ -19,10 +19,11 @@ import pytest
 
 from phlareweb.agent.delivery.cgroups import locate_cgroup
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, ReceivedSample, environment
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.queue_redis import QueueRedis
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 _GUNICORN = "gunicorn --preload --timeout 0 --bind ADDRESS"
 #: Three of them replace their worker after every few calls.
@@ -102,7 +103,7 @@ def causes(receiver: ProfileReceiver, sample_type: str) -> list[tuple[str, str]]
 
 def wait_for_ledger(receiver: ProfileReceiver, client: Client) -> None:
     with suppress(Exception):
-        wait_for(lambda: reported(receiver) == client.ledger(), 60, "the ledgers agree")
+        wait_for(lambda: reported(receiver) == client.ledger(), "the ledgers agree")
         return
     assert reported(receiver) == client.ledger()
 
@@ -119,7 +120,7 @@ def serving(receiver: ProfileReceiver, command: str, folder: Path, before: Seque
             # A result backend must not be shared between threads.
             with celery.Celery(broker=broker.url, backend=broker.url, set_as_current=False) as app:
                 return app.send_task(path).get(200)
-        with urllib.request.urlopen(f"http://{address}{path}", timeout=200) as response:
+        with urllib.request.urlopen(f"http://{address}{path}", timeout=HANG_SECONDS) as response:
             return response.read()
 
     def listens() -> bool:
@@ -138,10 +139,10 @@ def serving(receiver: ProfileReceiver, command: str, folder: Path, before: Seque
             start_new_session=True,
         )
         try:
-            wait_for(listens, 120, f"{program} listens (see {folder})")
+            wait_for(listens, f"{program} listens (see {folder})")
             yield Client(send, pool, folder)
             server.terminate()
-            server.wait(120)
+            server.wait(HANG_SECONDS)
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(server.pid, signal.SIGKILL)
@@ -158,7 +159,6 @@ def test_each_started_call_is_finished_failed_or_running(
             call = client.start(hang)
             wait_for(
                 lambda hang=hang: hang in map(fault_of, receiver.select("samples", __name__="running_calls")),
-                90,
                 f"the {hang} is shown at its line",
             )
             wait_for_ledger(receiver, client)
@@ -214,7 +214,7 @@ def limited_cgroup() -> Iterator[Path]:
             (folder / ("memory.swap.max" if location.is_v2 else "memory.swappiness")).write_text("0")
         yield folder
     finally:
-        wait_for(lambda: not (folder / "cgroup.procs").read_text(), 60, "the cgroup is empty")
+        wait_for(lambda: not (folder / "cgroup.procs").read_text(), "the cgroup is empty")
         folder.rmdir()
 
 
@@ -228,7 +228,7 @@ def test_a_worker_that_exceeds_its_memory_limit_is_told_from_one_that_is_killed(
         wait_for_ledger(receiver, client)
         assert client.start("leak").exception()
         call = client.start("deadlock")
-        wait_for(lambda: "deadlock" in map(fault_of, receiver.select("samples", __name__="running_calls")), 90, "hang")
+        wait_for(lambda: "deadlock" in map(fault_of, receiver.select("samples", __name__="running_calls")), "hang")
         client.kill_worker_of("deadlock")
         assert call.exception()
         client.succeed(1)  # a worker that is still booting misses the signal to stop, and its master kills it

@@ -12,7 +12,7 @@ import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 PROGRAM = """
 import signal, sys

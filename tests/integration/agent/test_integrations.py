@@ -16,12 +16,14 @@ import pytest
 from phlareweb.agent.integrations.graphql import MAX_OPERATIONS
 from phlareweb.agent.integrations.jobs import MAX_QUEUES
 from phlareweb.common.profiles.durations import DurationBucket, DurationHistogram, bucket_bound_ns
-from tests.integration.agent.programs.timed import MILLISECONDS, PAYMENTS, REPORTS
+from tests.integration.agent.accuracy import share_tolerance
+from tests.integration.agent.programs.timed import PAYMENTS, REPORTS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.support.cluster import postgresql
-from tests.support.cluster.cluster import ROOT, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 def by_leaf(receiver: ProfileReceiver, sample_type: str, **labels: str) -> Counter[str]:
@@ -32,7 +34,7 @@ def by_leaf(receiver: ProfileReceiver, sample_type: str, **labels: str) -> Count
 
 
 def wait_for_total(receiver: ProfileReceiver, sample_type: str, total: int, **labels: str) -> None:
-    wait_for(lambda: receiver.total(sample_type, **labels) >= total, 30, f"all {sample_type} arrive")
+    wait_for(lambda: receiver.total(sample_type, **labels) >= total, f"all {sample_type} arrive")
 
 
 @pytest.mark.parametrize("program", ["django", "django_asgi", "flask", "fastapi", "aiohttp", "celery"])
@@ -43,7 +45,7 @@ def test_calls_agree_with_a_clock_around_the_application(receiver: ProfileReceiv
     if program == "celery":
         report, pay, failures = {"task": "report"}, {"task": "pay"}, {"LookupError": 2}
 
-    durations = sorted(json.loads(receiver.profile([sys.executable, "timed.py", program]).stdout))
+    durations, in_pool_ns = json.loads(receiver.profile([sys.executable, "timed.py", program]).stdout)
     wait_for_total(receiver, "calls", REPORTS, **report)
 
     assert (receiver.total("calls", **report), receiver.total("calls", **pay)) == (REPORTS, len(PAYMENTS))
@@ -60,7 +62,10 @@ def test_calls_agree_with_a_clock_around_the_application(receiver: ProfileReceiv
     for percent in (50, 95):  # of 100 calls, any value between two neighbours is the percentile
         assert 0.95 * durations[percent - 1] <= histogram.quantile(percent / 100) <= 1.05 * durations[percent]
     assert wall_ns == pytest.approx(sum(durations), rel=0.1)
-    assert receiver.total("wall", "in_pool", **report) == pytest.approx(sum(MILLISECONDS) * 1e6, rel=0.5)
+    tolerance = share_tolerance(receiver.total("samples", __name__="wall", **report))
+    assert receiver.total("wall", "in_pool", **report) / wall_ns == pytest.approx(
+        in_pool_ns / sum(durations), abs=tolerance
+    )
     assert receiver.total("calls", __name__="call_samples", outcome="slow", **report) > 0
     assert receiver.total("calls", __name__="call_samples", outcome="failed", **pay) > 0
 
@@ -82,7 +87,10 @@ def test_an_application_without_a_framework_has_calls_by_method(receiver: Profil
     port = free_port()
 
     def responds(method: str = "GET") -> bool:
-        with suppress(ConnectionRefusedError), closing(HTTPConnection("127.0.0.1", port, timeout=120)) as connection:
+        with (
+            suppress(ConnectionRefusedError),
+            closing(HTTPConnection("127.0.0.1", port, timeout=HANG_SECONDS)) as connection,
+        ):
             connection.request(method, "/")
             return connection.getresponse().read() == b"ok"
         return False
@@ -90,7 +98,7 @@ def test_an_application_without_a_framework_has_calls_by_method(receiver: Profil
     arguments = [*receiver.phlare_run(), sys.executable, "-m", *command.format(port).split()]
     with subprocess.Popen(arguments, cwd=PROGRAMS, env=environment(PHLARE_AGENT_UPLOAD_SECONDS="1")) as server:
         try:
-            wait_for(responds, 120, "the server responds")
+            wait_for(responds, "the server responds")
             assert all(map(responds, ["POST", "PURGE", "MKCOL"]))
             wait_for_total(receiver, "calls", 4)
         finally:
@@ -129,7 +137,7 @@ CALLS_AND_FAILURES = {
 
 
 @pytest.mark.parametrize("program", CALLS_AND_FAILURES)
-@pytest.mark.quick
+@pytest.mark.oldest
 def test_calls_and_failures_are_exact(receiver: ProfileReceiver, program: str) -> None:
     calls, failures = CALLS_AND_FAILURES[program]
 
@@ -147,7 +155,6 @@ def test_celery_queues_have_no_delay_and_are_bounded_in_number(receiver: Profile
     assert [receiver.total("calls", queue=queue) for queue in ("0.mail", "user.0", "[other]")] == [3, 1, 2]
 
 
-@pytest.mark.quick
 def test_a_library_that_cannot_be_hooked_is_reported(receiver: ProfileReceiver, tmp_path: Path) -> None:
     for file in ("grpc/__init__.py", "grpc/aio.py"):
         (tmp_path / file).parent.mkdir(exist_ok=True)
@@ -159,6 +166,7 @@ def test_a_library_that_cannot_be_hooked_is_reported(receiver: ProfileReceiver, 
     assert "this version of grpc.aio is not fully supported: AttributeError" in done.stderr
 
 
+@pytest.mark.oldest
 def test_the_pinned_libraries_are_fully_supported(receiver: ProfileReceiver) -> None:
     modules = "aiohttp.web, asyncpg, celery.signals, django.core.handlers.asgi, dramatiq, fastapi, flask, gevent.pywsgi"
     modules += ", granian.asgi, graphql, grpc._server, gunicorn.workers.sync, psycopg, rq, sqlalchemy, uvicorn"
@@ -200,7 +208,6 @@ def test_only_an_unexpected_exception_of_a_resolver_fails_a_request(receiver: Pr
     assert receiver.total("failures") == receiver.total("failures", "broken") == 1
 
 
-@pytest.mark.quick
 def test_own_calls_need_no_profiler() -> None:
     done = run([sys.executable, "integrated.py", "own_calls"])
 

@@ -17,9 +17,10 @@ from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.agent.hook_contract import check_contract
 from tests.support.agent.interpreters import interpreter
 from tests.support.agent.stack_links import assert_linked
-from tests.support.cluster.cluster import ROOT, wait_for
+from tests.support.cluster.cluster import ROOT
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("interpreters")]
+pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("interpreters")]
 
 FALLBACKS = ("3.14t", "no-compiler")
 _SHORT_JOBS = """from concurrent.futures import ThreadPoolExecutor
@@ -73,7 +74,7 @@ def test_cpu_time_has_the_right_function_and_label(
     receiver: ProfileReceiver, profile: Profile, python: str, kind: str
 ) -> None:
     used = json.loads(profile(python, "three_workers.py", kind).stdout)
-    wait_for(lambda: receiver.cpu_seconds() >= sum(used.values()), 30, "all CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds() >= sum(used.values()), "all CPU time arrives")
 
     right = sum(min(seconds, receiver.cpu_seconds(name, step=name)) for name, seconds in used.items())
     print(f"{python} {kind}: {right / sum(used.values()):.0%}")
@@ -87,7 +88,7 @@ def test_a_task_leaves_the_wall_time_to_the_task_that_it_awaits(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
     profile(python, "awaited_tasks.py")
-    wait_for(lambda: receiver.total("calls") == len(awaited_tasks.CALLS), 30, "the calls arrive")
+    wait_for(lambda: receiver.total("calls") == len(awaited_tasks.CALLS), "the calls arrive")
 
     for name, (_, work) in awaited_tasks.CALLS.items():
         assert receiver.total("wall", work.__name__, task=name) > 0.8 * receiver.total("wall", task=name), name
@@ -110,7 +111,7 @@ def test_a_thread_counts_for_a_call_only_while_it_runs_a_job_during_that_call(
     receiver: ProfileReceiver, profile: Profile, command: str
 ) -> None:
     seconds = json.loads(profile(*command.split(), "other_threads.py").stdout)
-    wait_for(lambda: receiver.total("calls") == len(seconds), 30, "all calls arrive")
+    wait_for(lambda: receiver.total("calls") == len(seconds), "all calls arrive")
 
     in_threads = {name: receiver.total("wall", "_bootstrap", task=name) / 1e9 for name in seconds}
     assert in_threads["plain_thread"] == 0
@@ -144,26 +145,26 @@ def test_threads_are_profiled_where_no_timer_can_be_created(receiver: ProfileRec
     done = receiver.profile(["prlimit", "--sigpending=0", sys.executable, "three_workers.py", "threads"])
 
     seconds = json.loads(done.stdout)["encode"]
-    wait_for(lambda: receiver.cpu_seconds("encode", step="encode") > 0.7 * seconds, 30, "the CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("encode", step="encode") > 0.7 * seconds, "the CPU time arrives")
 
 
 def test_the_fallback_does_not_blame_a_wait_for_short_work(receiver: ProfileReceiver, profile: Profile) -> None:
     profile("no-compiler", "known_costs.py", "short_threads", "0.5")
-    wait_for(lambda: receiver.cpu_seconds() >= 0.5, 30, "all CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds() >= 0.5, "all CPU time arrives")
 
     assert receiver.cpu_seconds("wait") < 0.1
 
 
 def test_the_fallback_does_not_give_short_work_to_long_work(receiver: ProfileReceiver, profile: Profile) -> None:
     used = json.loads(profile("no-compiler", "mixed_steps.py").stdout)
-    wait_for(lambda: receiver.cpu_seconds() >= sum(used.values()), 30, "all CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds() >= sum(used.values()), "all CPU time arrives")
 
     assert 0.5 * used["long_step"] < receiver.cpu_seconds("long_step") < 1.1 * used["long_step"]
 
 
 def test_the_fallback_does_not_blame_a_return_without_a_gil(receiver: ProfileReceiver, profile: Profile) -> None:
     profile("3.14t", "-c", _SHORT_JOBS)
-    wait_for(lambda: receiver.cpu_seconds("score") > 0.2, 30, "the CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("score") > 0.2, "the CPU time arrives")
 
     on_return = [sample for sample in receiver.select("cpu") if (sample.functions[0], sample.lines[0]) == ("score", 6)]
     assert on_return == []
@@ -172,7 +173,7 @@ def test_the_fallback_does_not_blame_a_return_without_a_gil(receiver: ProfileRec
 @pytest.mark.parametrize("python", ["3.14", "3.15"])
 def test_under_the_jit_no_line_has_the_time_of_another(receiver: ProfileReceiver, python: str) -> None:
     done = receiver.profile([interpreter(python), "-c", _CONCATENATION], PYTHON_JIT="1")
-    wait_for(lambda: receiver.cpu_seconds("build") > 0.5, 30, "the CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("build") > 0.5, "the CPU time arrives")
 
     on_cheap_line = [one for one in receiver.select("cpu") if (one.functions[0], one.lines[0]) == ("build", 4)]
     assert sum(one.value for one in on_cheap_line) < 0.1 * receiver.total("cpu", "build")
@@ -182,13 +183,13 @@ def test_under_the_jit_no_line_has_the_time_of_another(receiver: ProfileReceiver
 def test_the_main_interpreter_is_profiled_beside_subinterpreters(receiver: ProfileReceiver, profile: Profile) -> None:
     profile("3.14", "undisturbed.py", "subinterpreters")
 
-    wait_for(lambda: receiver.cpu_seconds("compute") > 0.2, 30, "the CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("compute") > 0.2, "the CPU time arrives")
 
 
 def test_a_thread_has_its_waits_after_it_has_left_a_subinterpreter(receiver: ProfileReceiver, profile: Profile) -> None:
     profile("3.14", "undisturbed.py", "wait_after_subinterpreter")
 
-    wait_for(lambda: receiver.total("wall", "wait") > 0.9e9, 30, "the waits arrive")
+    wait_for(lambda: receiver.total("wall", "wait") > 0.9e9, "the waits arrive")
 
 
 def test_an_unsupported_child_is_reported_once_and_not_in_its_own_output(receiver: ProfileReceiver) -> None:
@@ -207,7 +208,7 @@ def test_an_extension_that_the_newest_python_built_profiles_an_older_one(
     done = run([str(site / "bin" / "phlare"), "run", "--url", receiver.url, "--", *program], PYTHONPATH=str(site))
 
     assert (done.returncode, "compiled part" in done.stderr) == (0, False), done.stderr
-    wait_for(lambda: receiver.cpu_seconds("parse", step="parse") > 0, 30, "the CPU time arrives")
+    wait_for(lambda: receiver.cpu_seconds("parse", step="parse") > 0, "the CPU time arrives")
 
 
 def test_each_package_of_the_server_has_a_wheel_for_the_newest_python() -> None:

@@ -21,9 +21,10 @@ from phlareweb.common.proto import profile_pb2
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.agent.terminal import run_in_terminal
 from tests.support.clients.scripted_server import ScriptedResponse, serving
-from tests.support.cluster.cluster import ROOT, wait_for
+from tests.support.cluster.cluster import ROOT
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 PYTHON = sys.executable
 PRELUDE = """
@@ -64,7 +65,6 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "cache" / "phlareweb" / "profiles"
 
 
-@pytest.mark.quick
 def test_the_program_has_its_pid_arguments_status_and_no_child(receiver: ProfileReceiver, tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text("import builtins\nbuiltins.is_mine = True\n")
     code = """
@@ -75,19 +75,17 @@ sys.exit(3)
 """
     command = [*phlare_run(receiver.url), *python(code), "--url", "x"]
     with subprocess.Popen(command, env=environment(PYTHONPATH=f"{tmp_path}:{ROOT}"), stdout=subprocess.PIPE) as process:
-        output, _ = process.communicate(timeout=120)
+        output, _ = process.communicate(timeout=HANG_SECONDS)
 
     assert (json.loads(output), process.returncode) == ([process.pid, ["--url", "x"], True], 3)
 
 
-@pytest.mark.quick
 def test_a_command_inherits_no_ignored_signal(receiver: ProfileReceiver) -> None:
     command = ["grep", "SigIgn", "/proc/self/status"]
     assert run([*phlare_run(receiver.url), *command]).stdout == run(command).stdout != ""
 
 
 @pytest.mark.parametrize("where", ["script", "PYTHONPATH", "sys.path"])
-@pytest.mark.quick
 def test_the_modules_of_a_project_are_not_shadowed(receiver: ProfileReceiver, tmp_path: Path, where: str) -> None:
     names = ["calendar", "dataclasses", "difflib", "inspect", "json", "struct", "token", "typing"]
     project = tmp_path / "project"
@@ -102,7 +100,7 @@ def test_the_modules_of_a_project_are_not_shadowed(receiver: ProfileReceiver, tm
     done = run([*phlare_run(receiver.url), PYTHON, str(script)], PYTHONPATH=path)
 
     assert done.stdout == f"{[True] * len(names)}\n", done.stderr
-    wait_for(lambda: receiver.cpu_seconds("job") > 0.05, 30, f"the program is profiled: {done.stderr}")
+    wait_for(lambda: receiver.cpu_seconds("job") > 0.05, f"the program is profiled: {done.stderr}")
 
 
 @pytest.mark.parametrize(
@@ -112,12 +110,10 @@ def test_the_modules_of_a_project_are_not_shadowed(receiver: ProfileReceiver, tm
         ["-c", "import dataclasses, inspect, pydoc; print(pydoc.inspect is inspect, type(inspect.__spec__.loader))"],
     ],
 )
-@pytest.mark.quick
 def test_modules_that_the_profiler_uses_work_as_usual(receiver: ProfileReceiver, arguments: list[str]) -> None:
     assert run([*phlare_run(receiver.url), PYTHON, *arguments]).stdout == run([PYTHON, *arguments]).stdout != ""
 
 
-@pytest.mark.quick
 def test_the_command_and_the_program_import_nothing_heavy(receiver: ProfileReceiver) -> None:
     imports = run([*phlare_run(receiver.url), PYTHON, "-c", "pass"], PYTHONPROFILEIMPORTTIME="1").stderr
     names = {line.rpartition("|")[2].strip() for line in imports.splitlines()}
@@ -149,7 +145,6 @@ def test_a_rejected_token_gives_one_line_without_link_or_secret() -> None:
 
 
 @pytest.mark.parametrize("prefix", [[], ["sh", "-c", 'exec "$@"', "sh"]])
-@pytest.mark.quick
 def test_isolated_python_gives_one_line_without_link(receiver: ProfileReceiver, prefix: list[str]) -> None:
     done = run([*phlare_run(receiver.url), *prefix, PYTHON, "-I", "-c", "print('done')"])
 
@@ -173,7 +168,7 @@ def test_a_fork_per_job_reuses_its_process_number(receiver: ProfileReceiver) -> 
     options = ("--label", "team=a,b", "-l", "zone=eu")
     receiver.profile(python("for _ in range(10): fork_job(0.05)"), *options, OTEL_SERVICE_NAME=f"jobs-{os.getpid()}")
 
-    wait_for(lambda: receiver.cpu_seconds("job") > 0.35, 30, "all jobs arrive")
+    wait_for(lambda: receiver.cpu_seconds("job") > 0.35, "all jobs arrive")
     series = {
         tuple(one.labels[name] for name in ("service_name", "host", "team", "zone", "process"))
         for one in receiver.select("cpu", "job")
@@ -193,7 +188,7 @@ def test_concurrent_programs_have_different_process_numbers(receiver: ProfileRec
         return {(one.labels["pod"], one.labels["process"]) for one in receiver.select("cpu", "job")}
 
     try:
-        wait_for(lambda: len(identities()) == 3, 120, "three processes report")
+        wait_for(lambda: len(identities()) == 3, "three processes report")
     finally:
         for program in programs:
             program.communicate(b"\n")
@@ -212,7 +207,7 @@ job(0.3)
     with subprocess.Popen([*phlare_run(receiver.url), *python(code)], env=environment(), **pipes) as process:
         assert b"Error" not in process.stderr.read()  # ends although the daemon lives on
 
-    wait_for(lambda: receiver.cpu_seconds("job") > 0.2, 120, "the daemon's work arrives")
+    wait_for(lambda: receiver.cpu_seconds("job") > 0.2, "the daemon's work arrives")
 
 
 def test_a_daemon_that_starts_after_the_run_has_ended_does_not_keep_stderr_open(receiver: ProfileReceiver) -> None:
@@ -228,18 +223,18 @@ job(0.3)
 """
     pipes = {"stdin": subprocess.PIPE, "stderr": subprocess.PIPE, "bufsize": 0}
     with subprocess.Popen([*phlare_run(receiver.url), *python(code)], env=environment(), **pipes) as process:
-        assert process.wait(120) == 0
+        assert process.wait(HANG_SECONDS) == 0
         process.stdin.write(b"x")
         os.set_blocking(process.stderr.fileno(), False)
-        wait_for(lambda: process.stderr.read() == b"", 30, "stderr ends")
+        wait_for(lambda: process.stderr.read() == b"", "stderr ends")
 
-    wait_for(lambda: receiver.cpu_seconds("job") > 0.2, 120, "the daemon's work arrives")
+    wait_for(lambda: receiver.cpu_seconds("job") > 0.2, "the daemon's work arrives")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can change its user")
 def test_a_fork_that_drops_its_privileges_is_still_profiled(receiver: ProfileReceiver) -> None:
     receiver.profile(python("if os.fork() == 0: os.setuid(65534); job(0.3); os._exit(0)\nos.wait()"))
-    wait_for(lambda: receiver.cpu_seconds("job") > 0.2, 30, "the fork's work arrives")
+    wait_for(lambda: receiver.cpu_seconds("job") > 0.2, "the fork's work arrives")
 
 
 @pytest.mark.parametrize("wrapper", [[], ["timeout", "100"]])
@@ -266,7 +261,6 @@ def test_a_terminal_shows_the_summary_and_the_link_to_the_run(receiver: ProfileR
     assert [one for one in samples if not start_ms <= one.time_ns // 10**6 < end_ms] == []
 
 
-@pytest.mark.quick
 def test_a_rejected_profile_is_saved_and_old_ones_are_deleted(cache: Path) -> None:
     cache.mkdir(parents=True)
     for number in range(MAX_CACHED_FILES):
@@ -299,7 +293,7 @@ def test_the_profile_of_a_killed_program_is_saved(receiver: ProfileReceiver, tmp
     command = [*phlare_run(receiver.url, "-o", str(output)), *python("job(1000)")]
     with subprocess.Popen(command, env=environment(), stderr=subprocess.PIPE) as process:
         try:
-            wait_for(lambda: receiver.cpu_seconds("job") > 0, 120, "the first profile")
+            wait_for(lambda: receiver.cpu_seconds("job") > 0, "the first profile")
         finally:
             process.kill()
         process.communicate()

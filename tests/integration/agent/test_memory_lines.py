@@ -11,13 +11,13 @@ import pytest
 
 from tests.integration.agent.leaks import GROWTHS, MIB, generate, last_snapshot, measure, sampled_lines
 from tests.integration.agent.receiver import ProfileReceiver
-from tests.support.agent.interpreters import interpreter
+from tests.support.agent.interpreters import PYTHONS, interpreter
+from tests.support.cases import cases, for_release
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
-PYTHONS = ("default", "3.12", "3.13", "3.14", "3.15")
-#: Each way of leaking runs on three of them.
-SEEDS = range(3 * len(GROWTHS))
+#: Each way of leaking runs once, and for a release on two more Pythons.
+SEEDS = [*range(len(GROWTHS)), *for_release(*range(len(GROWTHS), 3 * len(GROWTHS)))]
 
 
 def sampling_error(true_bytes: int, allocated_bytes: int) -> float:
@@ -42,7 +42,7 @@ def test_each_line_holds_what_the_program_has_retained(receiver: ProfileReceiver
         assert shown[line] == pytest.approx(true[line], abs=sampling_error(true[line], allocated)), program.source
 
 
-@pytest.mark.parametrize("python", [*PYTHONS, "sanitizers"])
+@pytest.mark.parametrize("python", cases([*PYTHONS, "sanitizers"], oldest=["default"]))
 def test_no_free_list_hides_an_allocation_and_deep_containers_are_still_freed(
     receiver: ProfileReceiver, request: pytest.FixtureRequest, python: str
 ) -> None:

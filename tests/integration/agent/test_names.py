@@ -9,7 +9,7 @@ import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, run
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 LIBRARY = """
 import asyncio, concurrent.futures, threading
@@ -106,6 +106,7 @@ def sent_names(receiver: ProfileReceiver, folder: Path, recorder: str, **variabl
 
 
 @pytest.mark.parametrize("recorder", ["native", "fallback"])
+@pytest.mark.oldest
 def test_names_keep_only_their_constant_words(receiver: ProfileReceiver, tmp_path: Path, recorder: str) -> None:
     threads, tasks = sent_names(receiver, tmp_path, recorder)
 

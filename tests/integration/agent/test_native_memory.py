@@ -14,9 +14,9 @@ from phlareweb.agent.schemas import NO_PYTHON_FRAME
 from tests.integration.agent.programs.native_heap import LARGE, WAYS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver
 from tests.support.agent.interpreters import interpreter
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("sanitizers")]
+pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("sanitizers")]
 
 #: Python's own small allocations add a sample here and there.
 NOISE = LARGE // 8
@@ -44,7 +44,7 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 def last_heap(receiver: ProfileReceiver) -> Counter[str]:
-    wait_for(lambda: bool(receiver.select("inuse_space", use="end")), 60, "the last snapshot arrives")
+    wait_for(lambda: bool(receiver.select("inuse_space", use="end")), "the last snapshot arrives")
     end = receiver.select("inuse_space", use="end")[0]
     held: Counter[str] = Counter()
     for sample in receiver.select("inuse_space", process=end.labels["process"]):

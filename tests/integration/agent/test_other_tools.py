@@ -11,8 +11,9 @@ import pytest
 
 from tests.integration.agent.receiver import environment, receiving
 from tests.support.agent.interpreters import interpreter
+from tests.support.waiting import HANG_SECONDS
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.xdist_group("other tools")]
+pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("other tools")]
 
 #: An event loop starts all of the profiler's threads. Each sampling mode needs work of its kind.
 PROGRAM = """
@@ -51,7 +52,7 @@ def pid() -> Iterator[str]:
 
 
 def output_of(*command: str, typed: str = "") -> str:
-    done = subprocess.run(command, input=typed, capture_output=True, text=True, timeout=60)
+    done = subprocess.run(command, input=typed, capture_output=True, text=True, timeout=HANG_SECONDS)
     assert done.returncode == 0, done.stderr
     return done.stdout
 

@@ -17,9 +17,10 @@ import pytest
 
 from tests.integration.agent.programs.outcomes import FIRST_EVENT_SECONDS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 NO_ROUTE = "[no route]"
 
@@ -44,7 +45,7 @@ class Client:
 
     def get(self, path: str, route: str) -> None:
         has_failed = True
-        with closing(HTTPConnection("127.0.0.1", self._port, timeout=120)) as connection:
+        with closing(HTTPConnection("127.0.0.1", self._port, timeout=HANG_SECONDS)) as connection:
             connection.request("GET", path)
             with suppress(HTTPException, ConnectionError), connection.getresponse() as response:
                 response.read()
@@ -120,10 +121,10 @@ def test_calls_and_failures_agree_with_the_client(receiver: ProfileReceiver, com
 
     with subprocess.Popen(arguments, cwd=PROGRAMS, env=environment(PHLARE_AGENT_UPLOAD_SECONDS="1")) as server:
         try:
-            wait_for(client.is_served, 120, "the server listens")
+            wait_for(client.is_served, "the server listens")
             for action, path, route in REQUESTS[command]:
                 action(client, path, route or path)
-            wait_for(lambda: receiver.total("calls") >= client.calls.total(), 60, "all calls arrive")
+            wait_for(lambda: receiver.total("calls") >= client.calls.total(), "all calls arrive")
         finally:
             server.terminate()
 

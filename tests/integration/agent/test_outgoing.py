@@ -18,10 +18,10 @@ from phlareweb.agent.integrations.destinations import UNNAMED_HOST
 from tests.integration.agent.programs.outgoing import DELAY, KINDS, delay
 from tests.integration.agent.programs.unescaped_passwords import NO_DNS
 from tests.integration.agent.receiver import ProfileReceiver, run
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.queue_redis import QueueRedis
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 BLOCKING_CLIENTS = ("http_client", "urllib", "requests", "httpx", "redis")
 CLIENTS = {
@@ -96,7 +96,7 @@ def check_calls(receiver: ProfileReceiver, services: Services, mode: str, output
     measured = json.loads(output)
     expected = {client: expected_calls(client, services, measured["grpc_port"]) for client in CLIENTS[mode]}
     total = sum(sum(calls.values()) for calls, _ in expected.values())
-    wait_for(lambda: receiver.total("requests") >= total, 30, "all outgoing calls arrive")
+    wait_for(lambda: receiver.total("requests") >= total, "all outgoing calls arrive")
 
     assert receiver.total("requests") == total
     for client, (calls, failures) in expected.items():
@@ -116,6 +116,7 @@ def check_calls(receiver: ProfileReceiver, services: Services, mode: str, output
 
 
 @pytest.mark.parametrize("mode", CLIENTS)
+@pytest.mark.oldest
 def test_counts_are_exact_and_times_include_every_delay(
     receiver: ProfileReceiver, services: Services, mode: str
 ) -> None:
@@ -142,7 +143,7 @@ def test_truncated_responses_proxies_and_calls_that_feed_an_upload(
     command = [sys.executable, "unusual_calls.py", services.port, services.closed_port]
 
     upload_seconds = float(receiver.profile(command, no_proxy="", http_proxy="").stdout)
-    wait_for(lambda: receiver.total("requests") >= 14, 30, "all outgoing calls arrive")
+    wait_for(lambda: receiver.total("requests") >= 14, "all outgoing calls arrive")
 
     for case, expected in {"truncated": (4, 4), "proxy": (4, 0), "upload": (6, 0)}.items():
         assert (receiver.total("requests", case=case), receiver.total("errors", case=case)) == expected, case
@@ -158,12 +159,12 @@ def test_no_path_key_header_or_credential_reaches_an_upload(
     command = [sys.executable, "private_requests.py", services.port, services.redis_url, str(tmp_path)]
 
     receiver.profile(command, "--sql", no_proxy="*")
-    wait_for(lambda: by_destination(receiver, "requests")["redis AUTH"] == 40, 30, "all outgoing calls arrive")
+    wait_for(lambda: by_destination(receiver, "requests")["redis AUTH"] == 40, "all outgoing calls arrive")
 
     commands = {"redis", "redis SET", "redis GET", "redis AUTH"}
     assert by_destination(receiver, "requests").keys() == {f"127.0.0.1:{services.port}", UNNAMED_HOST, *commands}
     assert not [text for text in receiver.texts if "zq" in text.lower()]
-    wait_for(lambda: receiver.total("runs"), 30, "the run arrives")
+    wait_for(lambda: receiver.total("runs"), "the run arrives")
     for kind in ("requests", "errors"):
         assert receiver.total(f"backlog_{kind}", call_kind="run") == receiver.total(kind)
 
@@ -171,7 +172,7 @@ def test_no_path_key_header_or_credential_reaches_an_upload(
 def test_no_client_sends_a_part_of_an_unescaped_password(receiver: ProfileReceiver, services: Services) -> None:
     command = [sys.executable, "malformed_urls.py", services.closed_port]
     done = receiver.profile(command, no_proxy="", http_proxy="", https_proxy="", **NO_DNS)
-    wait_for(lambda: receiver.total("runs"), 30, "the run arrives")
+    wait_for(lambda: receiver.total("runs"), "the run arrives")
 
     assert not [text for text in receiver.texts if "zq" in text.lower()]
     for client in done.stdout.split():
@@ -194,19 +195,18 @@ def test_a_routing_key_is_free_text(receiver: ProfileReceiver, free_text: str, q
     """
 
     receiver.profile([sys.executable, "-c", code], PHLARE_AGENT_FREE_TEXT=free_text)
-    wait_for(lambda: receiver.total("calls", __name__="calls", task="notify") == 3, 30, "the tasks arrive")
+    wait_for(lambda: receiver.total("calls", __name__="calls", task="notify") == 3, "the tasks arrive")
 
     assert {sample.labels["queue"] for sample in receiver.select("calls", task="notify")} == queues
     assert not [text for text in receiver.texts if "zq@" in text]
 
 
-@pytest.mark.quick
 def test_a_setting_turns_them_off(receiver: ProfileReceiver, services: Services) -> None:
     code = (
         f"import redis, sqlite3; redis.from_url({services.redis_url!r}).ping(); sqlite3.connect('').execute('SELECT 1')"
     )
 
     receiver.profile([sys.executable, "-c", code], PHLARE_AGENT_OUTGOING="0")
-    wait_for(lambda: receiver.total("queries"), 30, "the later query arrives")
+    wait_for(lambda: receiver.total("queries"), "the later query arrives")
 
     assert not receiver.select("requests")

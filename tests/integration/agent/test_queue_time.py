@@ -8,10 +8,10 @@ import sys
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.queue_redis import QueueRedis
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 #: Dramatiq's timestamps are whole milliseconds.
 ROUNDING_SECONDS = 0.002
@@ -22,7 +22,7 @@ def test_waits_agree_with_the_programs_clock_and_exclude_a_countdown(receiver: P
     with QueueRedis() as broker:
         bounds = json.loads(receiver.profile([sys.executable, "queued.py", program, broker.url]).stdout)
     calls = 8 if program == "requests" else len(bounds)
-    wait_for(lambda: receiver.total("calls") >= calls, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("calls") >= calls, "all calls arrive")
 
     assert receiver.total("queued") == len(bounds)
     ran = [

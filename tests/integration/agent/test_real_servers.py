@@ -19,11 +19,12 @@ from tests.integration.agent.programs.unescaped_passwords import NO_DNS
 from tests.integration.agent.receiver import ProfileReceiver
 from tests.support.clients.toolchains import python_with, require
 from tests.support.cluster import postgresql
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.queue_redis import QueueRedis
 from tests.support.ring.real_redis import server_binary
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 MYSQL_DRIVERS = ("aiomysql==0.3.2", "mysql-connector-python==26.10.0", "mysqlclient==2.3.2", "PyMySQL==1.2.4")
 
@@ -38,7 +39,7 @@ def running(port: int, folder: Path, *command: object) -> Iterator[int]:
 
     with subprocess.Popen(list(map(str, command)), cwd=folder) as process:
         try:
-            wait_for(is_listening, 120, f"{command[0]} listens")
+            wait_for(is_listening, f"{command[0]} listens")
             yield process.pid
         finally:
             process.kill()
@@ -53,7 +54,7 @@ def attempts(
 ) -> dict[str, str]:
     """Run the program, and return the only attempt of each call."""
     receiver.profile(list(map(str, (python, "real_servers.py", *arguments))))
-    wait_for(lambda: receiver.total("outcomes") == calls, 30, "all calls arrive")
+    wait_for(lambda: receiver.total("outcomes") == calls, "all calls arrive")
     of_calls = [sample for sample in receiver.select("attempts") if "task" in sample.labels]
     assert sum(sample.value for sample in of_calls) == calls, of_calls
     return {sample.labels["task"]: sample.functions[0] for sample in of_calls}
@@ -81,7 +82,7 @@ def test_each_mysql_driver_tells_a_bad_statement_from_a_lost_server(receiver: Pr
 
 def test_no_mysql_driver_sends_a_part_of_an_unescaped_password(receiver: ProfileReceiver) -> None:
     receiver.profile([str(python_with(*MYSQL_DRIVERS)), "real_servers.py", "mysql_urls"], **NO_DNS)
-    wait_for(lambda: receiver.total("outcomes", task="last"), 30, "all calls arrive")
+    wait_for(lambda: receiver.total("outcomes", task="last"), "all calls arrive")
 
     assert not [text for text in receiver.texts if "zq" in text.lower()]
     for driver in ("aiomysql", "connector", "pure connector", "mysqlclient", "pymysql"):
@@ -123,7 +124,7 @@ def test_only_the_dead_node_of_a_redis_cluster_has_errors(receiver: ProfileRecei
             clients.append(stack.enter_context(redis.Redis("127.0.0.1", port)))
             clients[-1].execute_command("CLUSTER ADDSLOTSRANGE", *slots)
         clients[1].execute_command("CLUSTER MEET", "127.0.0.1", doomed, first_bus)
-        wait_for(lambda: all(one.cluster("info")["cluster_state"] == "ok" for one in clients), 120, "the cluster forms")
+        wait_for(lambda: all(one.cluster("info")["cluster_state"] == "ok" for one in clients), "the cluster forms")
         seen = attempts(receiver, 8, "cluster", doomed, pids[0])
 
     for client in ("sync", "async"):
@@ -150,7 +151,7 @@ def test_a_master_has_its_name_in_sentinel(receiver: ProfileReceiver, tmp_path: 
 def test_celery_reports_when_tasks_are_due_and_which_it_discards(receiver: ProfileReceiver) -> None:
     with QueueRedis() as broker:
         receiver.profile([sys.executable, "real_servers.py", "celery", broker.url])
-    wait_for(lambda: receiver.total("outcomes", task="mail"), 30, "the last task arrives")
+    wait_for(lambda: receiver.total("outcomes", task="mail"), "the last task arrives")
 
     assert {sample.functions[0]: sample.value for sample in receiver.select("events")} == {
         "mail to later: due in 5 min": 1,
@@ -162,7 +163,7 @@ def test_celery_reports_when_tasks_are_due_and_which_it_discards(receiver: Profi
 def test_dramatiq_reports_held_tasks_and_sends_each_once_when_it_is_due(receiver: ProfileReceiver) -> None:
     with QueueRedis() as broker:
         receiver.profile([sys.executable, "real_servers.py", "dramatiq", broker.url])
-    wait_for(lambda: receiver.total("outcomes", task="mail"), 30, "the task arrives")
+    wait_for(lambda: receiver.total("outcomes", task="mail"), "the task arrives")
 
     assert {sample.functions[0]: sample.value for sample in receiver.select("events")} == {
         "mail to later: held for 0 min": 1,

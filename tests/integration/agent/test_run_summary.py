@@ -16,9 +16,9 @@ import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment
 from tests.support.agent.terminal import TerminalRun, run_in_terminal
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 _UNITS = {"ns": 1e-9, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "B": 1, "KiB": 2**10, "MiB": 2**20}
 _FIGURE = rf"~?(-?[\d.]+) ({'|'.join(_UNITS)})\b"
@@ -200,6 +200,7 @@ def test_without_a_terminal_the_report_follows_one_line_about_the_server(launche
     assert (launcher.folder / "pprof.html").read_bytes().startswith(b"\x1f\x8b")
 
 
+@pytest.mark.oldest
 def test_a_run_is_compared_with_the_last_one_and_shown_again(launcher: Launcher) -> None:
     first = launcher.run_without_terminal(PRELUDE + "busy(0.3)", "--against", "last", "--save", "first.run")
     second = launcher.run_without_terminal(PRELUDE + "time.sleep(2)\nbusy(0.3)", "--against", "last")
@@ -295,7 +296,7 @@ def test_a_notebook_shows_its_cells_and_uploads_their_text_only_on_request(
     assert [texts[f"<module> (In[3]:{line})"] for line in range(1, 5)] == [["| time.sleep(0.5)"]] * 4
     assert texts["<module> (In[3]:5)"] == ["| time.sleep(1)  # a private remark"]
     assert texts["score (In[1]:3)"][0].startswith("| while time.thread_time()")
-    wait_for(lambda: receiver.total("calls", task="notebook cell", call_kind="stream") == 3, 30, "the cells arrive")
+    wait_for(lambda: receiver.total("calls", task="notebook cell", call_kind="stream") == 3, "the cells arrive")
     assert any("a private remark" in text for text in receiver.texts) == bool(options)
 
 
@@ -396,7 +397,7 @@ if __name__ == "__main__": test_page()
     places = ("test_page (job.py:8)", "page (job.py:5)", "test_page (job.py:10)")
     assert [seconds[place] for place in places] == pytest.approx([1.5] * 3, rel=0.3)
     assert rows_of(lines, "GET /page")[0].place == places[1]
-    wait_for(lambda: receiver.total("calls", route="/page") == 1, 30, "the request arrives")
+    wait_for(lambda: receiver.total("calls", route="/page") == 1, "the request arrives")
     assert not receiver.select("runs")
 
 

@@ -11,9 +11,9 @@ import pytest
 
 from tests.integration.agent.programs.signalled import KINDS
 from tests.integration.agent.receiver import ProfileReceiver, run
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.default_pace]
 
 #: Per case. A handler with SA_RESTART swallows about one signal in 500.
 SIGNALS = int(os.environ.get("PHLARE_TEST_SIGNALS", "1000"))
@@ -53,6 +53,7 @@ def test_the_other_samplers_lose_no_signal(receiver: ProfileReceiver, sampler: s
 
 
 @pytest.mark.parametrize("sampler", SAMPLERS)
+@pytest.mark.oldest
 def test_no_blocking_call_fails_without_a_signal(receiver: ProfileReceiver, sampler: str) -> None:
     counts = result(receiver, sampler, "interrupted", SIGNALS / 2000)
 
@@ -64,4 +65,4 @@ def test_a_program_that_blocks_all_signals_collects_only_its_own(receiver: Profi
     assert result(receiver, sampler, "collected", 0.5) == {"pending": [], "inherits_mask": True, "receives_own": True}
 
     if sampler != "fallback":
-        wait_for(lambda: receiver.cpu_seconds("compute") > 0.8, 30, "both threads are still sampled")
+        wait_for(lambda: receiver.cpu_seconds("compute") > 0.8, "both threads are still sampled")

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 def test_interleaved_tasks_and_threads_have_their_own_span_and_labels(
@@ -20,7 +20,7 @@ def test_interleaved_tasks_and_threads_have_their_own_span_and_labels(
 ) -> None:
     saved = tmp_path / "run.pb.gz"
     spans = json.loads(receiver.profile([sys.executable, "traced.py"], "-o", str(saved)).stdout)
-    wait_for(lambda: receiver.cpu_seconds("untraced") > 0, 30, "the last samples arrive")
+    wait_for(lambda: receiver.cpu_seconds("untraced") > 0, "the last samples arrive")
 
     assert len(spans) == 2
     for function, ids in spans.items():

@@ -12,10 +12,11 @@ from tests.integration.agent.programs.linked_stacks import COMPUTING, WAITING, W
 from tests.integration.agent.receiver import ProfileReceiver
 from tests.support.agent.stack_links import assert_linked
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.oldest
 def test_a_call_has_the_waits_and_the_work_of_its_tasks_and_jobs(receiver: ProfileReceiver, loop: str) -> None:
     receiver.profile([sys.executable, "linked_stacks.py", "everything", loop])
 

@@ -10,10 +10,11 @@ import pytest
 
 from tests.integration.agent.programs import planned_stall
 from tests.integration.agent.receiver import ProfileReceiver, run
-from tests.support.agent.interpreters import PYTHONS
-from tests.support.cluster.cluster import wait_for
+from tests.support.agent.interpreters import interpreter
+from tests.support.cases import for_release
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.mark.parametrize("start", ["phlare run", "after importing uvloop"])
@@ -23,7 +24,7 @@ def test_a_blocking_call_in_one_request_of_50_is_the_top_row(receiver: ProfileRe
     else:
         code = f"import uvloop, loops, phlareweb.agent as agent; agent.start('late', {receiver.url!r})"
         done = run([sys.executable, "-c", f"{code}; uvloop.run(loops.blocked())"])
-    wait_for(lambda: receiver.total("calls") == 150, 30, f"all requests arrive; {done.stderr}")
+    wait_for(lambda: receiver.total("calls") == 150, f"all requests arrive; {done.stderr}")
 
     rows: Counter[tuple[str, str | None]] = Counter()
     for sample in receiver.select("stall"):
@@ -34,12 +35,14 @@ def test_a_blocking_call_in_one_request_of_50_is_the_top_row(receiver: ProfileRe
     assert receiver.total("stalls") == 3
 
 
-@pytest.mark.parametrize(("python", "loop"), [(sys.executable, "uvloop"), *[(one, "asyncio") for one in PYTHONS[1:]]])
+@pytest.mark.parametrize(
+    ("python", "loop"), [("", "uvloop"), ("3.12", "asyncio"), *for_release(("3.13", "asyncio"), ("3.14", "asyncio"))]
+)
 def test_code_garbage_collection_and_the_gil_are_distinguished(
     receiver: ProfileReceiver, python: str, loop: str
 ) -> None:
-    receiver.profile([python, "loops.py", "causes", loop])
-    wait_for(lambda: receiver.total("stalls") >= 4, 30, "four stalls arrive")
+    receiver.profile([interpreter(python) if python else sys.executable, "loops.py", "causes", loop])
+    wait_for(lambda: receiver.total("stalls") >= 4, "four stalls arrive")
 
     for function in ("compute", "read_legacy_database", "[garbage collection]", "[waiting for the GIL]"):
         assert 0.1 <= receiver.total("stall", function) / 1e9 <= 0.45, function
@@ -48,11 +51,12 @@ def test_code_garbage_collection_and_the_gil_are_distinguished(
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_an_idle_saturated_or_stopped_loop_has_no_stall(receiver: ProfileReceiver, loop: str) -> None:
     receiver.profile([sys.executable, "loops.py", "healthy", loop])
-    wait_for(lambda: receiver.total("wall", "run") > 0 and receiver.cpu_seconds() > 0.4, 30, "the samples arrive")
+    wait_for(lambda: receiver.total("wall", "run") > 0 and receiver.cpu_seconds() > 0.4, "the samples arrive")
 
     assert receiver.select("stall") == []
 
 
+@pytest.mark.default_pace
 def test_a_steady_loop_is_polled_less_often_but_its_stall_has_its_length(receiver: ProfileReceiver) -> None:
     threshold_ms = 4 * planned_stall.PERIOD_MS
     done = receiver.profile([sys.executable, "planned_stall.py"], PHLARE_AGENT_STALL_MS=str(threshold_ms))

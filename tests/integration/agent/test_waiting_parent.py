@@ -14,9 +14,10 @@ import psutil
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
-from tests.support.cluster.cluster import is_running, wait_for
+from tests.support.cluster.cluster import is_running
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 WORK = "import os, signal, sys, time; sum(n * n for n in range(2_000_000)); "
 OPTIONS = ("--save", "--html", "-o")
@@ -65,7 +66,7 @@ def test_the_program_stays_in_its_group_and_dies_with_the_parent(receiver: Profi
         parent.kill()
 
     assert group == os.getpgrp()
-    wait_for(lambda: not is_running(program), 30, "the program is killed too")
+    wait_for(lambda: not is_running(program), "the program is killed too")
 
 
 def test_a_caller_with_a_stopped_child_gets_no_hangup(receiver: ProfileReceiver, tmp_path: Path) -> None:

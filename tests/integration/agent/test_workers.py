@@ -19,9 +19,10 @@ import pytest
 from tests.integration.agent.receiver import ProfileReceiver, environment
 from tests.support.agent.containers import CONTAINER
 from tests.support.agent.uploaders import uploader_of
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 GUNICORN = "-m gunicorn --no-control-socket -b 127.0.0.1:{port} shop:app"
 UVICORN = "-m uvicorn --port {port} shop:app"
@@ -63,15 +64,20 @@ celery.signals.worker_ready.connect(lambda **_: hang.delay(), weak=False)
 
 @contextmanager
 def serving(receiver: ProfileReceiver, folder: Path, arguments: str, source: str) -> Iterator[int]:
+    """Run a server, and then stop it. Celery is killed, because it hangs if SIGTERM arrives as it replaces a worker."""
     (folder / "shop.py").write_text(source)
     port = free_port()
     command = [*receiver.phlare_run(), *[sys.executable] * arguments.startswith("-m")]
     command += arguments.format(port=port).split()
-    with subprocess.Popen(command, cwd=folder, env=environment(PHLARE_AGENT_UPLOAD_SECONDS="1")) as server:
+    variables = environment(PHLARE_AGENT_UPLOAD_SECONDS="1")
+    with subprocess.Popen(command, cwd=folder, env=variables, process_group=0) as server:
         try:
             yield port
         finally:
-            server.terminate()
+            if arguments.startswith(CELERY):
+                os.killpg(server.pid, signal.SIGKILL)
+            else:
+                server.terminate()
 
 
 def deaths(receiver: ProfileReceiver) -> list[tuple[str, ...]]:
@@ -94,15 +100,14 @@ def workers(receiver: ProfileReceiver, pool: str) -> int:
     ],
     ids=["gunicorn", "preload", "uvicorn", "lifespan", "celery"],
 )
-@pytest.mark.quick
 def test_a_crash_at_boot_is_one_death_with_its_exception_and_line(
     receiver: ProfileReceiver, tmp_path: Path, arguments: str, source: str, ending: str, exception: str
 ) -> None:
     (tmp_path / "shop.py").write_text(source)
     command = [*receiver.phlare_run(), sys.executable, *arguments.format(port=free_port()).split()]
 
-    subprocess.run(command, cwd=tmp_path, env=environment(), timeout=200)
-    wait_for(lambda: deaths(receiver), 60, "the death arrives")
+    subprocess.run(command, cwd=tmp_path, env=environment(), timeout=HANG_SECONDS)
+    wait_for(lambda: deaths(receiver), "the death arrives")
 
     assert deaths(receiver) == [(ending, exception)]
     assert [sample.lines[2] for sample in receiver.select("deaths") if sample.value] == [2]
@@ -120,15 +125,15 @@ def test_an_uploader_that_lags_still_reports_the_exceptions_of_dead_workers(
         return sum(not psutil.pid_exists(int(marker.stem)) for marker in tmp_path.glob("*.booted"))
 
     with subprocess.Popen(command, cwd=tmp_path, env=environment(), stdin=subprocess.PIPE, bufsize=0) as master:
-        wait_for((tmp_path / "ready").exists, 120, "the master is about to fork")
+        wait_for((tmp_path / "ready").exists, "the master is about to fork")
         uploader = uploader_of(psutil.Process(master.pid))
         uploader.suspend()
         try:
             master.stdin.write(b"\n")
-            wait_for(lambda: count_dead_workers() == 2, 60, "both workers have crashed")
+            wait_for(lambda: count_dead_workers() == 2, "both workers have crashed")
         finally:
             uploader.resume()
-    wait_for(lambda: deaths(receiver), 60, "the deaths arrive")
+    wait_for(lambda: deaths(receiver), "the deaths arrive")
 
     assert {exception for _, exception in deaths(receiver)} == {"ModuleNotFoundError"}
     assert receiver.total("deaths") == 2
@@ -136,11 +141,11 @@ def test_an_uploader_that_lags_still_reports_the_exceptions_of_dead_workers(
 
 def test_busy_time_is_the_time_in_requests_and_a_stop_is_no_death(receiver: ProfileReceiver, tmp_path: Path) -> None:
     with serving(receiver, tmp_path, f"{GUNICORN} --workers 2 --threads 3", SHOP) as port:
-        wait_for(lambda: workers(receiver, "web") == 6, 120, "the idle workers are counted")
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60) as response:
+        wait_for(lambda: workers(receiver, "web") == 6, "the idle workers are counted")
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=HANG_SECONDS) as response:
             seconds = float(response.read())
-        wait_for(lambda: receiver.total("heartbeats", "serving"), 60, "the master reports the request")
-    wait_for(lambda: receiver.total("heartbeats", "stopped") == 1, 60, "the stop arrives")
+        wait_for(lambda: receiver.total("heartbeats", "serving"), "the master reports the request")
+    wait_for(lambda: receiver.total("heartbeats", "stopped") == 1, "the stop arrives")
 
     assert seconds * 1e9 <= receiver.total("busy") == receiver.total("duration", __name__="calls")
     assert deaths(receiver) == []
@@ -148,17 +153,17 @@ def test_busy_time_is_the_time_in_requests_and_a_stop_is_no_death(receiver: Prof
 
 def test_a_worker_that_gunicorn_times_out_is_a_death_in_its_call(receiver: ProfileReceiver, tmp_path: Path) -> None:
     with serving(receiver, tmp_path, f"{GUNICORN} --timeout 10", SHOP) as port:
-        wait_for(lambda: workers(receiver, "web") == 1, 120, "the worker runs")
+        wait_for(lambda: workers(receiver, "web") == 1, "the worker runs")
         with socket.create_connection(("127.0.0.1", port)) as client:
             client.sendall(b"GET /hang HTTP/1.0\r\n\r\n")
-            wait_for(lambda: deaths(receiver), 60, "the death arrives")
+            wait_for(lambda: deaths(receiver), "the death arrives")
 
     assert (deaths(receiver), receiver.total("failures")) == ([("timed out", "hang")], 1)
 
 
 def test_a_task_beyond_its_hard_time_limit_is_a_death(receiver: ProfileReceiver, tmp_path: Path) -> None:
     with serving(receiver, tmp_path, f"{CELERY} --concurrency 2", TASKS):
-        wait_for(lambda: deaths(receiver), 200, "the death arrives")
+        wait_for(lambda: deaths(receiver), "the death arrives")
 
         assert (deaths(receiver), workers(receiver, "queue celery")) == ([("timed out", "hang")], 2)
         assert receiver.total("busy", "hang") > 2e9
@@ -166,7 +171,7 @@ def test_a_task_beyond_its_hard_time_limit_is_a_death(receiver: ProfileReceiver,
 
 def test_the_capacity_of_a_pool_that_scales_is_its_maximum(receiver: ProfileReceiver, tmp_path: Path) -> None:
     with serving(receiver, tmp_path, f"{CELERY} --autoscale 8,1", TASKS):
-        wait_for(lambda: receiver.total("busy", "hang") and workers(receiver, "queue celery"), 200, "the task runs")
+        wait_for(lambda: receiver.total("busy", "hang") and workers(receiver, "queue celery"), "the task runs")
 
         assert workers(receiver, "queue celery") == 8
 
@@ -175,9 +180,9 @@ def test_the_capacity_of_a_pool_that_scales_is_its_maximum(receiver: ProfileRece
 @pytest.mark.parametrize("options", ["--master", "--master --lazy-apps"])
 def test_the_uwsgi_program_reports_its_workers(receiver: ProfileReceiver, tmp_path: Path, options: str) -> None:
     with serving(receiver, tmp_path, f"{UWSGI} {options}", SHOP) as port:
-        wait_for(lambda: workers(receiver, "web") == 4, 60, "the idle workers are counted")
-        urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=60).close()
-        wait_for(lambda: receiver.total("wall", "app"), 60, "the request is sampled")
+        wait_for(lambda: workers(receiver, "web") == 4, "the idle workers are counted")
+        urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=HANG_SECONDS).close()
+        wait_for(lambda: receiver.total("wall", "app"), "the request is sampled")
 
     assert deaths(receiver) == []
 
@@ -222,7 +227,7 @@ def stop(container: subprocess.Popen) -> None:
 
 def send_request(port: int, path: str) -> socket.socket:
     client = socket.socket()
-    wait_for(lambda: client.connect_ex(("127.0.0.1", port)) == 0, 120, "the server listens")
+    wait_for(lambda: client.connect_ex(("127.0.0.1", port)) == 0, "the server listens")
     client.sendall(f"GET {path} HTTP/1.1\r\nHost: shop\r\n\r\n".encode())
     return client
 
@@ -235,7 +240,7 @@ def test_uvicorn_below_an_init_reports_its_stop_and_its_last_request(receiver: P
     with contained(receiver, tmp_path, UVICORN, ASGI) as (container, port), send_request(port, "/") as client:
         assert client.recv(12) == b"HTTP/1.1 200"
         stop(container)
-        container.wait(60)
+        container.wait(HANG_SECONDS)
 
     assert (last_heartbeat(receiver), receiver.total("calls", __name__="calls")) == ("stopped", 1)
 
@@ -257,9 +262,9 @@ def test_a_stop_is_reported_while_calls_still_drain(
         contained(receiver, tmp_path, arguments, source, C_FORCE_ROOT="1") as (container, port),
         send_request(port, "/hang") if "{port}" in arguments else nullcontext(),
     ):
-        wait_for(lambda: receiver.total("samples", __name__="running_calls"), 120, "the call runs")
+        wait_for(lambda: receiver.total("samples", __name__="running_calls"), "the call runs")
         stop(container)
-        wait_for(lambda: receiver.total("heartbeats", "stopped"), 25, "the stop arrives")
+        wait_for(lambda: receiver.total("heartbeats", "stopped"), "the stop arrives")
         assert container.poll() is None
 
     assert last_heartbeat(receiver) == "stopped"
@@ -278,8 +283,8 @@ def test_a_server_says_if_its_silence_would_prove_nothing(
     receiver: ProfileReceiver, tmp_path: Path, arguments: str, variables: dict[str, str], is_transient: bool
 ) -> None:
     with contained(receiver, tmp_path, arguments, SHOP, **variables) as (_, port), send_request(port, "/"):
-        wait_for(lambda: receiver.total("calls", __name__="calls"), 120, "the request arrives")
+        wait_for(lambda: receiver.total("calls", __name__="calls"), "the request arrives")
         sent = receiver.total("heartbeats")
-        wait_for(lambda: receiver.total("heartbeats") > sent, 60, "another heartbeat arrives")
+        wait_for(lambda: receiver.total("heartbeats") > sent, "another heartbeat arrives")
 
     assert (last_heartbeat(receiver) == "transient") == is_transient

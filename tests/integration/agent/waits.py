@@ -13,7 +13,8 @@ from typing import NamedTuple
 from tests.integration.agent.receiver import receiving
 from tests.support.clients.toolchains import python_with
 from tests.support.cluster import postgresql
-from tests.support.cluster.cluster import ROOT, wait_for
+from tests.support.cluster.cluster import ROOT
+from tests.support.waiting import wait_for
 from tests.support.waits.shares import largest_error, seconds_by_line
 
 #: The functions of ``programs/served_waits.py``, each with the packages that it needs beyond those of the tests.
@@ -69,7 +70,6 @@ def _measure(command: Sequence[str], python_path: str, **labels: str) -> LineSec
         expected = json.loads(receiver.profile(command, PYTHONPATH=python_path).stdout)
         wait_for(
             lambda: receiver.total("duration", __name__="calls", **labels) / 1e9 > 0.95 * sum(expected.values()),
-            30,
             "all calls arrive",
         )
         samples = receiver.select("wall", **labels) + receiver.select("backlog_wall", **labels)

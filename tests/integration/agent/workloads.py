@@ -17,7 +17,8 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from phlareweb.host.data_dir import redis_socket
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 PROGRAMS = Path(__file__).parent / "programs"
 PATHS = os.pathsep.join([str(PROGRAMS), str(PROGRAMS.parent / "project"), str(ROOT)])
@@ -53,7 +54,7 @@ class Profiled:
     def run(self, *command: str, **more: str) -> None:
         """Run a command and assert that it succeeds."""
         program = self.start(*command, **more)
-        _, output = program.communicate(timeout=120)
+        _, output = program.communicate(timeout=HANG_SECONDS)
         assert program.returncode == 0, output
         self.said.extend(output.splitlines())
 
@@ -108,17 +109,17 @@ class Server:
         def works(seconds: float) -> bool:
             with suppress(OSError):
                 amount = f"{seconds * self.per_second:g}"
-                urllib.request.urlopen(f"http://127.0.0.1:{port}{self.path}{amount}", timeout=60).close()
+                urllib.request.urlopen(f"http://127.0.0.1:{port}{self.path}{amount}", timeout=HANG_SECONDS).close()
                 return True
             return False
 
         try:
-            wait_for(lambda: works(SECONDS / 4), 60, f"{self.command} answers")
+            wait_for(lambda: works(SECONDS / 4), f"{self.command} answers")
             for _ in range(3):
                 assert works(SECONDS / 4)
         finally:
             server.terminate()
-            server.communicate(timeout=60)
+            server.communicate(timeout=HANG_SECONDS)
         return SECONDS
 
 
@@ -147,11 +148,11 @@ class Worker:
                 [PYTHON, "-c", f"from {self.application} import app; {send}; {send}"],
                 env={**clean_environment(), "PYTHONPATH": PATHS, **variables},
                 check=True,
-                timeout=90,
+                timeout=HANG_SECONDS,
             )
         finally:
             worker.terminate()
-            worker.communicate(timeout=60)
+            worker.communicate(timeout=HANG_SECONDS)
         return SECONDS
 
 

@@ -17,14 +17,14 @@ import pytest
 import yaml
 
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
-from tests.support.cluster.cluster import START_SECONDS, Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.findings.stored_incidents import close_cascade, store_cascade
+from tests.support.waiting import wait_for
 from tests.support.writing.remote_write import series, snappy
 
 PROGRAM = shutil.which("prometheus-alertmanager")
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(600),
     pytest.mark.skipif(PROGRAM is None, reason="no prometheus-alertmanager on this machine"),
 ]
 
@@ -46,7 +46,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.start()
     try:
         made.wait_until_whole(3)
-        wait_for((made.data_dir / "alertmanager").exists, START_SECONDS, "the Alertmanagers are supervised")
+        wait_for((made.data_dir / "alertmanager").exists, "the Alertmanagers are supervised")
         yield made
     finally:
         made.kill_everything()
@@ -114,7 +114,6 @@ def test_grafana_works_with_a_tenant_that_has_no_configuration(cluster: Cluster)
     assert new.get(f"{API}/silences") == []
     wait_for(
         lambda: not (cluster.data_dir / "alertmanager" / "tenants" / "new").exists(),
-        60,
         "the tenant's files are deleted",
     )
 
@@ -142,13 +141,13 @@ def test_an_incident_is_silenced_announced_and_resolved_through_alertmanager(clu
         headers = {"X-Scope-OrgID": tenant.name, "Content-Type": "application/json"}
         assert cluster.request("POST", "/api/v1/silences", body.encode(), headers)[0] == 201
         cluster.call(store_cascade, tenant.name)
-        wait_for(lambda: bool(tenant.get(f"{API}/alerts")), 120, "Alertmanager has the incident")
+        wait_for(lambda: bool(tenant.get(f"{API}/alerts")), "Alertmanager has the incident")
         [silence_id] = tenant.get(f"{API}/alerts")[0]["status"]["silencedBy"]
         assert chat.requests == []
         assert tenant.call("DELETE", f"/api/v1/silences/{silence_id}")[0] == 204
-        wait_for(lambda: len(chat.requests) == 1, 120, "the opening message arrives")
+        wait_for(lambda: len(chat.requests) == 1, "the opening message arrives")
         cluster.call(close_cascade, tenant.name)
-        wait_for(lambda: len(chat.requests) == 2, 120, "the closing message arrives")
+        wait_for(lambda: len(chat.requests) == 2, "the closing message arrives")
     opening, closing = messages(chat, "/hook")
     assert (opening["status"], closing["status"]) == ("firing", "resolved")
     assert opening["commonLabels"] == closing["commonLabels"]
@@ -164,9 +163,9 @@ def test_alertmanager_has_both_severities_of_an_escalated_incident_until_it_ends
     with serving(ScriptedResponse(200)) as chat:
         assert tenant.load(config("webhook", url=f"{chat.url}/hook"))[0] == 201
         cluster.call(store_cascade, tenant.name, True)
-        wait_for(lambda: severities() == {"warning", "critical"}, 120, "Alertmanager has both alerts")
+        wait_for(lambda: severities() == {"warning", "critical"}, "Alertmanager has both alerts")
         cluster.call(close_cascade, tenant.name)
-        wait_for(lambda: not severities(), 120, "both are resolved")
+        wait_for(lambda: not severities(), "both are resolved")
 
 
 def test_a_webhook_gets_the_same_messages_as_from_alertmanager(cluster: Cluster) -> None:
@@ -216,7 +215,7 @@ def test_a_webhook_gets_the_same_messages_as_from_alertmanager(cluster: Cluster)
         for step in (("", "abc"), ("a", "bc"), ("b", "c"), ("c", "")):
             if step[0]:
                 set_heat(**{step[0]: 0})
-            wait_for(lambda step=step: essence("/ours", *step) and essence("/theirs", *step), 120, f"both send {step}")
+            wait_for(lambda step=step: essence("/ours", *step) and essence("/theirs", *step), f"both send {step}")
             assert essence("/ours", *step) == essence("/theirs", *step)
         statuses = [message["status"] for message in messages(chat, "/ours")]
         assert "firing" not in statuses[statuses.index("resolved") :]
@@ -231,7 +230,7 @@ def test_alerts_templates_and_silences_are_isolated_per_tenant(cluster: Cluster)
             text = f'{{{{ define "slack.default.text" }}}}{tenant.name}: {{{{ .CommonLabels.of }}}}{{{{ end }}}}'
             assert tenant.load(config("slack", api_url=f"{chat.url}/{tenant.name}"), own=text)[0] == 201
             tenant.heat(2)
-        wait_for(lambda: messages(chat, "/red") and messages(chat, "/blue"), 120, "both chats are notified")
+        wait_for(lambda: messages(chat, "/red") and messages(chat, "/blue"), "both chats are notified")
         for name in ("red", "blue"):
             assert {one["attachments"][0]["text"] for one in messages(chat, f"/{name}")} == {f"{name}: {name}"}
         assert [one["name"] for one in red.get("/api/v1/receivers")["receivers"]] == ["own-alertmanager"]
@@ -265,15 +264,15 @@ def test_a_template_is_called_by_its_file_name_and_a_failed_delivery_is_shown(cl
         slack = config("slack", api_url=f"{chat.url}/shop", text='{{ template "text[1].tmpl" . }}')
         assert shop.load(slack)[0] == 201
         shop.heat(2)
-        wait_for(lambda: "chat/slack[0]" in receiver(shop)["message"], 120, "the failure is shown")
+        wait_for(lambda: "chat/slack[0]" in receiver(shop)["message"], "the failure is shown")
         assert (receiver(shop)["state"], "text[1].tmpl" in receiver(shop)["message"]) == ("failing", True)
         assert receiver(other)["message"] == ""
         assert "chat/slack[0]" in cluster.manage("rules", "receivers", "--tenant", "shop")
 
         assert shop.load(slack, **{"chat/text[1].tmpl": "{{ .CommonLabels.of }} is hot"})[0] == 201
-        wait_for(lambda: messages(chat, "/shop"), 120, "the chat is notified")
+        wait_for(lambda: messages(chat, "/shop"), "the chat is notified")
         assert messages(chat, "/shop")[0]["attachments"][0]["text"] == "shop is hot"
-        wait_for(lambda: receiver(shop)["state"] == "working", 60, "the failure is gone")
+        wait_for(lambda: receiver(shop)["state"] == "working", "the failure is gone")
     for tenant in (shop, other):
         tenant.call("DELETE", CONFIG)
 
@@ -287,10 +286,10 @@ def test_a_webhook_that_fails_is_shown_without_its_secret_until_it_recovers(clus
     with serving(ScriptedResponse(503)) as chat:
         assert tenant.load(config("webhook", url=f"{chat.url}/secret-path?key=secret"))[0] == 201
         tenant.heat(2)
-        wait_for(lambda: "chat/webhook[0]" in message(), 120, "the failure is shown")
+        wait_for(lambda: "chat/webhook[0]" in message(), "the failure is shown")
         assert "secret" not in message()
         chat.answers[:] = [ScriptedResponse(200)]
-        wait_for(lambda: not message(), 120, "the failure is gone")
+        wait_for(lambda: not message(), "the failure is gone")
     tenant.call("DELETE", CONFIG)
 
 
@@ -306,7 +305,7 @@ def test_a_configuration_cannot_reach_a_forbidden_network(cluster: Cluster) -> N
         url = f"http://{FORBIDDEN}:{internal.getsockname()[1]}/"
         assert tenant.load(config("webhook", url=url, http_config={"follow_redirects": True}))[0] == 201
         assert tenant.call("POST", f"{API}/alerts", b'[{"labels": {"alertname": "A"}}]')[0] == 200
-        wait_for(lambda: "403" in str(tenant.get("/api/v1/receivers")), 60, "the notification is rejected")
+        wait_for(lambda: "403" in str(tenant.get("/api/v1/receivers")), "the notification is rejected")
         assert select.select([internal], [], [], 0)[0] == []
 
 
@@ -321,7 +320,7 @@ def test_silences_come_back_from_the_database_if_their_folder_is_lost(cluster: C
             rows = connection.execute("SELECT silences FROM ingest_alertmanagerrecord WHERE tenant = 'restored'")
             return b"Known" in (rows.fetchone()[0] or b"")
 
-    wait_for(is_copied, 60, "the database has the silence")
+    wait_for(is_copied, "the database has the silence")
     [process] = [
         one
         for one in psutil.process_iter(["cmdline"])
@@ -329,7 +328,7 @@ def test_silences_come_back_from_the_database_if_their_folder_is_lost(cluster: C
     ]
     process.kill()
     shutil.rmtree(folder)
-    wait_for(lambda: "Known" in str(tenant.get(f"{API}/silences")), 60, "the new process has the silence")
+    wait_for(lambda: "Known" in str(tenant.get(f"{API}/silences")), "the new process has the silence")
 
 
 def test_a_configuration_that_is_too_costly_to_load_is_rejected(cluster: Cluster) -> None:
@@ -353,13 +352,13 @@ def test_no_firing_alert_is_resolved_by_a_killed_ingester_or_a_restart(cluster: 
 
     def goes_on(what: str) -> None:
         since = datetime.now(UTC)
-        wait_for(lambda: steady.evaluated() > since and steady.get(f"{API}/alerts"), 120, f"it fires after {what}")
+        wait_for(lambda: steady.evaluated() > since and steady.get(f"{API}/alerts"), f"it fires after {what}")
 
     with serving(ScriptedResponse(200)) as chat:
         assert steady.load(config("webhook", url=f"{chat.url}/hook", send_resolved=True))[0] == 201
         assert steady.silence("Other")[0] == 200
         steady.heat(2)
-        wait_for(lambda: messages(chat, "/hook"), 120, "the webhook is notified")
+        wait_for(lambda: messages(chat, "/hook"), "the webhook is notified")
         [before] = steady.get(f"{API}/alerts")
         cluster.kill("ingester-1")
         goes_on("an ingester was killed")
@@ -373,9 +372,9 @@ def test_no_firing_alert_is_resolved_by_a_killed_ingester_or_a_restart(cluster: 
         assert {one["status"] for one in messages(chat, "/hook")} == {"firing"}
 
         steady.heat(0)
-        wait_for(lambda: messages(chat, "/hook")[-1]["status"] == "resolved", 120, "the real resolution is sent")
+        wait_for(lambda: messages(chat, "/hook")[-1]["status"] == "resolved", "the real resolution is sent")
         killed = alertmanagers(cluster)
         for one in killed:
             one.kill()
         psutil.wait_procs(killed, 60)
-        wait_for(lambda: steady.get(f"{API}/silences"), 120, "Alertmanager is back")
+        wait_for(lambda: steady.get(f"{API}/silences"), "Alertmanager is back")

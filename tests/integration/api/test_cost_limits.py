@@ -20,13 +20,14 @@ import psutil
 import pytest
 
 from tests.support.cluster import planted_faults
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.cluster.planted_faults import ALLOCATION, ARRAY_ALLOCATION, HUGE_ALLOCATION, LOOP
 from tests.support.profiles.pprof import pprof
 from tests.support.site.push_requests import PUSH, push_request
+from tests.support.waiting import wait_for
 from tests.support.writing.remote_write import field
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.integration
 
 MIB = 1 << 20
 CPU_SECONDS, MEMORY_BYTES, THREADS = 1, 64 * MIB, 8
@@ -175,10 +176,10 @@ def test_a_flood_of_endless_pushes_delays_no_other_tenant_and_ends_with_its_clie
         for _ in range(pushes):
             client = clients.enter_context(closing(http.client.HTTPConnection("127.0.0.1", server.cluster.port)))
             client.request("POST", f"/{PUSH}", valid_push(LOOP.encode()), {**PROTO, "X-Scope-OrgID": "flood"})
-        wait_for(lambda: server.cpu_seconds > cpu_seconds + 0.8, 120, "the expensive pushes take turns")
+        wait_for(lambda: server.cpu_seconds > cpu_seconds + 0.8, "the expensive pushes take turns")
         quiet_seconds = [server.quiet_push_seconds() for _ in range(4)]
     cpu_seconds = server.cpu_seconds
-    wait_for(server.is_idle, 120, "the pushes end")
+    wait_for(server.is_idle, "the pushes end")
 
     assert max(quiet_seconds) < 1
     assert server.cpu_seconds - cpu_seconds < THREADS * CPU_SECONDS / 3

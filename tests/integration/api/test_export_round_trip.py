@@ -11,10 +11,11 @@ from urllib.parse import urlencode
 import pytest
 
 from ingest.profiles.exports.collapsed import frame_name
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof import pprof
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 WALL = "wall:wall:nanoseconds:wall:nanoseconds"
@@ -105,7 +106,7 @@ def test_stacks_survive_export_and_reimport(cluster: Cluster, start_ms: int, for
         content = content.replace(b"original", service.encode())
     status, body, _ = cluster.request("POST", address.format(name=service), content, headers=headers)
     assert status == 200, body
-    wait_for(lambda: bool(types_of(cluster, start_ms, service)), 90, f"{service} is seen")
+    wait_for(lambda: bool(types_of(cluster, start_ms, service)), f"{service} is seen")
     [profile_type] = types_of(cluster, start_ms, service)
     assert profile_type.split(":")[2] == "nanoseconds"
     assert stacks(cluster, start_ms, service, profile_type) == carried(form)

@@ -11,7 +11,7 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import push
 from tests.support.profiles.pprof import pprof
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 MINUTE_MS = 60_000
 

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, clean_environment, free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -27,16 +28,17 @@ def test_idle_connections_are_closed_after_the_configured_time(tmp_path: Path) -
     command = [sys.executable, "-m", "phlareweb.web_main", "--port", str(port)]
     with (tmp_path / "log").open("wb") as log:
         server = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=log, stderr=subprocess.STDOUT)
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=HANG_SECONDS)
     try:
-        wait_for(lambda: _is_served(connection), 120, "the server responds")
-        responded_at = time.monotonic()
+        wait_for(lambda: _is_served(connection), "the server responds")
+        requested_at = time.monotonic()
+        assert _is_served(connection)
         assert connection.sock.recv(1) == b"", "nothing is sent before it is closed"
-        assert IDLE_SECONDS - 0.5 < time.monotonic() - responded_at < 20, "not after the 30 s of the server's own"
+        assert IDLE_SECONDS - 0.5 < time.monotonic() - requested_at < 29, "the HTTP server's own default is 30 s"
     finally:
         connection.close()
         server.terminate()
-        server.wait(30)
+        server.wait(HANG_SECONDS)
 
 
 def _is_served(connection: http.client.HTTPConnection) -> bool:

@@ -12,15 +12,16 @@ import pytest
 from ingest.metrics.remote_write import read_version_1, unpack_snappy
 from ingest.metrics.sent_samples import SentSamples
 from ingest.profiles.formats.message_fields import Fields
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.formats.otlp.metrics import request
 from tests.support.promql.histograms import listed
 from tests.support.promql.native_exporter import NativeExporter
 from tests.support.promql.prometheus_servers import PROMETHEUS, Api, prometheus
+from tests.support.waiting import wait_for
 from tests.support.writing.native_histograms import whole
 from tests.support.writing.remote_write import field, snappy
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 #: Before version 3, Prometheus had no other histogram functions and interpolated linearly within a bucket. Quantiles
 #: and fractions are therefore taken at bucket bounds. Each range covers all samples or starts between two samples.
@@ -72,7 +73,7 @@ def test_results_match_prometheus_from_heads_and_from_blocks(shared_cluster: Clu
         closing(NativeExporter(port)),
         prometheus(tmp_path, {"native": port}, f"{address}/api/v1/push", are_native=True) as theirs,
     ):
-        wait_for(lambda: ours.value(f"count_over_time({steady})") >= 13, 120, "some scrapes have arrived")
+        wait_for(lambda: ours.value(f"count_over_time({steady})") >= 13, "some scrapes have arrived")
         [line] = result(theirs, "query", query=steady)
         timestamp = round(line["histograms"][10][0] + 0.5, 3)
         queries: list[dict[str, Any]] = [{"address": "query", "query": one, "time": timestamp} for one in EXPRESSIONS]
@@ -90,7 +91,7 @@ def test_results_match_prometheus_from_heads_and_from_blocks(shared_cluster: Clu
     assert result(ours, **queries[1]) == wanted[1], "samples have the same digits"
     shared_cluster.manage("flush")
     blocks = shared_cluster.data_dir / "bucket" / "anonymous" / "metrics"
-    wait_for(lambda: len(list(blocks.glob("*/histograms.parquet"))) >= 3, 60, "the blocks are in the bucket")
+    wait_for(lambda: len(list(blocks.glob("*/histograms.parquet"))) >= 3, "the blocks are in the bucket")
     assert not (found := differences()), found
 
 
@@ -117,7 +118,7 @@ def test_otlp_deltas_are_summed_recorded_by_a_rule_and_read_remotely(shared_clus
         == 202
     )
     try:
-        wait_for(lambda: ours.value("histogram_count(twice)") == 12, 120, "the rule has recorded")
+        wait_for(lambda: ours.value("histogram_count(twice)") == 12, "the rule has recorded")
     finally:
         shared_cluster.request("DELETE", rules)
     [line] = result(ours, "query", query="twice")

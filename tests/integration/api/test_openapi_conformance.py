@@ -1,6 +1,6 @@
 """Valid and invalid requests generated from the OpenAPI document cause no server error on a real cluster.
 
-Schemathesis reads ``/api/v1/openapi.json`` and sends requests for a bounded time. Most are deliberately invalid.
+Schemathesis reads ``/api/v1/openapi.json`` and sends requests for each operation. Most are deliberately invalid.
 """
 
 import os
@@ -13,30 +13,30 @@ import pytest
 
 from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof import pprof
+from tests.support.waiting import HANG_SECONDS
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
-SECONDS = 25
-#: Fewer requests are sent as an administrator, because each needs a password check.
-ADMINISTRATION_SECONDS = 12
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+#: Generated requests per operation.
+EXAMPLES = 3
 ADMINISTRATION = r"^/api/v1/(ring|audit|tokens|whoami|status)"
 PASSWORD = "for tests"
 
 
-def request_everything(cluster: Cluster, folder: Path, seconds: int, *more: str) -> None:
-    """Run Schemathesis for ``seconds``. Fails on a server error, or if the cluster is not ready afterwards."""
+def request_everything(cluster: Cluster, folder: Path, *more: str) -> None:
+    """Run Schemathesis. Fails on a server error, or if the cluster is not ready afterwards."""
     ended = subprocess.run(
         [
             str(Path(sys.executable).with_name("schemathesis")),
             "run",
             f"http://127.0.0.1:{cluster.port}/api/v1/openapi.json",
             "--checks=not_a_server_error,response_schema_conformance,content_type_conformance",
-            "--phases=examples,coverage,fuzzing",
-            f"--max-time={seconds}",
+            "--phases=examples,fuzzing",
+            f"--max-examples={EXAMPLES}",
             "--seed=1",
             "--no-shrink",
             "--continue-on-failure",
             "--workers=1",  # concurrent parsing in threads occasionally crashes CPython 3.11
-            "--request-timeout=60",
+            f"--request-timeout={HANG_SECONDS}",
             "--suppress-health-check=all",
             "--warnings=off",
             "--no-color",
@@ -46,7 +46,6 @@ def request_everything(cluster: Cluster, folder: Path, seconds: int, *more: str)
         env={**os.environ, "PYTHONWARNINGS": "ignore"},
         capture_output=True,
         text=True,
-        timeout=4 * seconds + 60,
         check=False,
     )
     print(ended.stdout)
@@ -58,12 +57,10 @@ def test_no_generated_request_causes_a_server_error(cluster: Cluster, tmp_path: 
     body = pprof({("main", "a"): 3, ("main", "b"): 4}, time_ns=time.time_ns())
     status, content, _ = cluster.request("POST", "/api/v1/profiles?service_name=described", body)
     assert status == 200, content
-    request_everything(cluster, tmp_path, SECONDS)
+    request_everything(cluster, tmp_path)
 
 
 def test_no_generated_admin_request_causes_a_server_error(cluster: Cluster, tmp_path: Path) -> None:
     make = f"from django.contrib.auth.models import User; User.objects.create_superuser('root', '', {PASSWORD!r})"
     cluster.manage("shell", "--no-imports", "-c", make)
-    request_everything(
-        cluster, tmp_path, ADMINISTRATION_SECONDS, f"--auth=root:{PASSWORD}", f"--include-path-regex={ADMINISTRATION}"
-    )
+    request_everything(cluster, tmp_path, f"--auth=root:{PASSWORD}", f"--include-path-regex={ADMINISTRATION}")

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.promql.parity import Pair, difference
 from tests.support.promql.prometheus_servers import PROMETHEUS, Api, Shop, prometheus, remote_read_prometheus
+from tests.support.waiting import wait_for
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(600),
     pytest.mark.skipif(PROMETHEUS is None, reason="no prometheus 2 on this machine; PHLARE_PROMETHEUS may name one"),
 ]
 
@@ -104,16 +104,16 @@ def pair(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> I
         def have_scraped(times: int) -> bool:
             return theirs.value("min(count_over_time(up[5m])) * (count(up) == bool 3)") >= times
 
-        wait_for(lambda: have_scraped(12), 120, "some scrapes complete")
+        wait_for(lambda: have_scraped(12), "some scrapes complete")
         bakery.close()
         kiosk.close()
         kiosk.start()
-        wait_for(lambda: theirs.value('up{job="bakery"} == bool 0') == 1, 60, "a scrape of the bakery fails")
+        wait_for(lambda: theirs.value('up{job="bakery"} == bool 0') == 1, "a scrape of the bakery fails")
         bakery.start()
-        wait_for(lambda: have_scraped(29), 120, "more scrapes complete")
+        wait_for(lambda: have_scraped(29), "more scrapes complete")
         timestamp = _timestamp(theirs)
         arrived = f'count(timestamp(up{{job=~"prometheus|bakery|kiosk"}}) > {timestamp + AHEAD_SECONDS})'
-        wait_for(lambda: ours.value(arrived) == 3, 120, "the samples have arrived")
+        wait_for(lambda: ours.value(arrived) == 3, "the samples have arrived")
         yield Pair(theirs, ours, timestamp)
 
 

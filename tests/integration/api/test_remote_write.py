@@ -6,7 +6,8 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 from tests.support.writing.remote_write import exemplar, series, snappy
 
 pytestmark = pytest.mark.integration
@@ -51,12 +52,12 @@ def test_acknowledged_samples_survive_a_kill_of_every_ingester_and_are_read_from
     assert shared_cluster.manage(*deletion).splitlines()[1] == "50 samples of metrics"
     shared_cluster.manage("flush")
     blocks = shared_cluster.data_dir / "bucket" / "anonymous" / "metrics"
-    wait_for(lambda: len(list(blocks.glob("*/meta.json"))) >= 3, 60, "the blocks are in the bucket")
+    wait_for(lambda: len(list(blocks.glob("*/meta.json"))) >= 3, "the blocks are in the bucket")
     push(50, 60)
     for ingester in range(3):
         shared_cluster.kill(f"ingester-{ingester}")
     shared_cluster.wait_until_whole(3)
-    wait_for(lambda: increase() == ["119"], 60, "blocks and replayed WALs have all samples")
+    wait_for(lambda: increase() == ["119"], "blocks and replayed WALs have all samples")
     query = urlencode({"query": "rate(kept_total[5m]) > 0", "start": now - 300, "end": now})
     _, content, _ = shared_cluster.request("GET", f"/prometheus/api/v1/query_exemplars?{query}")
     [found] = json.loads(content)["data"]
@@ -82,7 +83,7 @@ def test_cached_steps_are_reused_until_samples_arrive_late_or_are_deleted(
         return "".join(value for _, value in line["values"]), int(told["phlare-kept-steps"])
 
     def from_memory(values: str) -> None:
-        wait_for(lambda: panel() == (values, 5), 30, "all steps are cached")
+        wait_for(lambda: panel() == (values, 5), "all steps are cached")
 
     push("a", 250)
     from_memory("11111")

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import START_SECONDS
 from tests.support.profiles.pprof import pprof
 from tests.support.site.ingest_requests import FORM, form
 from tests.support.site.push_requests import PUSH, push_request
+from tests.support.waiting import HANG_SECONDS
 
 pytestmark = pytest.mark.integration
 ROOT = Path(__file__).resolve().parents[3]
@@ -36,7 +36,7 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     with log.open("wb") as output:
         server = subprocess.Popen(command, cwd=ROOT, stdout=output, stderr=subprocess.STDOUT)
     try:
-        deadline = time.monotonic() + START_SECONDS
+        deadline = time.monotonic() + HANG_SECONDS
         while not _responds(free):
             assert server.poll() is None, log.read_text()
             assert time.monotonic() < deadline, log.read_text()
@@ -44,7 +44,7 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         yield free
     finally:
         server.terminate()
-        server.wait(120)
+        server.wait(HANG_SECONDS)
 
 
 def _responds(port: int) -> bool:
@@ -58,7 +58,7 @@ def request(
     port: int, method: str, path: str, body: object = None, **headers: str
 ) -> tuple[int, dict[str, str], bytes]:
     """Send a request; an iterator of bytes is sent chunked."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=HANG_SECONDS)
     try:
         chunked = body is not None and not isinstance(body, bytes)
         named = {name.replace("_", "-"): value for name, value in headers.items()}
@@ -88,7 +88,6 @@ def services(port: int) -> list[str]:
 
 
 @pytest.mark.parametrize(("stacks", "size"), [(1, 1), (3, 100), (20_000, 65_536)])
-@pytest.mark.quick
 def test_a_chunked_push_is_stored(port: int, stacks: int, size: int) -> None:
     body = push_body(stacks)
     status, headers, response = request(
@@ -98,7 +97,6 @@ def test_a_chunked_push_is_stored(port: int, stacks: int, size: int) -> None:
     assert f"pieces-{stacks}" in services(port)
 
 
-@pytest.mark.quick
 def test_an_empty_chunked_push_is_rejected(port: int) -> None:
     status, _, response = request(
         port, "POST", f"/{PUSH}", iter(()), Content_Type="application/proto", Transfer_Encoding="chunked"
@@ -106,7 +104,6 @@ def test_an_empty_chunked_push_is_rejected(port: int) -> None:
     assert (status, json.loads(response)["code"]) == (400, "invalid_argument")
 
 
-@pytest.mark.quick
 def test_a_chunked_upload_over_rest_is_stored(port: int) -> None:
     profile = gzip.compress(pprof(time_ns=time.time_ns()))
     path = "/api/v1/profiles?service_name=rest-pieces"
@@ -116,7 +113,6 @@ def test_a_chunked_upload_over_rest_is_stored(port: int) -> None:
 
 
 @pytest.mark.parametrize("path", ["ingest", "pyroscope/ingest"])
-@pytest.mark.quick
 def test_a_chunked_form_at_the_legacy_ingest_endpoint_is_stored(port: int, path: str) -> None:
     service = f"{path.replace('/', '-')}-pieces"
     body = form(("profile", gzip.compress(pprof(time_ns=time.time_ns()))), ("sample_type_config", b"{}"))
@@ -132,7 +128,6 @@ def test_a_chunked_form_at_the_legacy_ingest_endpoint_is_stored(port: int, path:
     assert service in services(port)
 
 
-@pytest.mark.quick
 def test_a_chunked_body_above_the_limit_is_rejected_and_the_server_survives(port: int) -> None:
     path = "/querier.v1.QuerierService/ProfileTypes"
     pieces = in_pieces(b" " * (3 << 20), 1 << 16)
@@ -150,10 +145,9 @@ def test_a_chunked_body_above_the_limit_is_rejected_and_the_server_survives(port
     assert request(port, "GET", "/healthz", None)[0] == 200
 
 
-@pytest.mark.quick
 def test_a_truncated_body_is_not_stored(port: int) -> None:
     body = push_body(7)
-    with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
+    with socket.create_connection(("127.0.0.1", port), timeout=HANG_SECONDS) as connection:
         head = f"POST /{PUSH} HTTP/1.1\r\nHost: x\r\nContent-Type: application/proto\r\nContent-Length: {len(body) + 9}"
         connection.sendall(head.encode() + b"\r\n\r\n" + body)
         connection.shutdown(socket.SHUT_WR)
@@ -162,9 +156,8 @@ def test_a_truncated_body_is_not_stored(port: int) -> None:
     assert "pieces-7" not in services(port)
 
 
-@pytest.mark.quick
 def test_one_connection_carries_several_requests(port: int) -> None:
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=HANG_SECONDS)
     for stacks in (11, 12):
         connection.request("POST", f"/{PUSH}", push_body(stacks), {"Content-Type": "application/proto"})
         response = connection.getresponse()

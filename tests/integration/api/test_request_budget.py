@@ -1,6 +1,7 @@
 """The request budget on a real server: every route and method, while another tenant keeps pushing.
 
-Costs are measured as CPU time and peak memory of the web process, which a crowded machine does not distort.
+A request's cost is the peak memory of the web process. The message shows which limit has rejected the request, and so
+that it has not run into its budget of CPU time. ``make bench ARGS=worst_cases`` measures that time.
 """
 
 import base64
@@ -34,19 +35,18 @@ from ingest.metrics.remote_write import unpack_snappy
 from ingest.profiles.budget import MAX_ITEMS, MAX_SERIES, MAX_VALUES
 from ingest.profiles.formats.message_fields import walk
 from phlareweb.server.gateway.request_body import SMALL_BODY_BYTES
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.profiles.pprof import pprof
 from tests.support.site.ingest_requests import FORM, form
 from tests.support.site.push_requests import PUSH, push_request
+from tests.support.waiting import HANG_SECONDS, wait_for
 from tests.support.writing.remote_write import field, snappy, varint
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 MIB = 1 << 20
 READ_TIMEOUT_SECONDS = 10
 MAX_PEAK_BYTES = 100 * MIB
-#: Share of a core that the other tenant's pushes may take meanwhile.
-BACKGROUND_CPU = 0.05
 #: Address space that the web process may add, most of it for the stacks and heaps of its threads.
 MEMORY_CAP_BYTES = 1536 * MIB
 TENANT = {"X-Scope-OrgID": "noisy"}
@@ -56,14 +56,6 @@ DATADOG, READ, WRITE = "/profiling/v1/input", "/prometheus/api/v1/read", "/api/v
 EVENT = ("event", b'{"tags_profiler": "service:shop"}')
 CPU_QUERY = "profile_type=process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 UUID = "00000000-0000-0000-0000-000000000000"
-
-
-@cache
-def max_cpu_seconds() -> float:
-    """Return what a request may cost: a second, or more on a core that needs longer for a fixed loop."""
-    began = time.thread_time()
-    sum(number * number for number in range(16_000_000))
-    return max(1.0, time.thread_time() - began)
 
 
 @dataclass
@@ -99,15 +91,11 @@ class Server:
 
     @contextmanager
     def measured(self, what: str) -> Iterator[None]:
-        allowed_seconds = max_cpu_seconds()
         Path(f"/proc/{self.web.pid}/clear_refs").write_text("5")  # resets the peak
-        resident_bytes, cpu_seconds = self.status("VmRSS"), sum(self.web.cpu_times()[:2])
-        started = time.monotonic()
+        resident_bytes = self.status("VmRSS")
         yield
-        allowed_seconds += BACKGROUND_CPU * (time.monotonic() - started)
-        peak_bytes, cpu_seconds = self.status("VmHWM") - resident_bytes, sum(self.web.cpu_times()[:2]) - cpu_seconds
-        if peak_bytes > MAX_PEAK_BYTES or cpu_seconds > allowed_seconds:
-            self.too_costly.append(f"{what}: {peak_bytes // MIB} MiB, {cpu_seconds:.2f} s")
+        if (peak_bytes := self.status("VmHWM") - resident_bytes) > MAX_PEAK_BYTES:
+            self.too_costly.append(f"{what}: {peak_bytes // MIB} MiB")
 
     def status(self, name: str) -> int:
         found = re.search(rf"{name}:\s+(\d+) kB", Path(f"/proc/{self.web.pid}/status").read_text())
@@ -115,7 +103,7 @@ class Server:
         return int(found[1]) << 10
 
     def stall(self, method: str, path: str, announced_bytes: int, sent_bytes: int = 100) -> socket.socket:
-        connection = socket.create_connection(("127.0.0.1", self.cluster.port), timeout=120)
+        connection = socket.create_connection(("127.0.0.1", self.cluster.port), timeout=HANG_SECONDS)
         head = f"{method} {path} HTTP/1.1\r\nHost: localhost\r\nX-Scope-OrgID: noisy\r\n"
         head += f"Content-Type: application/proto\r\nContent-Length: {announced_bytes}\r\n\r\n"
         connection.sendall(head.encode() + bytes(sent_bytes))
@@ -237,7 +225,7 @@ def test_a_stalled_body_is_rejected_at_its_deadline_on_every_route_and_method(se
         assert time.monotonic() - started >= READ_TIMEOUT_SECONDS
         status, text = response_of(large)
         assert (status, b"stalled for 10 s" in text, large.recv(1)) == (408, True, b"")
-        assert {call.exception(timeout=60).code() for call in calls} == {grpc.StatusCode.DEADLINE_EXCEEDED}
+        assert {call.exception(timeout=HANG_SECONDS).code() for call in calls} == {grpc.StatusCode.DEADLINE_EXCEEDED}
 
 
 def test_a_thousand_stalled_connections_delay_neither_a_push_nor_healthz(server: Server) -> None:
@@ -453,7 +441,7 @@ def test_a_chunked_body_is_stored_only_if_it_is_complete(server: Server, size_by
     tenant = f"chunked-{size_bytes}"
 
     def send(end: bytes) -> socket.socket:
-        connection = socket.create_connection(("127.0.0.1", server.cluster.port), timeout=120)
+        connection = socket.create_connection(("127.0.0.1", server.cluster.port), timeout=HANG_SECONDS)
         head = f"POST /ingest?name=shop HTTP/1.1\r\nHost: localhost\r\nX-Scope-OrgID: {tenant}\r\n"
         connection.sendall(f"{head}Transfer-Encoding: chunked\r\n\r\n{len(lines):x}\r\n".encode() + lines + end)
         return connection
@@ -464,7 +452,7 @@ def test_a_chunked_body_is_stored_only_if_it_is_complete(server: Server, size_by
 
     before = truncated_requests()
     send(b"\r\n").close()
-    wait_for(lambda: truncated_requests() != before, 60, "the truncated body is rejected")
+    wait_for(lambda: truncated_requests() != before, "the truncated body is rejected")
     with send(b"\r\n0\r\n\r\n") as connection:
         assert response_of(connection)[0] == 200
     stored = server.cluster.request("GET", "/api/v1/flamegraph?" + CPU_QUERY, headers={"X-Scope-OrgID": tenant})

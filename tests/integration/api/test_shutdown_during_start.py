@@ -12,7 +12,6 @@ from tests.support.cluster.cluster import ROOT, clean_environment, free_port
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.quick
 def test_a_server_exits_when_signalled_while_loading_its_application(tmp_path: Path) -> None:
     environment = {**clean_environment(), "PHLARE_DATA_DIR": str(tmp_path)}
     command = [sys.executable, "-m", "phlareweb.web_main", "--port", str(free_port())]

@@ -15,12 +15,12 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.cluster.nginx import NGINX, configure_nginx
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(600),
     pytest.mark.skipif(NGINX is None, reason="no nginx on this machine"),
 ]
 
@@ -59,10 +59,10 @@ class Endpoint(NamedTuple):
     def get(self, path: str, headers: Mapping[str, str]) -> Response:
         source = (self.client, 0)
         if self.tls is None:
-            connection = http.client.HTTPConnection(PROXY, self.port, timeout=60, source_address=source)
+            connection = http.client.HTTPConnection(PROXY, self.port, timeout=HANG_SECONDS, source_address=source)
         else:
             connection = http.client.HTTPSConnection(
-                PROXY, self.port, timeout=60, source_address=source, context=self.tls
+                PROXY, self.port, timeout=HANG_SECONDS, source_address=source, context=self.tls
             )
         with closing(connection):
             connection.request("GET", path, headers=dict(headers))
@@ -117,7 +117,7 @@ def nginx(cluster: Cluster, folder: Path, authenticator_port: int = 0) -> Iterat
     ports |= {"443": free_port(), "4317": free_port(), "127.0.0.1:4180": authenticator_port}
     with subprocess.Popen(configure_nginx(folder, ports, with_sso=bool(authenticator_port))) as process:
         try:
-            wait_for(listens, 60, "nginx listens")
+            wait_for(listens, "nginx listens")
             yield Endpoint(ports["443"], ssl.create_default_context(cafile=folder / "tls.crt"))
         finally:
             process.kill()

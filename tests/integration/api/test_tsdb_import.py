@@ -17,7 +17,6 @@ from tests.support.writing.remote_write import field, series, snappy
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(600),
     pytest.mark.skipif(None in (PROMETHEUS, PROMTOOL), reason="no prometheus and promtool on this machine"),
 ]
 

@@ -10,7 +10,7 @@ from phlareweb.archive.errors import ArchiveError
 from tests.support.archive.stored import STACKS, merge, profile, upload
 from tests.support.cluster.s3_server import BUCKET, S3Server
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 @pytest.fixture

@@ -19,8 +19,9 @@ from tests.support.archive.stored import open_in_use
 from tests.support.cluster.cluster import OF_ANY_TIME, ROOT, Cluster, clean_environment
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.findings.stored_incidents import store_cascade
+from tests.support.waiting import HANG_SECONDS
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 HOUR_MS = 3_600_000
 PROFILES = 60
@@ -58,7 +59,7 @@ def run(script: str, folder: Path, data_dir: Path) -> str:
         env={**clean_environment(), "PATH": path, "PHLARE_DATA_DIR": str(data_dir)},
         capture_output=True,
         text=True,
-        timeout=300,
+        timeout=HANG_SECONDS,
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

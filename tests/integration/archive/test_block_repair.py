@@ -18,13 +18,12 @@ import pytest
 
 from ingest.storage.files.fs import TMP_SUFFIX
 from tests.support.archive.stored import damage
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import PROFILE_TYPE, counted_marks, marked_profile, push
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-#: Far shorter than the retry delay of a failed compaction, and than the hourly comparison of bucket and catalogue.
-PATIENCE_SECONDS = 180
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 #: A midnight long ago. Each test uses a different day after it.
 FIRST_MS = 20_000 * DAY_MS
@@ -43,7 +42,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made = Cluster(tmp_path_factory.mktemp("harms") / "data", environment=SETTINGS)
     made.start()
     made.wait_until_whole(3)
-    wait_for(lambda: status(made, "beat and worker")["health"] == "ok", PATIENCE_SECONDS, "the worker has started")
+    wait_for(lambda: status(made, "beat and worker")["health"] == "ok", "the worker has started")
     yield made
     made.kill_everything()
 
@@ -54,12 +53,12 @@ def store(cluster: Cluster, day: int) -> dict[str, int]:
     for mark, time_ms in marks.items():
         assert push(cluster, marked_profile(mark, time_ms * 1_000_000), {"service_name": "shop"}) == 200
     cluster.manage("flush")
-    wait_for(lambda: not any(cluster.data_dir.glob("ingesters/*/blocks/*/*")), 60, "only the bucket has the blocks")
+    wait_for(lambda: not any(cluster.data_dir.glob("ingesters/*/blocks/*/*")), "only the bucket has the blocks")
     return dict.fromkeys(marks, 1)
 
 
 def sql(cluster: Cluster, statement: str, *values: object) -> list[Any]:
-    with closing(sqlite3.connect(cluster.data_dir / "phlareweb.sqlite3", timeout=60)) as database, database:
+    with closing(sqlite3.connect(cluster.data_dir / "phlareweb.sqlite3", timeout=HANG_SECONDS)) as database, database:
         return database.execute(statement, values).fetchall()
 
 
@@ -72,9 +71,7 @@ def blocks(cluster: Cluster, day: int, level: int) -> list[Path]:
 
 def merged(cluster: Cluster, day: int) -> Path:
     """Wait until a day is compacted into one block."""
-    wait_for(
-        lambda: bool(blocks(cluster, day, 3)) and not blocks(cluster, day, 1), PATIENCE_SECONDS, "the day is compacted"
-    )
+    wait_for(lambda: bool(blocks(cluster, day, 3)) and not blocks(cluster, day, 1), "the day is compacted")
     (block,) = blocks(cluster, day, 3)
     return block
 
@@ -104,7 +101,6 @@ def test_a_compaction_resumes_after_its_worker_is_killed(cluster: Cluster) -> No
         os.mkfifo(meta)  # opening the pipe blocks, so the kill lands in the middle of the compaction
     wait_for(
         lambda: sql(cluster, "SELECT state FROM ingest_compactionjob") == [("running",)],
-        60,
         "the compaction is running",
     )
     cluster.kill("worker")
@@ -131,8 +127,8 @@ def test_a_stale_catalogue_and_partial_files_are_repaired_when_a_worker_starts(c
         assert troubles(cluster) <= {"beat and worker"}, "nothing but the beat that this test halts"
         cluster.kill("worker")
 
-    wait_for(lambda: "catalogue_mended" in cluster.log(), PATIENCE_SECONDS, "the first repair is logged")
-    wait_for(lambda: "stale_uploads_removed" in cluster.log(), PATIENCE_SECONDS, "the second repair is logged")
+    wait_for(lambda: "catalogue_mended" in cluster.log(), "the first repair is logged")
+    wait_for(lambda: "stale_uploads_removed" in cluster.log(), "the second repair is logged")
     merged(cluster, 1)
     assert found(cluster, 1) == (marks, True)
     assert (stale.exists(), fresh.exists()) == (False, True)
@@ -178,7 +174,7 @@ def health(cluster: Cluster) -> tuple[str, list[str]]:
 
 def await_health(cluster: Cluster, *causes: str) -> None:
     expected = ("degraded" if causes else "ok", list(causes))
-    wait_for(lambda: health(cluster) == expected, PATIENCE_SECONDS, f"health is {expected}")
+    wait_for(lambda: health(cluster) == expected, f"health is {expected}")
 
 
 def test_health_shows_a_damaged_block_until_it_is_repaired(cluster: Cluster) -> None:
@@ -206,7 +202,7 @@ def test_health_shows_failing_uploads_and_nothing_is_written_below_a_missing_mou
         tenant = (moved / "anonymous").rename(moved.with_name("tenant"))
         (moved / "anonymous").touch()
         moved.rename(bucket)
-        wait_for(lambda: "uploads" in health(cluster)[1], PATIENCE_SECONDS, "health shows the failing uploads")
+        wait_for(lambda: "uploads" in health(cluster)[1], "health shows the failing uploads")
         assert "Uploads of ingester-" in status(cluster, "bucket")["detail"]
         (bucket / "anonymous").unlink()
         tenant.rename(bucket / "anonymous")
@@ -227,9 +223,9 @@ def test_a_lost_database_pauses_retention_until_the_operator_accepts_it(cluster:
     cluster.wait_until_whole(3)
 
     await_health(cluster, "database-replaced")
-    wait_for(lambda: cluster.log()[logged:].count("retention_not_run") > 1, PATIENCE_SECONDS, "retention waits")
+    wait_for(lambda: cluster.log()[logged:].count("retention_not_run") > 1, "retention waits")
     assert found(cluster, 6) == (marks, True)
 
     cluster.manage("installation", "accept")
     await_health(cluster)
-    wait_for(lambda: found(cluster, 6) == ({}, True), PATIENCE_SECONDS, "retention runs again")
+    wait_for(lambda: found(cluster, 6) == ({}, True), "retention runs again")

@@ -5,10 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 MARKS = {f"mark-{number}": 1 for number in range(3)}
 TIME_MS = 1_797_753_600_000
@@ -33,7 +34,7 @@ def test_a_damaged_block_is_listed_with_the_command_that_quarantines_it(tmp_path
         for mark in MARKS:
             assert push(cluster, marked_profile(mark, TIME_MS * 1_000_000), {"service_name": "shop"}) == 200
         cluster.manage("flush")
-        wait_for(lambda: not any(tmp_path.glob("ingesters/*/blocks/*/*")), 60, "only the bucket has the blocks")
+        wait_for(lambda: not any(tmp_path.glob("ingesters/*/blocks/*/*")), "only the bucket has the blocks")
 
         def found() -> tuple[dict[str, int], bool]:
             return counted_marks(cluster, "shop", TIME_MS - 1000, TIME_MS + 1000)

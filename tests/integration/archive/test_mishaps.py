@@ -25,12 +25,12 @@ from ingest.storage.files.bucket import Bucket, LocalBucket
 from phlareweb.server.host import server_settings
 from tests.support.archive.stored import MINUTE_NS, MORNING_NS, SERVICES, damage, merge, open_in_use, profile, upload
 from tests.support.cluster import postgresql
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.fault_runs import IS_LONG
 from tests.support.cluster.launcher import clean_environment, launch, manage
 from tests.support.cluster.s3_server import S3Server
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 #: Profiles 0 to 5 are in the backup's first generation; 60 to 65 are compacted with 66 to 71 after it.
 PROFILES = [*range(6), *range(60, 72)]
@@ -155,7 +155,7 @@ def backup_killed(site: Site) -> None:
     with tempfile.TemporaryFile() as output:
         backup = launch(["manage.py", "backup", str(site.backup)], site.environment, output)
         draft = site.backup / ".scratch" / "generation" / "settings.env"
-        wait_for(lambda: draft.exists() or backup.poll() is not None, 120, "the backup copies objects")
+        wait_for(lambda: draft.exists() or backup.poll() is not None, "the backup copies objects")
         backup.kill()
         assert backup.wait() != 0
     original.replace(copy)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.cluster import Cluster
-from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
+from tests.support.cluster.fault_runs import PATIENT, QUICK, fault_seconds, run_fault
 from tests.support.cluster.slow_ingesters import SlowIngesters
 from tests.support.storage import small_disks
 
@@ -38,7 +38,7 @@ def slow(folder: Path) -> SlowIngesters:
 
 @pytest.fixture(scope="module")
 def cluster(folder: Path, small_disk: Path, slow: SlowIngesters) -> Iterator[Cluster]:
-    environment = {**QUICK, "PHLARE_MIN_FREE_DISK_BYTES": "0", **slow.environment}
+    environment = {**QUICK, **PATIENT, "PHLARE_MIN_FREE_DISK_BYTES": "0", **slow.environment}
     made = Cluster(folder / "data", environment=environment)
     made.start()
     yield made

@@ -15,11 +15,12 @@ from ingest.adapters.read_path.block_copies import BlockCopies
 from ingest.query_executor.messages import BlockRef
 from ingest.storage.files.bucket import LocalBucket
 from phlareweb.server.probes.metric_files import MetricFile
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.storage.small_disks import fill, small_disk
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
 DAY_MS = 86_400_000
 SERVICE = {"service_name": "shop"}
@@ -63,7 +64,7 @@ def marks(cluster: Cluster) -> dict[str, int]:
 
 
 def assert_serves_reads(cluster: Cluster) -> None:
-    wait_for(lambda: marks(cluster) == STORED, 120, "a query has all profiles")
+    wait_for(lambda: marks(cluster) == STORED, "a query has all profiles")
     for path in ("/api/v1/health", "/status", "/ring", "/metrics", "/api/v1/labels", "/ready/pages", "/"):
         assert cluster.request("GET", path)[0] == 200, path
     assert "killed by signal 7" not in cluster.log()
@@ -74,7 +75,7 @@ def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_
     for volume in ("tmp", "bucket", "data"):
         fill(tmp_path / volume)
         assert_serves_reads(cluster)
-    wait_for(lambda: cluster.request("GET", "/ready")[0] == 503, 60, "pushes are rejected")
+    wait_for(lambda: cluster.request("GET", "/ready")[0] == 503, "pushes are rejected")
     cluster.kill("web")
     assert_serves_reads(cluster)
 
@@ -82,7 +83,7 @@ def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_
         fill(cluster.data_dir)
         return json.loads(cluster.request("GET", "/api/v1/status")[1])
 
-    wait_for(lambda: [disk["summary"] for disk in status()["disks"]] == ["full", "full"], 120, "both disks are full")
+    wait_for(lambda: [disk["summary"] for disk in status()["disks"]] == ["full", "full"], "both disks are full")
     assert "tenant set TENANT retention-period 30d" in status()["disk_advice"]
     cluster.manage("tenant", "set", "anonymous", "retention-period", "30d")
     cluster.stop()
@@ -90,14 +91,14 @@ def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_
     cluster.ready_path = "/ready/pages"
     cluster.start()
     # The free space would not show it: an upload that has been waiting takes that at once.
-    wait_for(lambda: not old_block.exists(), 240, "the old block's files are deleted")
+    wait_for(lambda: not old_block.exists(), "the old block's files are deleted")
 
     for volume in ("bucket", "data"):
         (tmp_path / volume / "other.log").unlink()
     profile = marked_profile("mark-later")
-    wait_for(lambda: push(cluster, profile, SERVICE) == 200, 120, "pushes are accepted again")
+    wait_for(lambda: push(cluster, profile, SERVICE) == 200, "pushes are accepted again")
     remaining = {"mark-uploaded": 1, "mark-in-head": 1, "mark-later": 1}
-    wait_for(lambda: marks(cluster) == remaining, 120, "a query has the remaining profiles")
+    wait_for(lambda: marks(cluster) == remaining, "a query has the remaining profiles")
 
 
 def test_a_metric_without_space_has_its_whole_value_once_there_is_space(tmp_path: Path) -> None:

@@ -8,8 +8,9 @@ import pytest
 import redis
 
 from phlareweb.server.up.redis_server import find_server
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
+from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
@@ -32,7 +33,7 @@ class OwnRedis:
         assert program is not None
         options = ("--port", str(self._port), "--dir", str(self._folder), "--save", "", "--appendonly", "yes")
         self._process = subprocess.Popen([str(program), *options], stdout=subprocess.DEVNULL)
-        wait_for(self._responds, 90, "Redis responds")
+        wait_for(self._responds, "Redis responds")
 
     def kill(self) -> None:
         assert self._process is not None

@@ -8,11 +8,12 @@ from functools import partial
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import run_fault
 from tests.support.cluster.health_audit import health
 from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.slow_ingesters import SlowIngesters
+from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
@@ -52,7 +53,7 @@ def test_the_write_latency_is_between_the_disks_delay_and_the_clients_wait(clust
     slow.heal()
 
     assert status == 200
-    wait_for(lambda: all(latencies()), 30, "the ring has all three acks")
+    wait_for(lambda: all(latencies()), "the ring has all three acks")
     first_ack, quorum_ack, _ = sorted(latencies())
     assert 0.3 <= first_ack <= quorum_ack <= waited_seconds
 
@@ -64,7 +65,7 @@ def test_an_ingester_that_stores_nothing_in_time_is_no_replica(cluster, slow, pa
         return any(cause["kind"] in ("stalled", "slow") and cause["ingesters"] == [VICTIM] for cause in causes)
 
     def stop_what_is_allowed(auditor):
-        wait_for(is_named, 30, "health names the ingester")
+        wait_for(is_named, "health names the ingester")
         members = {member["id"]: member for member in ring(cluster)["instances"]}
         assert [name for name, member in members.items() if not member["stop_risk"]] == [VICTIM]
         if seconds == math.inf:
@@ -83,7 +84,7 @@ def test_an_ingester_that_stores_nothing_in_time_is_no_replica(cluster, slow, pa
 
 def test_an_overload_is_named_and_leaves_the_web_process_ready(cluster, slow):
     def check(auditor):
-        wait_for(lambda: bool(auditor.while_failing), 120, "pushes fail for 30 s")
+        wait_for(lambda: bool(auditor.while_failing), "pushes fail for 30 s")
         assert "overload" in {cause["kind"] for cause in auditor.while_failing[0]["causes"]}
         assert cluster.request("GET", "/ready")[0] == 200
 
@@ -107,7 +108,7 @@ def test_ingesters_that_get_too_little_cpu_are_named(cluster):
         throttler.join()
 
     def check(auditor):
-        wait_for(lambda: len(auditor.while_failing) >= 2, 120, "pushes fail for 30 s")
+        wait_for(lambda: len(auditor.while_failing) >= 2, "pushes fail for 30 s")
         assert {name for status in auditor.while_failing for cause in status["causes"] for name in cause["ingesters"]}
 
     throttler = threading.Thread(target=throttle)

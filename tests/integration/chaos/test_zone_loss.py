@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.cluster import Cluster, suspend
-from tests.support.cluster.fault_runs import QUICK, fault_seconds, run_fault
+from tests.support.cluster.fault_runs import PATIENT, QUICK, fault_seconds, run_fault
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
 
@@ -20,7 +20,7 @@ ZONE_A = ("ingester-0", "ingester-3")
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     folder: Path = tmp_path_factory.mktemp("zones")
-    made = Cluster(folder / "data", arguments=(f"--ingesters={INGESTERS}", "--zones=3"), environment=QUICK)
+    made = Cluster(folder / "data", arguments=(f"--ingesters={INGESTERS}", "--zones=3"), environment=QUICK | PATIENT)
     made.start()
     yield made
     made.kill_everything()

@@ -11,6 +11,7 @@ import pytest
 from tests.support.clients.command_line import Chat, Run
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
+from tests.support.waiting import HANG_SECONDS
 
 #: Each version of the checkout runs for half of this time.
 HOURS = 0.5
@@ -60,7 +61,7 @@ def phlare(cluster: Cluster) -> Run:
             input=input_text,
             capture_output=True,
             text=True,
-            timeout=120,
+            timeout=HANG_SECONDS,
         )
 
     return run

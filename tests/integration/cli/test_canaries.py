@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment, receiving
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 #: It is an identifier, so that no filter for odd characters hides it.
 CANARY = "zqcanary"
@@ -64,8 +64,8 @@ def leaks(receiver: ProfileReceiver, folder: Path, arguments: str, last_type: st
     variables = environment(API_TOKEN=CANARY, DATABASE_URL=f"postgres://shop:{CANARY}@localhost", **{CANARY: "1"})
     command = [*profiler, sys.executable, *shlex.split(arguments)]
     # The uploader has saved its files when it closes stderr.
-    subprocess.run(command, cwd=folder, env=variables, input=CODE, text=True, capture_output=True, timeout=200)
-    wait_for(lambda: receiver.select(last_type), 60, "the last upload arrives")
+    subprocess.run(command, cwd=folder, env=variables, input=CODE, text=True, capture_output=True, timeout=HANG_SECONDS)
+    wait_for(lambda: receiver.select(last_type), "the last upload arrives")
     saved = {path.name: gzip.decompress(path.read_bytes()) for path in folder.glob("*.pb.gz")}
     assert len(saved) == 2
     texts = receiver.texts | {name for sample in receiver.samples for name in sample.labels}
@@ -74,7 +74,6 @@ def leaks(receiver: ProfileReceiver, folder: Path, arguments: str, last_type: st
 
 
 @pytest.mark.parametrize("number", range(len(COMMAND_LINES)))  # a test's name is part of its folder's
-@pytest.mark.quick
 def test_arguments_stay_private(tmp_path: Path, number: int) -> None:
     (tmp_path / "invite.py").write_text(PAUSE)
     with receiving() as receiver:

@@ -9,11 +9,12 @@ from pathlib import Path
 import pytest
 
 from tests.support.clients.command_line import Run
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.formats.native_programs import Program, program
 from tests.support.formats.otlp.requests import Request
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 SELECTOR = '{service_name="native-shop"}'
 
@@ -50,7 +51,7 @@ def test_symbolization_also_applies_to_profiles_stored_earlier(
         return {one["name"] for one in json.loads(output.stdout)["functions"]} if output.returncode == 0 else set()
 
     address = f"{made.stripped.name}+{made.address:#x}"
-    wait_for(lambda: address in functions(), 60, "the address is drawn")
+    wait_for(lambda: address in functions(), "the address is drawn")
     listed = json.loads(phlare("debuginfo", "list", "--json").stdout)["binaries"]
     assert (made.build_id, "wanted") in {(one["build_id"], one["state"]) for one in listed}
 

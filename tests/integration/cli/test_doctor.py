@@ -13,9 +13,10 @@ import pytest
 from phlareweb.agent.delivery.pprof import encode_pprof
 from phlareweb.agent.delivery.worker_groups import WorkerGroup
 from tests.support.clients.command_line import Run
-from tests.support.cluster.cluster import ROOT, Cluster, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 def verdicts(output: str) -> dict[str, str]:
@@ -105,4 +106,4 @@ def test_doctor_reports_an_agent_that_misses_forked_processes(cluster: Cluster, 
             findings = json.loads(phlare("doctor", "--json").stdout)["findings"]
             return any(one["hop"] == "this machine" and message in one["message"] for one in findings)
 
-        wait_for(is_reported, 60, "the doctor does not name the fork")
+        wait_for(is_reported, "the doctor does not name the fork")

@@ -9,10 +9,11 @@ from urllib.request import HTTPCookieProcessor, build_opener
 import pytest
 
 from tests.support.clients.command_line import Chat
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.launcher import clean_environment, manage
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.usefixtures("demo")]
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("demo")]
 
 OF_ANY_RELEASE = """name: own
 rules:
@@ -32,7 +33,7 @@ def add_in_the_admin(cluster: Cluster, page: str, form: dict[str, str]) -> None:
     assert manage(user, {**clean_environment(), **secret}).returncode == 0
     cookies = CookieJar()
     browser, site = build_opener(HTTPCookieProcessor(cookies)), f"http://127.0.0.1:{cluster.port}"
-    browser.open(f"{site}/admin/login/", timeout=40).close()
+    browser.open(f"{site}/admin/login/", timeout=HANG_SECONDS).close()
     for address, fields in (("/admin/login/", {"username": "root", "password": "right", "next": page}), (page, form)):
         token = next(one.value for one in cookies if one.name == "csrftoken")
         with browser.open(site + address, urlencode({**fields, "csrfmiddlewaretoken": token}).encode(), 40) as response:
@@ -47,8 +48,8 @@ def test_a_function_that_takes_a_fifth_of_the_cpu_time_triggers_a_notification(c
         alerts = json.loads(cluster.request("GET", "/prometheus/api/v1/alerts")[1])["data"]["alerts"]
         return {alert["labels"]["alertname"]: alert["state"] for alert in alerts}
 
-    wait_for(lambda: states() == {"SlowTaxes": "firing", "TaxesOfAnyRelease": "firing"}, 120, "both rules fire")
-    wait_for(lambda: Chat.messages, 120, "the added rule sends a notification")
+    wait_for(lambda: states() == {"SlowTaxes": "firing", "TaxesOfAnyRelease": "firing"}, "both rules fire")
+    wait_for(lambda: Chat.messages, "the added rule sends a notification")
     (message,) = Chat.messages
     assert message["text"].startswith("Firing: TaxesOfAnyRelease: load_tax_rate takes ")
     (alert,) = message["alerts"]
@@ -68,7 +69,7 @@ def test_a_recording_rule_can_be_queried_like_any_metric(cluster: Cluster) -> No
         ]
         return bool(found)
 
-    wait_for(is_there, 120, "the rule records a sample")
+    wait_for(is_there, "the rule records a sample")
     assert found[0]["metric"] == {"__name__": "always:three", "by": "rule"}
     assert cluster.request("DELETE", address)[0] == 202
 
@@ -78,9 +79,7 @@ def test_users_can_list_and_test_receivers(cluster: Cluster) -> None:
         found: dict[str, Any] = json.loads(cluster.request("GET", "/api/v1/receivers")[1])
         return found
 
-    wait_for(
-        lambda: receivers()["is_known"] and receivers()["receivers"][0]["told_at"], 120, "the chat receives a message"
-    )
+    wait_for(lambda: receivers()["is_known"] and receivers()["receivers"][0]["told_at"], "the chat receives a message")
     (chat,) = receivers()["receivers"]
     assert (chat["name"], chat["kind"], chat["problem"], chat["failing_since"]) == ("webhook", "webhook", "", None)
     before = len(Chat.messages)

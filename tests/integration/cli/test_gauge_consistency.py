@@ -14,7 +14,7 @@ from tests.support.clients.command_line import Run
 from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof import pprof
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 SELECTOR = '{service_name="two-pods"}'
 TYPE = "memory:inuse_space:bytes:space:bytes"

@@ -6,13 +6,14 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.clients.coding_agent import run_against_server, text_of
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import push
+from tests.support.waiting import wait_for
 
 if TYPE_CHECKING:
     from mcp import Client
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.usefixtures("demo")]
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("demo")]
 
 MAX_CALLS, MAX_BYTES = 6, 20_000
 
@@ -61,5 +62,5 @@ def test_a_service_without_data_is_explained_by_its_rejected_push(cluster: Clust
         return await text_of(client, "why_no_data", service="broken")
 
     url = f"http://127.0.0.1:{cluster.port}/mcp"
-    wait_for(lambda: "malformed_profile" in run_against_server(why, url), 30, "the push is in the inbox")
+    wait_for(lambda: "malformed_profile" in run_against_server(why, url), "the push is in the inbox")
     assert 'No data is stored for {service_name="broken"}' in run_against_server(why, url)

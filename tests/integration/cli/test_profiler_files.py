@@ -23,7 +23,7 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.formats.jfr.recording_writer import Event, run_of, write_chunk
 from tests.support.profiles.pprof import pprof
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 CPU, WALL = "process_cpu:cpu:nanoseconds:cpu:nanoseconds", "wall:wall:nanoseconds:wall:nanoseconds"
 MS = 1_000_000

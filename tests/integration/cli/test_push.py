@@ -20,9 +20,10 @@ from phlareweb.agent.delivery.spool import destination_key
 from phlareweb.cli.run_summary.saved_run import encode_run, read_run
 from tests.support.agent.run_reports import finished_run, saved_run_of
 from tests.support.clients.command_line import Run
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture
@@ -49,7 +50,7 @@ def test_options_set_the_profile_type_of_a_stacks_file(phlare: Run, stacks: Path
     result = push(phlare, stacks, "cli-stacks", *options)
 
     assert (result["stored"], result["format"], result["reason"]) == (1, "collapsed", "")
-    wait_for(lambda: total(phlare, "cli-stacks") == 15 * 10_000_000, 90, "the samples are stored")
+    wait_for(lambda: total(phlare, "cli-stacks") == 15 * 10_000_000, "the samples are stored")
 
 
 def test_top_does_not_advise_a_time_that_a_file_lacks(phlare: Run, stacks: Path) -> None:
@@ -64,7 +65,7 @@ def test_a_file_without_a_timestamp_counts_each_time_that_it_is_pushed(phlare: R
     first, again = push(phlare, stacks, "cli-again"), push(phlare, stacks, "cli-again")
 
     assert first["notes"] == again["notes"] == []
-    wait_for(lambda: total(phlare, "cli-again") == 30, 90, "both measurements count")
+    wait_for(lambda: total(phlare, "cli-again") == 30, "both measurements count")
 
 
 @pytest.mark.parametrize("options", [(), ("--time", "now")])
@@ -93,7 +94,7 @@ def test_a_retry_after_a_lost_response_is_deduplicated(
         proxy.shutdown()
 
     assert profile_ids == [profile_ids[0]] * 3
-    wait_for(lambda: total(phlare, service) == 15, 90, "the file counts once")
+    wait_for(lambda: total(phlare, service) == 15, "the file counts once")
 
 
 def test_a_saved_run_is_pushed_as_the_cpu_time_of_its_service(phlare: Run, tmp_path: Path) -> None:
@@ -109,7 +110,7 @@ def test_a_saved_run_that_the_server_has_counts_once(phlare: Run, tmp_path: Path
     file, code = tmp_path / "job.run", "sum(range(10**7))"
     options = "--service", "uploaded-run", "--release", "1.0", "--save", str(file)
     assert phlare("run", *options, "--", sys.executable, "-c", code).returncode == 0
-    wait_for(lambda: total(phlare, "uploaded-run"), 60, "the run arrives")
+    wait_for(lambda: total(phlare, "uploaded-run"), "the run arrives")
     uploaded = total(phlare, "uploaded-run")
 
     for more in ((), ("--time", "now")):
@@ -196,5 +197,5 @@ def test_limits_are_listed_with_their_usage(cluster: Cluster, phlare: Run) -> No
         ]
         return row["own"] is not None and row["shown"] == "365d"
 
-    wait_for(is_in_force, 90, "the limit is in force")
+    wait_for(is_in_force, "the limit is in force")
     assert "tenant" in phlare("limits").stdout

@@ -12,7 +12,7 @@ from phlareweb.cli.query import FORMATS
 from phlareweb.common.proto import profile_pb2
 from tests.support.clients.command_line import Run
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.usefixtures("demo")]
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("demo")]
 
 CHECKOUT = '{service_name="checkout"}'
 MEMORY = "memory:inuse_space:bytes:space:bytes"

@@ -10,9 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.support.clients.command_line import Run
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 def test_pushes_appear_while_tail_runs_and_ctrl_c_stops_it(cluster: Cluster, phlare: Run, tmp_path: Path) -> None:
@@ -40,9 +41,9 @@ def test_pushes_appear_while_tail_runs_and_ctrl_c_stops_it(cluster: Cluster, phl
             verdicts = {(row["service_name"], row["verdict"]) for row in rows}
             return ("tail-good", "accepted") in verdicts and any(verdict == "rejected" for _, verdict in verdicts)
 
-        wait_for(is_seen, 60, "both pushes are printed")
+        wait_for(is_seen, "both pushes are printed")
         process.send_signal(signal.SIGINT)
-        assert process.wait(30) == 0
+        assert process.wait(HANG_SECONDS) == 0
     finally:
         process.kill()
     assert "Traceback" not in output.read_text()

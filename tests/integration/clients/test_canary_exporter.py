@@ -16,10 +16,11 @@ from google.protobuf import json_format
 
 from ingest.api.proto import otlp_pb2
 from phlareweb.common.proto import profile_pb2
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof_model import Profile, Sample
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 SERVICE = "pyroscope-canary-exporter"
 SELECTOR = f'{{service_name="{SERVICE}", job="canary-exporter", instance="here"}}'
@@ -111,7 +112,6 @@ def probe(shared_cluster: Cluster) -> Probe:
     parameters = Probe(shared_cluster, time_ns // 1_000_000)
     wait_for(
         lambda: len(parameters.call("ProfileTypes").get("profileTypes", [])) >= 2,
-        90,
         "the pushed profiles are queryable",
     )
     return parameters

@@ -20,10 +20,11 @@ from phlareweb.common.profiles.call_types import CALLS
 from tests.support.clients.profiled_program import Program
 from tests.support.clients.relay import Relay, relaying
 from tests.support.clients.toolchains import go_program, java_classes, maven_jar, node_project, python_with, require
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.formats.datadog import ALLOCATED, ALLOCATIONS, CPU, DELAY, EXCEPTIONS, IN_USE, OBJECTS, TYPES, WALL
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 HERE = Path(__file__).parent / "datadog"
 #: In a shorter run, loading the profilers would take most of the CPU time.
@@ -134,12 +135,12 @@ def ran(shared_cluster: Cluster, name: str) -> Run:
             env={**os.environ, **environment},
             capture_output=True,
             text=True,
-            timeout=180,
+            timeout=HANG_SECONDS,
             check=False,
         )
     assert done.returncode == 0, done.stderr[-4000:]
     program = Program(shared_cluster, service, start_ms, time.time_ns() // 1_000_000 + 60_000)
-    wait_for(lambda: program.label_values("service_name"), 60, f"{service} is known: {done.stderr[-1000:]}")
+    wait_for(lambda: program.label_values("service_name"), f"{service} is known: {done.stderr[-1000:]}")
     return Run(
         did=json.loads(done.stdout.splitlines()[-1]),
         complaints=[line for line in done.stderr.splitlines() if line and not HARMLESS.search(line)],

@@ -12,10 +12,11 @@ from urllib.parse import urlencode
 import pytest
 
 from ingest.demo.library import load_recordings
-from tests.support.cluster.cluster import ROOT, Cluster, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster
 from tests.support.cluster.launcher import clean_environment, manage
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 #: A short history and few pushes. The command works the same for an hour.
 RANGE = ("--hours", "0.2", "--interval", "30")
@@ -56,7 +57,7 @@ def merged(cluster: Cluster, until_ms: int) -> tuple[int, int]:
         response.update(json.loads(body))
         return status == 200 and bool(json.loads(body)["sources"]["complete"])
 
-    wait_for(is_complete, 60, "a query returns a complete result")
+    wait_for(is_complete, "a query returns a complete result")
     return int(str(response["total"])), int(str(response["profiles"]))
 
 
@@ -118,9 +119,9 @@ def test_ctrl_c_stops_the_demo_with_a_summary(cluster: Cluster) -> None:
         text=True,
     )
     try:
-        wait_for(lambda: count() > before, 60, "something is pushed")
+        wait_for(lambda: count() > before, "something is pushed")
         process.send_signal(signal.SIGINT)
-        output, _ = process.communicate(timeout=60)
+        output, _ = process.communicate(timeout=HANG_SECONDS)
     finally:
         process.kill()
 

@@ -18,8 +18,9 @@ from google.protobuf import json_format
 from phlareweb.common.proto import profile_pb2
 from tests.support.clients.toolchains import go_program
 from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import HANG_SECONDS
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 HERE = Path(__file__).parent
 RECORDING = HERE.parents[2] / "ingest" / "demo" / "recordings" / "go_cpu_1.pb.gz"
@@ -63,7 +64,7 @@ def client_run(
     port = shared_cluster.grpc_port if request.param == "grpc" else shared_cluster.port
     done = subprocess.run(
         [str(program), f"http://127.0.0.1:{port}", request.param, str(file), service],
-        capture_output=True, text=True, timeout=120, check=False,
+        capture_output=True, text=True, timeout=HANG_SECONDS, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-4000:]
     return ClientRun(service, profile, json.loads(done.stdout))

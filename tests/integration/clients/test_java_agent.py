@@ -9,9 +9,10 @@ import pytest
 from tests.support.clients.java_agent import MIN_CPU_NS, SECONDS, SOURCE, agent_jar
 from tests.support.clients.profiled_program import CPU, Program
 from tests.support.clients.toolchains import require, run
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 
 SERVICE = "java-app"
@@ -52,14 +53,12 @@ def program(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -
         env={**os.environ, **{f"PYROSCOPE_{name}": value for name, value in settings.items()}},
         capture_output=True,
         text=True,
-        timeout=180,
+        timeout=HANG_SECONDS,
         check=False,
     )
     assert done.returncode == 0, done.stderr[-4000:]
     program = Program(shared_cluster, SERVICE, start_ms, time.time_ns() // 1_000_000 + 60_000)
-    wait_for(
-        lambda: program.label_values("__profile_type__") >= TYPES, 60, f"every type is known: {done.stderr[-1000:]}"
-    )
+    wait_for(lambda: program.label_values("__profile_type__") >= TYPES, f"every type is known: {done.stderr[-1000:]}")
     return program
 
 

@@ -9,9 +9,10 @@ import pytest
 from tests.support.clients.java_agent import MIN_CPU_NS, SECONDS, SOURCE, agent_jar
 from tests.support.clients.profiled_program import Program
 from tests.support.clients.toolchains import require, run
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 #: In this mode the agent sends neither its application's name nor its labels, and logs a warning.
 SERVICE = "unknown_service"
@@ -32,12 +33,12 @@ def test_the_profiled_work_is_in_the_flame_graph(
         env={**os.environ, **{f"PYROSCOPE_{name}": value for name, value in settings.items()}},
         capture_output=True,
         text=True,
-        timeout=180,
+        timeout=HANG_SECONDS,
         check=False,
     )
     assert done.returncode == 0, done.stderr[-4000:]
     program = Program(shared_cluster, SERVICE, start_ms, time.time_ns() // 1_000_000 + 60_000)
-    wait_for(lambda: TYPE in program.label_values("__profile_type__"), 60, f"it arrives: {done.stderr[-1000:]}")
+    wait_for(lambda: TYPE in program.label_values("__profile_type__"), f"it arrives: {done.stderr[-1000:]}")
 
     totals = program.totals(TYPE)
 

@@ -12,9 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 RECORDINGS = Path(__file__).parents[3] / "ingest" / "demo" / "recordings"
 SELECTOR = '--query={service_name="by-profilecli"}'
@@ -31,7 +32,7 @@ class Profilecli:
         """Run profilecli and return its output."""
         done = subprocess.run(
             [os.environ["PHLARE_PROFILECLI"], *arguments, f"--url={self.url}"],
-            cwd=self.folder, capture_output=True, text=True, timeout=120, check=False,
+            cwd=self.folder, capture_output=True, text=True, timeout=HANG_SECONDS, check=False,
         )  # fmt: skip
         assert done.returncode == 0, done.stderr[-2000:]
         return done.stdout
@@ -46,7 +47,7 @@ def profilecli(shared_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
             "upload", str(RECORDINGS / f"go_cpu_{number}.pb.gz"), "--override-timestamp",
             "--extra-labels=service_name=by-profilecli", f"--extra-labels=pod=p{number}",
         )  # fmt: skip
-    wait_for(lambda: "by-profilecli" in program("query", "series", SELECTOR), 90, "the uploaded profiles are queryable")
+    wait_for(lambda: "by-profilecli" in program("query", "series", SELECTOR), "the uploaded profiles are queryable")
     return program
 
 

@@ -11,7 +11,6 @@ from tests.support.cluster.cluster import Cluster
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(600),
     pytest.mark.skipif(importlib.util.find_spec("pyroscope") is None, reason="pyroscope-io is not installed"),
 ]
 

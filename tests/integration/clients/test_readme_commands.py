@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from ingest.demo.library import load_recordings
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(300),
     pytest.mark.skipif(shutil.which("curl") is None, reason="no curl on this machine"),
 ]
 
@@ -82,7 +82,7 @@ def run(command: str, cluster: Cluster, folder: Path, program: str) -> str:
         env={**clean_environment(), "PYTHONPATH": str(ROOT), "PHLARE_URL": f"http://127.0.0.1:{cluster.port}"},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=HANG_SECONDS,
     )
     assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
     assert '"code"' not in done.stdout, f"{command}\n{done.stdout}"
@@ -103,11 +103,11 @@ def taking_old_profiles(shared_cluster: Cluster) -> Iterator[Cluster]:
         return status == 200
 
     # The web process and the ingesters pick up a setting at different times.
-    wait_for(lambda: all(takes_them() for _ in range(5)), 60, "old recordings are accepted")
+    wait_for(lambda: all(takes_them() for _ in range(5)), "old recordings are accepted")
     yield shared_cluster
     for limit in limits:
         shared_cluster.manage("tenant", "set", "anonymous", limit, "default")
-    wait_for(lambda: not takes_them(), 60, "old recordings are rejected again")
+    wait_for(lambda: not takes_them(), "old recordings are rejected again")
 
 
 def test_every_readme_command_works(taking_old_profiles: Cluster, folder: Path, profiled_program: str) -> None:

@@ -24,15 +24,14 @@ from ingest.api.proto import otlp_pb2
 from tests.support.clients.java_agent import agent_jar
 from tests.support.clients.profiled_program import CPU, Program
 from tests.support.clients.toolchains import QUICK_GO, go_program, node_project, require, run
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 HERE = Path(__file__).parent
 SERVICE = "my-service"  # the service name in the snippets
 WALL = "wall:wall:nanoseconds:wall:nanoseconds"
-#: Agents send every 10 or 15 seconds, and start slowly on a machine that is busy.
-PATIENCE_SECONDS = 180
 
 PYTHON_PROGRAM = """
 import time
@@ -148,7 +147,7 @@ class Desk:
         for process in self.running:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, 9)
-            process.wait(30)
+            process.wait(HANG_SECONDS)
 
 
 @pytest.fixture(scope="module")
@@ -205,11 +204,11 @@ def visit(address: str, desk: Desk) -> None:
     def is_visited() -> bool:
         nonlocal attempts
         with suppress(urllib.error.URLError, OSError):
-            urllib.request.urlopen(address, timeout=30).close()
+            urllib.request.urlopen(address, timeout=HANG_SECONDS).close()
             attempts += 1
         return attempts >= 4
 
-    wait_for(is_visited, PATIENCE_SECONDS, f"the server answers; {desk.said()}")
+    wait_for(is_visited, f"the server answers; {desk.said()}")
 
 
 def go(desk: Desk) -> None:
@@ -239,7 +238,7 @@ def java(desk: Desk) -> None:
 def curl(desk: Desk) -> None:
     require("curl")
     desk.shell()
-    assert desk.running[0].wait(PATIENCE_SECONDS) == 0, desk.said()
+    assert desk.running[0].wait(HANG_SECONDS) == 0, desk.said()
 
 
 def otlp(desk: Desk) -> None:
@@ -251,9 +250,9 @@ def otlp(desk: Desk) -> None:
     sender = [str(go_program(HERE.parent / "otlp" / "collector")), "grpc", f"127.0.0.1:{port}", "none", SERVICE]
 
     def is_sent() -> bool:
-        return subprocess.run(sender, capture_output=True, timeout=120, check=False).returncode == 0
+        return subprocess.run(sender, capture_output=True, timeout=HANG_SECONDS, check=False).returncode == 0
 
-    wait_for(is_sent, PATIENCE_SECONDS, f"the collector receives; {desk.said()}")
+    wait_for(is_sent, f"the collector receives; {desk.said()}")
 
 
 #: Per snippet: how to build and start its program, the profile type of its work, and a substring of its function's
@@ -272,7 +271,7 @@ PROGRAMS: dict[str, tuple[Callable[[Desk], None], str, str]] = {
 
 @pytest.mark.parametrize(
     ("desk", "name"),
-    [pytest.param(name, name, id=name, marks=[pytest.mark.collector] if name == "otlp" else []) for name in PROGRAMS],
+    [pytest.param(name, name, id=name, marks=[pytest.mark.release] if name == "otlp" else []) for name in PROGRAMS],
     indirect=["desk"],
 )
 def test_a_program_with_the_snippet_is_in_the_flame_graphs(desk: Desk, name: str) -> None:
@@ -287,7 +286,7 @@ def test_a_program_with_the_snippet_is_in_the_flame_graphs(desk: Desk, name: str
         return any(function in found for found in seen.totals(profile_type))
 
     try:
-        wait_for(is_seen, PATIENCE_SECONDS, f"{function} is in {profile_type}")
+        wait_for(is_seen, f"{function} is in {profile_type}")
     except AssertionError as error:
         raise AssertionError(f"{error}; there are {sorted(types)}; {desk.said()}") from None
 
@@ -313,7 +312,7 @@ def test_the_collector_snippet_sends_to_the_profiles_endpoint(shared_cluster: Cl
         _taken_now(recorded),
         {"Content-Type": "application/x-protobuf", **exporter.get("headers", {})},
     )
-    with urllib.request.urlopen(request, timeout=60) as response:
+    with urllib.request.urlopen(request, timeout=HANG_SECONDS) as response:
         assert (response.status, response.read()) == (200, b"")
 
 

@@ -13,9 +13,10 @@ from pathlib import Path
 import pytest
 
 from tests.support.agent.terminal import run_in_terminal
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 TUTORIAL = (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
 
@@ -55,5 +56,5 @@ def test_the_tutorial_finds_a_slow_line_and_one_that_hangs(shared_cluster: Clust
 
     (line,) = set(re.findall(r"hang\.py:\d+", TUTORIAL))
     run(f"{hang.strip()} || true")
-    wait_for(lambda: run(deaths).startswith("1 death"), 60, "the death is stored")
+    wait_for(lambda: run(deaths).startswith("1 death"), "the death is stored")
     assert re.search(rf"1 of GET /export for .* in export \(\S+{line}\)", run(deaths))

@@ -7,15 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.manual_cluster import Auditor, ManualCluster
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.ring.servers import Replicated, replicated
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 FIRST, ADDED = ("a0", "b0", "c0"), ("a1", "b1", "c1")
-WAIT_SECONDS = 120
 
 
 @contextmanager
@@ -23,12 +22,12 @@ def under_load(cluster: ManualCluster, ledger: PushLedger, name: str, may_fail: 
     """Push and query before, during and after an operation. With ``-s``, pytest shows the figures."""
     rejected, acknowledged = ledger.rejected, len(ledger.acknowledged)
     with Pushers(cluster, ledger, name, pushers=8) as pushers, Auditor(cluster, ledger) as auditor:
-        pushers.wait_for_more(8, WAIT_SECONDS)
+        pushers.wait_for_more(8)
         began_seconds = time.monotonic()
         yield
         succeeded = auditor.succeeded
-        pushers.wait_for_more(16, WAIT_SECONDS)
-        wait_for(lambda: auditor.succeeded >= succeeded + 4, WAIT_SECONDS, "queries succeed")
+        pushers.wait_for_more(16)
+        wait_for(lambda: auditor.succeeded >= succeeded + 4, "queries succeed")
     errors = ledger.rejected - rejected, len(auditor.failed_at_seconds)
     error_seconds = max(began_seconds, ledger.last_rejection_seconds, *auditor.failed_at_seconds) - began_seconds
     print(
@@ -47,7 +46,7 @@ def fail_over(cluster: ManualCluster, servers: Replicated, members: tuple[str, .
 
     failed_at = time.time()
     servers.fail_over()
-    wait_for(lambda: entries() == set(members), WAIT_SECONDS, "exactly the running ingesters register again")
+    wait_for(lambda: entries() == set(members), "exactly the running ingesters register again")
 
 
 @pytest.mark.slow

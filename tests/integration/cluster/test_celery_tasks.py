@@ -12,14 +12,14 @@ from django.conf import settings
 
 from ingest.adapters.redis.keys import write_queue
 from tests.support.cluster import launcher
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.manual_cluster import ManualCluster
 from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.cluster.tasks import broker
 from tests.support.ring.real_redis import server  # noqa: F401
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 INGESTERS = ("a0", "b0", "c0")
 
@@ -65,7 +65,7 @@ def test_inspect_and_events_show_each_ingester_its_queues_and_its_writes(cluster
 
     with broker(cluster.environment["PHLARE_REDIS_URL"]) as connection:
         receiver = app.events.Receiver(connection, handlers={"*": state.event})
-        events = receiver.itercapture(limit=1000, timeout=60, wakeup=False)
+        events = receiver.itercapture(limit=1000, timeout=HANG_SECONDS, wakeup=False)
         assert any(len(state.workers) == 1 + len(INGESTERS) for _ in events), "all send heartbeats"
         assert push(cluster, marked_profile("one"), {"service_name": "shop"}) == 200
         assert any(writers() == list(INGESTERS) for _ in events)
@@ -90,13 +90,11 @@ def test_every_ingester_still_consumes_after_200_broken_connections(cluster):
 
     with redis.Redis.from_url(cluster.environment["PHLARE_REDIS_URL"]) as client, Pushers(cluster, ledger, "load"):
         client.lpush(write_queue("a0"), b"no message", b"[]", b"{}")
-        wait_for(break_a_consumer, 400, "200 connections are broken")
+        wait_for(break_a_consumer, "200 connections are broken")
         client.client_kill_filter(_type="normal")
-        wait_for(lambda: cluster.get("health")["pushes"] == "all", 90, "pushes succeed")
+        wait_for(lambda: cluster.get("health")["pushes"] == "all", "pushes succeed")
         before = stored_profiles()
-        wait_for(
-            lambda: all(new > old + 100 for old, new in zip(before, stored_profiles(), strict=True)), 90, "all store"
-        )
+        wait_for(lambda: all(new > old + 100 for old, new in zip(before, stored_profiles(), strict=True)), "all store")
     assert audit(cluster, ledger, cluster.started_ms).is_clean
     assert [cluster.command(name, "flush") for name in INGESTERS] == [202] * 3
     assert cluster.stop(*INGESTERS) == [0] * 3

@@ -13,14 +13,14 @@ from typing import Any
 import pytest
 
 from ingest.ingester.replica_files import ReplicaFiles
-from tests.support.cluster.cluster import Cluster, suspend, wait_for
+from tests.support.cluster.cluster import Cluster, suspend
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.marked_samples import counted_samples, marked_sample
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 SINGLE = ("--ingesters=1", "--zones=1", "--replication-factor=1")
-WAIT_SECONDS = 240
 
 
 class Scenario:
@@ -38,14 +38,14 @@ class Scenario:
     def push(self) -> None:
         profile = marked_profile(f"mark-{self._pushes}")
         sample = marked_sample("shop", "a", self._pushes, time.time_ns() // 1_000_000)
-        wait_for(lambda: push(self.cluster, profile, {"service_name": "shop"}) == 200, WAIT_SECONDS, "a push")
-        wait_for(lambda: self.cluster.request("POST", "/api/v1/push", sample)[0] < 300, WAIT_SECONDS, "a remote write")
+        wait_for(lambda: push(self.cluster, profile, {"service_name": "shop"}) == 200, "a push")
+        wait_for(lambda: self.cluster.request("POST", "/api/v1/push", sample)[0] < 300, "a remote write")
         self._pushes += 1
 
     def push_without(self, name: str) -> None:
         """Store data on only the two other ingesters."""
         self.act("POST", name, "read-only")
-        wait_for(lambda: self.member(name)["read_only"], WAIT_SECONDS, "the distributor sees the change")
+        wait_for(lambda: self.member(name)["read_only"], "the distributor sees the change")
         self.push()
         self.act("DELETE", name, "read-only")
 
@@ -60,7 +60,7 @@ class Scenario:
         return all(outcomes)
 
     def wait_until_ok(self) -> None:
-        wait_for(lambda: self.queries_succeed() and self.ring()["verdict"]["state"] == "ok", WAIT_SECONDS, "health ok")
+        wait_for(lambda: self.queries_succeed() and self.ring()["verdict"]["state"] == "ok", "health ok")
 
     def replace_disk(self, name: str, backup: Path | None = None) -> None:
         [pid] = self.cluster.pids(name)
@@ -69,7 +69,7 @@ class Scenario:
         if backup is not None:
             shutil.copytree(backup, self.directory(name))
         os.kill(pid, signal.SIGKILL)
-        wait_for(lambda: self.member(name)["status"].get("pid", pid) != pid, WAIT_SECONDS, "a new process")
+        wait_for(lambda: self.member(name)["status"].get("pid", pid) != pid, "a new process")
 
     def directory(self, name: str) -> Path:
         return self.cluster.data_dir / "ingesters" / name
@@ -106,7 +106,7 @@ def test_replication_is_raised_after_a_crash_and_all_disks_are_replaced_in_turn(
         scenario.push_without(f"ingester-{skipped}")
         with scenario.cluster.halted(f"ingester-{last}"):
             scenario.replace_disk(f"ingester-{lost}", disk)
-            wait_for(partial(has_only_copy, scenario, f"ingester-{last}"), WAIT_SECONDS, "the ring shows the risk")
+            wait_for(partial(has_only_copy, scenario, f"ingester-{last}"), "the ring shows the risk")
             verdict = scenario.ring()["verdict"]
             assert "repair" in [cause["kind"] for cause in verdict["causes"]]
         scenario.cluster.wait_until_whole(3)
@@ -124,7 +124,7 @@ def test_a_single_ingester_survives_a_lost_wal_folder_and_a_restored_disk(scenar
     backup = shutil.copytree(scenario.directory("ingester-0"), tmp_path / "backup")
     scenario.push()
     (scenario.directory("ingester-0") / "wal").rename(tmp_path / "lost")
-    wait_for(lambda: scenario.cluster.log().count("block_uploaded") == 2, WAIT_SECONDS, "both heads are uploaded")
+    wait_for(lambda: scenario.cluster.log().count("block_uploaded") == 2, "both heads are uploaded")
     scenario.push()
     scenario.act("POST", "ingester-0", "flush?wait=true")
     # The backup has an earlier state of two heads that are now blocks.
@@ -140,7 +140,7 @@ def test_up_retires_a_left_over_ingester_but_never_forgets_one_whose_folder_is_m
     scenario.cluster.wait_until_whole(2)
     scenario.push_without("ingester-0")
     copy = ReplicaFiles(scenario.directory("ingester-0"))
-    wait_for(lambda: bool(copy.load()[0].members["ingester-1"].replications), WAIT_SECONDS, "the roster is copied")
+    wait_for(lambda: bool(copy.load()[0].members["ingester-1"].replications), "the roster is copied")
     scenario.cluster.kill_everything()
     unmounted = scenario.directory("ingester-1").rename(tmp_path / "unmounted")
     for _ in range(2):
@@ -151,4 +151,4 @@ def test_up_retires_a_left_over_ingester_but_never_forgets_one_whose_folder_is_m
     unmounted.rename(scenario.directory("ingester-1"))
     scenario.start(*SINGLE)
     scenario.wait_until_ok()
-    wait_for(lambda: "ingester-1 is retired" in scenario.cluster.log(), WAIT_SECONDS, "up reports the retirement")
+    wait_for(lambda: "ingester-1 is retired" in scenario.cluster.log(), "up reports the retirement")

@@ -18,8 +18,9 @@ from ingest.adapters.cluster import storage_checks
 from ingest.adapters.db import database as database_helpers
 from phlareweb.server.config import service_urls
 from phlareweb.server.postgresql import base, timeouts
-from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, clean_environment, free_port
 from tests.support.cluster.postgresql import USER, Databases, ReplicatedDatabase, running, skip_reason
+from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.xdist_group("database_connections")]
 
@@ -213,6 +214,6 @@ def test_the_health_check_names_the_session_that_locks_a_table(
 
     with psycopg.connect(databases.direct) as migration:
         migration.execute("LOCK TABLE ingest_locked")
-        wait_for(lambda: bool(problem()), 30, "the lock is reported")
+        wait_for(lambda: bool(problem()), "the lock is reported")
         assert f"ingest_locked is locked by the session with pid {migration.info.backend_pid}" in problem()
     assert problem() == ""

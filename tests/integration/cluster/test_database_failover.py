@@ -9,12 +9,13 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, free_port, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, free_port
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.postgresql import USER, ReplicatedDatabase, pooler, skip_reason
 from tests.support.cluster.series_pusher import SERVICE, Pusher
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 #: Ingesters upload every few seconds and keep no copy, so the catalogue alone knows where most profiles are.
 SETTINGS = {
@@ -69,24 +70,24 @@ def test_every_result_is_complete_and_no_operator_is_needed(database: Replicated
 
     def push_more() -> None:
         wanted = len(pusher.acknowledged) + 60
-        wait_for(lambda: query_succeeds() and len(pusher.acknowledged) >= wanted, 180, "pushes and queries succeed")
+        wait_for(lambda: query_succeeds() and len(pusher.acknowledged) >= wanted, "pushes and queries succeed")
 
     pusher = Pusher(cluster)
     try:
-        wait_for(lambda: "block_uploaded" in cluster.log() and not causes(cluster), 180, "blocks are uploaded")
+        wait_for(lambda: "block_uploaded" in cluster.log() and not causes(cluster), "blocks are uploaded")
         database.replicate()
         jobs = cluster.log().count("compaction_job")
         for mark in ("mark-old", "mark-deleted"):
             assert push(cluster, marked_profile(mark, old_ms * 10**6), {"service_name": SERVICE, "pod": mark}) == 200
-        wait_for(lambda: cluster.log().count("compaction_job") > jobs, 180, "blocks are compacted")
+        wait_for(lambda: cluster.log().count("compaction_job") > jobs, "blocks are compacted")
         delete(cluster, '{pod="mark-deleted"}')
         push_more()
 
         with cluster.halted("worker"):
             database.fail_over()
-            wait_for(lambda: not query_succeeds() and "recovering" in causes(cluster), 180, "health names the cause")
+            wait_for(lambda: not query_succeeds() and "recovering" in causes(cluster), "health names the cause")
         push_more()
-        wait_for(lambda: query_succeeds() and not causes(cluster), 180, "health is ok again")
+        wait_for(lambda: query_succeeds() and not causes(cluster), "health is ok again")
     finally:
         pusher.stop()
 

@@ -13,12 +13,12 @@ import grpc
 import pytest
 
 from ingest.ui.shell import NAVIGATION
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.deployed import INGESTERS, METRICS_TOKEN, PROCESSES, WEBS, WORKERS, Deployment, deployed
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 PUSH = "/api/v1/profiles?__name__=process_cpu&service_name=single"
 OPERATOR = "the-token-of-the-operator"
@@ -39,7 +39,7 @@ def push_to(deployment: Deployment, web: str, token: str = "") -> int:
 
 
 def wait_until_taken(deployment: Deployment, web: str, token: str) -> None:
-    wait_for(lambda: push_to(deployment, web, token) == 200, 60, f"{web} takes a push")
+    wait_for(lambda: push_to(deployment, web, token) == 200, f"{web} takes a push")
 
 
 @pytest.fixture(scope="module")
@@ -60,9 +60,9 @@ def counted_load(deployment: Deployment, service: str) -> Iterator[Pushers]:
     book, started_ms = PushLedger(service), time.time_ns() // 1_000_000
     # A starting web process accepts connections before it has loaded the site, which is slow on a busy machine.
     with Pushers(deployment, book, service, pushers=6, timeout_seconds=90) as pushers:
-        pushers.wait_for_more(6, 60)
+        pushers.wait_for_more(6)
         yield pushers
-        pushers.wait_for_more(6, 120)
+        pushers.wait_for_more(6)
     found = audit(deployment, book, started_ms - 1000)
     print(f"{service}: answers {book.answers}, {len(found.lost)} lost, {len(found.doubled)} doubled")
     assert found.is_clean, found
@@ -119,7 +119,7 @@ def test_a_restart_of_one_process_causes_no_lost_push_or_balancer_error(deployme
     with counted_load(deployment, "restarts") as pushers:
         for name in PROCESSES:
             deployment.stop(name, signal.SIGKILL if name in killed else signal.SIGTERM)
-            pushers.wait_for_more(6, 60)
+            pushers.wait_for_more(6)
             deployment.start(name)
             deployment.wait_until_ready(name)
 

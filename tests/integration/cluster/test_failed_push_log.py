@@ -10,10 +10,11 @@ from typing import Any
 import pytest
 
 from phlareweb.common.proto import push_pb2
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import marked_profile
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 TENANT = {"X-Scope-OrgID": "team-a"}
 HOUR_NS = 3_600 * 10**9
@@ -61,7 +62,7 @@ def connect_push(cluster: Cluster, *profiles: bytes) -> tuple[int, str]:
 
 def new_line(cluster: Cluster, seen: int) -> dict[str, Any]:
     """Wait for the one line that follows the first ``seen`` lines."""
-    wait_for(lambda: len(push_lines(cluster)) > seen, 10, "a line about the push is in the log")
+    wait_for(lambda: len(push_lines(cluster)) > seen, "a line about the push is in the log")
     lines = push_lines(cluster)
     assert len(lines) == seen + 1, lines[seen:]
     return lines[-1]

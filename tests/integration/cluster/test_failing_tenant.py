@@ -4,10 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import marked_profile
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.mark.slow
@@ -28,11 +29,11 @@ def test_the_other_tenants_are_uploaded_and_backed_up(tmp_path: Path) -> None:
 
     cluster.start()
     try:
-        wait_for((cluster.data_dir / "bucket").is_dir, 120, "the bucket is created")
+        wait_for((cluster.data_dir / "bucket").is_dir, "the bucket is created")
         (cluster.data_dir / "bucket" / "team-b").touch()  # a file in place of the tenant's folder
         push()
         assert backed_up_blocks() == 1
-        wait_for(lambda: b"the tenant team-b." in cluster.request("GET", "/api/v1/health")[1], 120, "health names it")
+        wait_for(lambda: b"the tenant team-b." in cluster.request("GET", "/api/v1/health")[1], "health names it")
         push()
     finally:
         cluster.kill_everything()

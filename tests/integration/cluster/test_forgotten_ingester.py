@@ -7,11 +7,12 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import QUICK, has_caught_up
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 GHOST = "ingester-1"
 
@@ -45,13 +46,13 @@ def test_a_forgotten_ingester_registers_again_and_nothing_is_lost_or_duplicated(
     started_ms = time.time_ns() // 1_000_000 - 1000
     (pid,) = cluster.processes()[GHOST]
     with Pushers(cluster, book, "halted", pushers=4) as pushers:
-        pushers.wait_for_more(30, 60)
+        pushers.wait_for_more(30)
         with cluster.halted(pid):
-            wait_for(lambda: row(cluster) is None, 120, "the ingester is forgotten")
-            pushers.wait_for_more(30, 60)
+            wait_for(lambda: row(cluster) is None, "the ingester is forgotten")
+            pushers.wait_for_more(30)
             forgotten = changes(cluster)[0]
-        wait_for(lambda: row(cluster) is not None, 60, "the ingester registers again")
-        pushers.wait_for_more(30, 60)
+        wait_for(lambda: row(cluster) is not None, "the ingester registers again")
+        pushers.wait_for_more(30)
     after = row(cluster)
     assert after is not None
     assert after["registered_at"] * 1000 >= forgotten["at_ms"] > before["registered_at"] * 1000
@@ -59,6 +60,6 @@ def test_a_forgotten_ingester_registers_again_and_nothing_is_lost_or_duplicated(
     assert any("registered again" in line["reason"] for line in changes(cluster))
     assert cluster.processes()[GHOST] == [pid]
     cluster.wait_until_whole(3)
-    wait_for(lambda: has_caught_up(cluster), 120, "the ingester's queue is drained")
+    wait_for(lambda: has_caught_up(cluster), "the ingester's queue is drained")
     found = audit(cluster, book, started_ms)
     assert found.is_clean, (found.lost[:5], found.doubled[:5])

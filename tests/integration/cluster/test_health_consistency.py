@@ -13,15 +13,15 @@ from typing import Any
 import pytest
 
 from tests.support.cluster import launcher
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import QUICK
 from tests.support.cluster.faults import disks_nearly_full, displaced, two_read_only
 from tests.support.cluster.launcher import clean_environment, manage
 from tests.support.cluster.nearly_full_disk import may_fill_up
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-PATIENCE_SECONDS = 90
 Fault = Callable[[Cluster], AbstractContextManager[None]]
 
 
@@ -32,7 +32,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.start()
     made.wait_until_whole(3)
     assert pushed(made)
-    wait_for((made.data_dir / "bucket" / "anonymous").is_dir, PATIENCE_SECONDS, "a block is uploaded")
+    wait_for((made.data_dir / "bucket" / "anonymous").is_dir, "a block is uploaded")
     yield made
     made.kill_everything()
 
@@ -72,10 +72,10 @@ FAULTS: dict[str, tuple[Fault, str, str, str, set[int]]] = {
 def test_all_health_reports_agree(
     cluster: Cluster, fault: Fault, pushes: str, queries: str, words: str, whom: set[int]
 ) -> None:
-    wait_for(lambda: verdict(cluster)["state"] == "ok", PATIENCE_SECONDS, "the cluster is healthy before the fault")
+    wait_for(lambda: verdict(cluster)["state"] == "ok", "the cluster is healthy before the fault")
     logged = len(cluster.log())
     with fault(cluster):
-        wait_for(lambda: is_known(verdict(cluster), words, whom), PATIENCE_SECONDS, "the fault is detected")
+        wait_for(lambda: is_known(verdict(cluster), words, whom), "the fault is detected")
         found = verdict(cluster)
         assert (found["pushes"], found["queries"]) == (pushes, queries)
         status, body, _ = cluster.request("GET", "/ready")
@@ -86,10 +86,10 @@ def test_all_health_reports_agree(
         for reported in (by_the_doctor(cluster), by_the_command(cluster, code=int(pushes == "none"))):
             assert found["summary"] in reported
             assert words in reported
-        wait_for(lambda: words in " ".join(changes(cluster, logged)), PATIENCE_SECONDS, "the fault is logged")
+        wait_for(lambda: words in " ".join(changes(cluster, logged)), "the fault is logged")
         assert pushed(cluster) == (pushes == "all")
         assert queries != "all" or responds(cluster)
-    wait_for(lambda: verdict(cluster)["state"] == "ok", PATIENCE_SECONDS, "the cluster recovers by itself")
+    wait_for(lambda: verdict(cluster)["state"] == "ok", "the cluster recovers by itself")
     reported = changes(cluster, logged)
     assert all(now != before for before, now in pairwise(reported)), "what does not change is told once"
 

@@ -5,9 +5,10 @@ from contextlib import contextmanager
 import pytest
 
 from tests.support.clients.scripted_server import ScriptedResponse, serving
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 
 def test_each_broken_step_withholds_the_heartbeat_until_it_is_repaired(tmp_path):
@@ -20,14 +21,14 @@ def test_each_broken_step_withholds_the_heartbeat_until_it_is_repaired(tmp_path)
         )
 
         def wait_for_heartbeat(count):
-            wait_for(lambda: len(monitor.requests) > count, 120, "a heartbeat")
+            wait_for(lambda: len(monitor.requests) > count, "a heartbeat")
 
         def wait_until_withheld(reason):
             def is_last_reason():
                 lines = [line for line in cluster.log()[start:].splitlines() if "heartbeat_url_withheld" in line]
                 return bool(lines) and reason in lines[-1]
 
-            wait_for(is_last_reason, 120, reason)
+            wait_for(is_last_reason, reason)
 
         @contextmanager
         def failing_receiver():

@@ -12,11 +12,12 @@ import pytest
 import redis
 
 from ingest.adapters.redis.keys import payload_key, write_queue
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered, shown_states, wait_until_drained
 from tests.support.cluster.marked_profiles import counted_marks
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 INGESTERS = ("ingester-0", "ingester-1", "ingester-2")
 #: Matches only the payloads of pushes, by the suffix of a batch id. The queries of periodic tasks have payloads too.
@@ -47,7 +48,7 @@ def client(cluster: Cluster) -> Iterator[redis.Redis]:
 
 
 def wait_until_unhealthy(cluster: Cluster, ingester: str) -> None:
-    wait_for(lambda: shown_states(cluster)[ingester] == "UNHEALTHY", 60, f"{ingester} is unhealthy")
+    wait_for(lambda: shown_states(cluster)[ingester] == "UNHEALTHY", f"{ingester} is unhealthy")
 
 
 def shown_health(cluster: Cluster) -> tuple[str, int]:
@@ -94,15 +95,15 @@ def test_a_hung_ingester_has_every_profile_after_it_resumes(cluster: Cluster, cl
         assert client.llen(write_queue("ingester-1")) > 0, "hints wait for it"
         payloads = client.keys(PUSH_PAYLOADS)
         assert len(payloads) >= 50
-        wait_for(lambda: outages(cluster, "ingester-1")[-1:] == ["UNHEALTHY"], 60, "the ring detects the outage")
+        wait_for(lambda: outages(cluster, "ingester-1")[-1:] == ["UNHEALTHY"], "the ring detects the outage")
     cluster.wait_until_whole(3)
     wait_until_drained(client, *INGESTERS)
     for ingester in INGESTERS:
-        wait_for(lambda: held_by(client, ingester, "hung") == Counter(pushed), 60, f"{ingester} has all")  # noqa: B023
-    wait_for(lambda: each_outage_is_logged_once(cluster, "ingester-1"), 90, "the outage is in the ring's history")
+        wait_for(lambda: held_by(client, ingester, "hung") == Counter(pushed), f"{ingester} has all")  # noqa: B023
+    wait_for(lambda: each_outage_is_logged_once(cluster, "ingester-1"), "the outage is in the ring's history")
     assert_each_once(cluster, "hung", 60)
     # The late acks release the payloads long before they expire.
-    wait_for(lambda: not client.exists(*payloads), 90, "no payload is left")
+    wait_for(lambda: not client.exists(*payloads), "no payload is left")
     page = cluster.request("GET", "/metrics")[1].decode()
     [sent] = [line for line in page.splitlines() if line.startswith('phlare_hints_sent_total{ingester="ingester-1"}')]
     assert float(sent.rpartition(" ")[2]) > 0
@@ -119,7 +120,7 @@ def test_a_killed_ingester_processes_its_queue_after_a_restart(cluster: Cluster,
     cluster.wait_until_whole(3)
     wait_until_drained(client, *INGESTERS)
     for ingester in INGESTERS:
-        wait_for(lambda: held_by(client, ingester, "killed") == Counter(pushed), 60, f"{ingester} has all")  # noqa: B023
+        wait_for(lambda: held_by(client, ingester, "killed") == Counter(pushed), f"{ingester} has all")  # noqa: B023
     assert_each_once(cluster, "killed", 60)
 
 
@@ -137,7 +138,7 @@ def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_duplicated
         assert len(names) >= 30
         for name in names:
             client.pexpire(name, 1)
-        wait_for(lambda: not client.keys(PUSH_PAYLOADS), 90, "the payloads have expired")
+        wait_for(lambda: not client.keys(PUSH_PAYLOADS), "the payloads have expired")
         waiting = client.llen(write_queue("ingester-0"))
     assert waiting >= 30
     cluster.wait_until_whole(3)
@@ -145,10 +146,9 @@ def test_after_the_window_the_queue_is_drained_and_nothing_is_lost_or_duplicated
     after = push_numbered(cluster, "late", range(40, 50))
     everything = Counter(before | missed | after)
     for ingester in ("ingester-1", "ingester-2"):
-        wait_for(lambda: held_by(client, ingester, "late") == everything, 60, f"{ingester} has all")  # noqa: B023
+        wait_for(lambda: held_by(client, ingester, "late") == everything, f"{ingester} has all")  # noqa: B023
     wait_for(
         lambda: held_by(client, "ingester-0", "late") == Counter(before | after),
-        60,
         "the ingester has the profiles from while it was up",
     )
     assert_each_once(cluster, "late", 50)
@@ -159,11 +159,11 @@ def test_duplicated_and_reordered_messages_are_deduplicated(cluster: Cluster, cl
     shuffle = random.Random(7)
     (pid,) = cluster.processes()["ingester-1"]
     push_numbered(cluster, "earlier", [0])
-    wait_for(lambda: all(open_heads(cluster).values()), 60, "every ingester has a head")
+    wait_for(lambda: all(open_heads(cluster).values()), "every ingester has a head")
     with cluster.halted(pid):
         # An ingester recognises repeats only within a head, so this upload must not come later.
         uploaded = {"ingester-0": 0, "ingester-2": 0}
-        wait_for(lambda: open_heads(cluster).items() >= uploaded.items(), 60, "the others upload their heads")
+        wait_for(lambda: open_heads(cluster).items() >= uploaded.items(), "the others upload their heads")
         pushed = push_numbered(cluster, "twice", range(60))
         queue = write_queue("ingester-1")
         messages = client.lrange(queue, 0, -1)
@@ -187,7 +187,7 @@ def test_duplicated_and_reordered_messages_are_deduplicated(cluster: Cluster, cl
         client.lpush(write_queue(ingester), *shuffle.sample(messages, len(messages)))
     wait_until_drained(client, *INGESTERS)
     for ingester in INGESTERS:
-        wait_for(lambda: held_by(client, ingester, "twice") == Counter(pushed), 60, f"{ingester} has all once")  # noqa: B023
+        wait_for(lambda: held_by(client, ingester, "twice") == Counter(pushed), f"{ingester} has all once")  # noqa: B023
     assert_each_once(cluster, "twice", 60)
     page = cluster.request("GET", "/metrics")[1].decode()
     repeats = {

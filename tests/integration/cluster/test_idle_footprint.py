@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.cluster.memory import MIB, cluster_memory
+from tests.support.waiting import wait_for
 
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.alone,
-    pytest.mark.timeout(600),
     pytest.mark.skipif(not Path("/proc/self/smaps_rollup").exists(), reason="only Linux tells shared pages apart"),
 ]
 
@@ -33,7 +33,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.start()
     try:
         # Both start once pushes are accepted.
-        wait_for(lambda: all(one in made.log() for one in ("worker@", "beat: Starting")), 60, "everything has started")
+        wait_for(lambda: all(one in made.log() for one in ("worker@", "beat: Starting")), "everything has started")
         yield made
     finally:
         made.stop()

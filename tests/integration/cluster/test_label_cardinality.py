@@ -11,10 +11,11 @@ import pytest
 
 from phlareweb.cli.doctor import CheckStatus, judge_labels
 from phlareweb.common.profiles.call_types import CPU_TIME
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.profiles.unique_labels import ROUTES, SAMPLE_NS, unique_profile
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 PROFILES, VALUES = 52, 2000
 PATIENCE_SECONDS = 180
@@ -60,7 +61,7 @@ def causes(cluster: Cluster) -> list[str]:
 
 def test_the_label_is_summed_truncated_rejected_named_and_expired(cluster: Cluster) -> None:
     for serial in range(PROFILES):
-        wait_for(partial(push, cluster, serial), PATIENCE_SECONDS, "the profile is stored")
+        wait_for(partial(push, cluster, serial), "the profile is stored")
 
     rejection = get(cluster, "/api/v1/series")
     assert "more than 20000 series (max_query_series). The label with the most values is request_id" in str(rejection)
@@ -71,16 +72,16 @@ def test_the_label_is_summed_truncated_rejected_named_and_expired(cluster: Clust
     cores = get(cluster, "/prometheus/api/v1/query", query="sum(profile_value)", time=START_SECONDS + 60)
     assert float(cores["data"]["result"][0]["value"][1]) == pytest.approx(PROFILES * VALUES * SAMPLE_NS / 60e9)
 
-    wait_for(lambda: bool(get(cluster, "/api/v1/inbox")["rows"]), PATIENCE_SECONDS, "the inbox knows the sender")
+    wait_for(lambda: bool(get(cluster, "/api/v1/inbox")["rows"]), "the inbox knows the sender")
     [warning] = judge_labels(get(cluster, "/api/v1/limits/labels"))
     assert warning.verdict is CheckStatus.WARNING
     assert warning.message.startswith("shop (pyroscope-go 1.2.3) sends at least ")
     assert warning.message.endswith(" values of the label request_id")
 
     cluster.manage("flush")
-    wait_for(lambda: "retention" in causes(cluster), PATIENCE_SECONDS, "health reports the expired data")
+    wait_for(lambda: "retention" in causes(cluster), "health reports the expired data")
     cluster.manage("compaction", "run")
     left_ns = PROFILES * VALUES // ROUTES * SAMPLE_NS
     graph = partial(get, cluster, "/api/v1/flamegraph", query='{route=~".+"}')  # roll-ups lack this label
-    wait_for(lambda: graph().get("total") == left_ns, PATIENCE_SECONDS, "the other routes expire")
-    wait_for(lambda: not causes(cluster), PATIENCE_SECONDS, "health is ok")
+    wait_for(lambda: graph().get("total") == left_ns, "the other routes expire")
+    wait_for(lambda: not causes(cluster), "health is ok")

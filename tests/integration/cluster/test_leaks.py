@@ -28,12 +28,13 @@ from phlareweb.common.proto import profile_pb2
 from phlareweb.host.data_dir import redis_socket
 from tests.support.cluster import allocation_probe
 from tests.support.cluster.allocation_probe import DESCRIPTORS, THREADS, census, unfinished_tasks
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.marked_samples import marked_sample
 from tests.support.drill.recording import load
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 MAX_BYTES_PER_REPETITION = 10
 #: Only a leak takes this many. Pools fill within a few, and cancelled timers are released within half a minute.
@@ -79,9 +80,9 @@ class Scene:
         """Upload and evict what the ingester holds by design."""
         token = {"Authorization": f"Bearer {(self.cluster.data_dir / 'admin_token').read_text().strip()}"}
         flush = "/api/v1/ring/instances/ingester-0/flush?wait=true"
-        wait_for(lambda: self.cluster.request("POST", flush, headers=token)[0] == 200, 120, "the ingester is flushed")
+        wait_for(lambda: self.cluster.request("POST", flush, headers=token)[0] == 200, "the ingester is flushed")
         blocks = self.cluster.data_dir / "ingesters/ingester-0/blocks"
-        wait_for(lambda: not any(blocks.glob("*/*")), 120, "the ingester has evicted its blocks")
+        wait_for(lambda: not any(blocks.glob("*/*")), "the ingester has evicted its blocks")
 
 
 @contextmanager
@@ -172,7 +173,7 @@ def reconnect(scene: Scene) -> None:
     subscribers = len(scene.client.client_list("pubsub"))
     for kind in ("normal", "pubsub"):
         scene.client.client_kill_filter(_type=kind, skipme=True)
-    wait_for(lambda: len(scene.client.client_list("pubsub")) >= subscribers, 120, "the workers have reconnected")
+    wait_for(lambda: len(scene.client.client_list("pubsub")) >= subscribers, "the workers have reconnected")
 
 
 def tick(scene: Scene) -> None:
@@ -180,7 +181,7 @@ def tick(scene: Scene) -> None:
     for entry in settings.CELERY_BEAT_SCHEDULE.values():
         send_task(scene.client, entry["task"], [], GENERAL_QUEUE)
     worker = scene.pids["worker"]
-    wait_for(lambda: not (scene.client.llen(GENERAL_QUEUE) or unfinished_tasks(worker)), 300, "the tasks have ended")
+    wait_for(lambda: not (scene.client.llen(GENERAL_QUEUE) or unfinished_tasks(worker)), "the tasks have ended")
 
 
 def count_all(scene: Scene) -> Counter[tuple[str, str]]:

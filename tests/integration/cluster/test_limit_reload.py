@@ -10,10 +10,11 @@ from urllib.parse import urlencode
 import pytest
 
 from ingest.distributor.rates import LEASE_SECONDS
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import PROFILE_TYPE, marked_profile
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 #: Consecutive matching responses needed before a change counts as applied, because two processes share the requests.
 IN_A_ROW = 16
@@ -77,7 +78,7 @@ def all_respond(send: Callable[[], Response], status: int, reason: str = "") -> 
         except OSError, http.client.HTTPException:
             return False
 
-    wait_for(agree, 90, f"all answer {status} {reason}")
+    wait_for(agree, f"all answer {status} {reason}")
 
 
 def test_a_lowered_size_limit_rejects_pushes_until_it_is_reset(cluster: Cluster) -> None:

@@ -11,12 +11,13 @@ import pytest
 from celery import Celery
 
 from tests.support.cluster import launcher
-from tests.support.cluster.cluster import clean_environment, wait_for
+from tests.support.cluster.cluster import clean_environment
 from tests.support.cluster.manual_cluster import ManualCluster
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.ring.real_redis import server  # noqa: F401
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 TEAM = """
 import celery
@@ -58,7 +59,7 @@ def team(tmp_path, variables):
         Celery(broker=variables["CELERY_BROKER_URL"], set_as_current=False, fixups=[]) as app,
     ):
         try:
-            wait_for(lambda: app.control.ping(timeout=1), 120, "the team's worker runs")
+            wait_for(lambda: app.control.ping(timeout=1), "the team's worker runs")
             yield app
         finally:
             worker.kill()
@@ -79,7 +80,7 @@ def queues_of(cluster):
 
 def test_neither_side_loses_a_task_or_obeys_the_other(cluster, team, tmp_path):
     ours = {"a0": {"ingester.a0", "ingester.a0.read"}, "celery": {"phlare.general", "phlare.blocks"}}
-    wait_for(lambda: queues_of(cluster) == ours, 120, "only our processes respond, with their own queues")
+    wait_for(lambda: queues_of(cluster) == ours, "only our processes respond, with their own queues")
     ledger = PushLedger()
     with Pushers(cluster, ledger, "load"):
         team.control.add_consumer("mail")
@@ -87,10 +88,10 @@ def test_neither_side_loses_a_task_or_obeys_the_other(cluster, team, tmp_path):
             launcher.run(["-m", "celery", "-A", "phlareweb", "control", *command], cluster.environment)
         for number in range(MAILS):
             team.send_task("mail", [number], queue="mail")
-        wait_for(lambda: len((tmp_path / "done").read_text().split()) == MAILS, 60, "the team's tasks have run")
+        wait_for(lambda: len((tmp_path / "done").read_text().split()) == MAILS, "the team's tasks have run")
         assert {name for reply in team.control.ping(timeout=2) for name in reply} <= {f"team@{socket.gethostname()}"}
         team.control.shutdown()
-    wait_for(lambda: queues_of(cluster) == ours, 120, "our processes still run, with the same queues")
+    wait_for(lambda: queues_of(cluster) == ours, "our processes still run, with the same queues")
     assert audit(cluster, ledger, cluster.started_ms).is_clean
 
 
@@ -109,10 +110,10 @@ def test_copied_options_divert_no_queue_and_lose_no_periodic_work(cluster):
     cluster.start("beat")
     expected = {name: {f"ingester.{name}", f"ingester.{name}.read"} for name in ("a0", "a1")}
     expected["celery"] = {"phlare.general", "phlare.blocks"}
-    wait_for(lambda: queues_of(cluster) == expected, 120, "each process consumes its own queues")
+    wait_for(lambda: queues_of(cluster) == expected, "each process consumes its own queues")
     for name in ("worker", "a1"):
         assert "foreign_queues_ignored" in (cluster.folder / f"{name}.log").read_text()
 
     assert cluster.request("POST", "/prometheus/config/v1/rules/n", RULE)[0] == 202
-    wait_for(lambda: b"Always" in cluster.request("GET", "/prometheus/api/v1/alerts")[1], 120, "the alert fires")
+    wait_for(lambda: b"Always" in cluster.request("GET", "/prometheus/api/v1/alerts")[1], "the alert fires")
     assert cluster.stop("worker") == [0]

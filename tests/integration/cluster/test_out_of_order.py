@@ -8,10 +8,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 MINUTE_NS = 60 * 10**9
 
@@ -48,7 +49,7 @@ def test_late_profiles_are_accepted_within_the_window_and_read_once_at_every_sta
     assert [push(cluster, raw[mark], labels) for mark in ages] == [200, 200, 400]
     expected = ({"mark-now": 1, "mark-late": 1}, True)
     assert marks(cluster, now_ns) == expected
-    wait_for(lambda: late_heads(cluster) == 3, 60, "every ingester has an out-of-order head")
+    wait_for(lambda: late_heads(cluster) == 3, "every ingester has an out-of-order head")
     cluster.kill_everything()
     cluster.start()
     cluster.wait_until_whole(3)

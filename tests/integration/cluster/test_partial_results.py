@@ -13,7 +13,7 @@ from ingest.api.proto import querier_pb2
 from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 STACKTRACES = "/querier.v1.QuerierService/SelectMergeStacktraces"

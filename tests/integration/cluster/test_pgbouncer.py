@@ -17,12 +17,13 @@ from xml.etree import ElementTree
 import psycopg
 import pytest
 
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.postgresql import MAX_CONNECTIONS, Databases, running, skip_reason
 from tests.support.cluster.sender import Sender
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 #: Sign-in, tenants, catalogue and retention.
 CORE = (
@@ -136,14 +137,14 @@ def signed_in(cluster: Cluster) -> Sender:
     cookies = CookieJar()
     browser = build_opener(HTTPCookieProcessor(cookies))
     page = f"http://127.0.0.1:{cluster.port}/accounts/login/"
-    browser.open(page, timeout=40).close()
+    browser.open(page, timeout=HANG_SECONDS).close()
     form = {
         "username": "member",
         "password": PASSWORD,
         "next": "/",
         "csrfmiddlewaretoken": next(one.value for one in cookies if one.name == "csrftoken"),
     }
-    browser.open(page, urlencode(form).encode(), timeout=40).close()
+    browser.open(page, urlencode(form).encode(), timeout=HANG_SECONDS).close()
     return Sender(cluster, {"Cookie": "; ".join(f"{one.name}={one.value}" for one in cookies)})
 
 
@@ -172,7 +173,7 @@ def test_three_web_processes_need_no_more_than_forty_connections(cluster: Cluste
     cluster.manage("createsuperuser", "--noinput", "--username=member", "--email=member@phlare.example")
     token = cluster.manage("tokens", "create", "anonymous", "--name=test", "--scope=push", "--scope=query").strip()
     agent = Sender(cluster, {"Authorization": f"Bearer {token}"})
-    wait_for(lambda: push(agent, marked_profile("mark-1"), {"service_name": "shop"}) == 200, 60, "the token works")
+    wait_for(lambda: push(agent, marked_profile("mark-1"), {"service_name": "shop"}) == 200, "the token works")
     # Each request reads session, user and roles.
     member = signed_in(cluster)
     with ThreadPoolExecutor(VISITORS) as visitors:
@@ -181,6 +182,6 @@ def test_three_web_processes_need_no_more_than_forty_connections(cluster: Cluste
     assert 0 < databases.clients() <= MAX_CONNECTIONS
     # With the head flushed and the local copy gone, the profile can be found only through the catalogue.
     blocks = "SELECT count(*) FROM ingest_blockrecord"
-    wait_for(lambda: databases.value(blocks) > 0, 60, "the block is in the catalogue")
+    wait_for(lambda: databases.value(blocks) > 0, "the block is in the catalogue")
     now_ms = time.time_ns() // 1_000_000
     assert counted_marks(agent, "shop", now_ms - 600_000, now_ms + 600_000) == ({"mark-1": 1}, True)

@@ -9,16 +9,17 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.large_files import measured_impact, repetitive_file, upload
 from tests.support.cluster.marked_profiles import marked_profile
+from tests.support.waiting import wait_for
 
 IDLE_AGENTS, PUSHING_AGENTS = 5_000, 50
 #: Far above what a push takes, far below the time after which a server closes an idle connection.
 TIMEOUT_SECONDS = 60.0
 FILES, FILE_BYTES, WEB_BYTES = 10, 28 << 20, 600 << 20
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
 
 @pytest.fixture(scope="module")
@@ -56,10 +57,10 @@ def test_pushes_succeed_while_ten_large_files_are_read(cluster: Cluster) -> None
     file = repetitive_file(FILE_BYTES)
     with measured_impact(cluster) as impact, ThreadPoolExecutor(FILES) as pool:
         uploads = [pool.submit(upload, cluster, file, number) for number in range(FILES)]
-        wait_for(lambda: len(cluster.processes().get("file_reader", [])) == 2, 60, "two files are being read")
+        wait_for(lambda: len(cluster.processes().get("file_reader", [])) == 2, "two files are being read")
         with cluster.halted("file_reader"):
             before = len(impact.statuses)
-            wait_for(lambda: len(impact.statuses) > before + 50, 60, "pushes succeed")
+            wait_for(lambda: len(impact.statuses) > before + 50, "pushes succeed")
             assert not all(one.done() for one in uploads)
             assert len(cluster.pids("file_reader")) == 2, "the others wait"
         assert [one.result() for one in uploads] == [200] * FILES

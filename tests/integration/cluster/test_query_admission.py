@@ -15,11 +15,12 @@ import psutil
 import pytest
 
 from ingest.api.proto import querier_pb2
-from tests.support.cluster.cluster import Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.cluster.stored_blocks import OF_TENANTS, PROFILE_TYPE, put_hours
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(500), pytest.mark.xdist_group("query_admission")]
+pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("query_admission")]
 
 THREADS, QUEUE_LENGTH = 2, 4
 ADMIN_TOKEN = "the-admin-token-of-this-test"
@@ -51,7 +52,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     try:
         put_hours(made, "analytics", 1)
         made.manage("catalogue", "rebuild")
-        wait_for(lambda: made.request("GET", FLAME_GRAPH, None, {"X-Scope-OrgID": "analytics"})[0] == 200, 120, "data")
+        wait_for(lambda: made.request("GET", FLAME_GRAPH, None, {"X-Scope-OrgID": "analytics"})[0] == 200, "data")
         yield made
     finally:
         made.kill_everything()
@@ -63,7 +64,7 @@ def send(cluster: Cluster) -> Iterator[Send]:
     with cluster.halted("worker"), ExitStack() as connections:
 
         def start_query(path: str = FLAME_GRAPH, **headers: str) -> http.client.HTTPConnection:
-            connection = http.client.HTTPConnection("127.0.0.1", cluster.port, timeout=60)
+            connection = http.client.HTTPConnection("127.0.0.1", cluster.port, timeout=HANG_SECONDS)
             connections.enter_context(closing(connection))
             connection.request("GET", path, headers={"X-Scope-OrgID": "analytics", **headers})
             return connection
@@ -84,7 +85,7 @@ def wait_for_load(cluster: Cluster, running: int, queued: int) -> None:
         queues = [queue for queue in listing(cluster)["queues"] if queue["tenant"] == "analytics"]
         return [sum(queue[name] for queue in queues) for name in ("running", "queued")] == [running, queued]
 
-    wait_for(has_load, 60, f"{running} queries are running and {queued} are queued")
+    wait_for(has_load, f"{running} queries are running and {queued} are queued")
 
 
 def metric(cluster: Cluster, series: str) -> float:
@@ -97,7 +98,7 @@ def ended(cluster: Cluster, outcome: str) -> float:
 
 
 def wait_for_ended(cluster: Cluster, outcome: str, count: float) -> None:
-    wait_for(lambda: ended(cluster, outcome) == count, 60, f"{count} queries were {outcome}")
+    wait_for(lambda: ended(cluster, outcome) == count, f"{count} queries were {outcome}")
 
 
 def test_pushes_other_tenants_and_other_clients_pass_a_full_queue(cluster: Cluster, send: Send) -> None:
@@ -163,12 +164,10 @@ def test_the_reset_of_an_http2_stream_ends_only_its_own_query(cluster: Cluster) 
 
 
 def test_a_disconnect_is_noticed_after_an_earlier_slow_request_on_the_connection(cluster: Cluster) -> None:
-    with closing(http.client.HTTPConnection("127.0.0.1", cluster.port, timeout=60)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", cluster.port, timeout=HANG_SECONDS)) as connection:
         with cluster.halted("worker"):
             connection.request("GET", FLAME_GRAPH, headers={"X-Scope-OrgID": "analytics"})
-            wait_for(
-                lambda: any(query["age_seconds"] > 1 for query in listing(cluster)["queries"]), 60, "it is watched"
-            )
+            wait_for(lambda: any(query["age_seconds"] > 1 for query in listing(cluster)["queries"]), "it is watched")
         assert connection.getresponse().read().startswith(b"{")
         wait_for_load(cluster, 0, 0)
         with cluster.halted("worker"):
@@ -204,7 +203,7 @@ def test_an_administrator_sees_and_cancels_queries_and_the_log_has_no_secrets(cl
     headers = {"User-Agent": "a dashboard", "Authorization": "Bearer secret-1"}
     connections = [send(f"{PROMQL}&token=secret-2", **headers) for _ in range(THREADS + 1)]
     wait_for_load(cluster, THREADS, 1)
-    wait_for(lambda: listing(cluster)["queries"][0]["query"].startswith("sum(sum_over"), 60, "the expression is listed")
+    wait_for(lambda: listing(cluster)["queries"][0]["query"].startswith("sum(sum_over"), "the expression is listed")
     assert cluster.request("GET", "/api/v1/status/queries")[0] == 401
 
     cancel_all(cluster)
@@ -212,7 +211,7 @@ def test_an_administrator_sees_and_cancels_queries_and_the_log_has_no_secrets(cl
     assert [connection.getresponse().status for connection in connections] == [499] * len(connections)
     # The query that was queued has no text. It is logged too if the machine is slow.
     line = re.compile(r"\{(?=.*sum_over_time).*a dashboard.*\n")
-    wait_for(lambda: line.search(cluster.log()) is not None, 60, "the slow query is logged")
+    wait_for(lambda: line.search(cluster.log()) is not None, "the slow query is logged")
     logged = json.loads(line.search(cluster.log())[0])
     assert (logged["event"], logged["tenant"], logged["outcome"]) == ("slow_query", "analytics", "cancelled")
     assert logged["query"] == "sum(sum_over_time(profile_value[2h]))"

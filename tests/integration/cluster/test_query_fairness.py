@@ -15,11 +15,12 @@ from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import BlockRef, PartSelection, ReadOp, ReadReply, ReadRequest
 from ingest.query_executor.slices import SLICE_BYTES
 from ingest.scheduling.cancellation import reading_while
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.ingester_reads import client_of
 from tests.support.cluster.stored_blocks import OF_TENANTS, put_hours
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(500)]
+pytestmark = pytest.mark.integration
 
 #: Enough slices for the query to run much longer than this test.
 SLICES = 500
@@ -87,12 +88,12 @@ def test_long_queries_do_not_block_another_tenant_and_stop_when_cancelled(
     with ThreadPoolExecutor(len(clients)) as pool:
         long = [pool.submit(one.read, SLICES) for one in clients]
         try:
-            wait_for(lambda: reads(cluster) > before + len(clients), 120, "the long queries are running")
+            wait_for(lambda: reads(cluster) > before + len(clients), "the long queries are running")
             assert QueryClient(cluster, blocks["small"]).read(1).rows > 0
             assert not any(one.done() for one in long)
         finally:
             for one in clients:
                 one.leave.set()
         assert all(isinstance(one.exception(), UnavailableError) for one in long)
-    wait_for(lambda: not client_of(cluster).llen(BLOCKS_QUEUE), 120, "no message is left")
+    wait_for(lambda: not client_of(cluster).llen(BLOCKS_QUEUE), "no message is left")
     assert reads(cluster) - before < len(clients) * SLICES / 2

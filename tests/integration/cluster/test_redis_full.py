@@ -14,11 +14,12 @@ from ingest.adapters.redis.keys import payload_key, write_queue
 from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.profiles.record.acks import AckCode
 from phlareweb.common.proto import push_pb2
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.tasks import task_message
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 #: Matches only the payloads of pushes, by the suffix of a batch id. The queries of periodic tasks have payloads too.
 PUSH_PAYLOADS = payload_key("*~*")
@@ -65,7 +66,7 @@ def test_pushes_get_503_with_retry_after_until_memory_is_free(cluster: Cluster, 
     marks = {"mark-before": 1}
     assert push(cluster, marked_profile("mark-before"), {"service_name": "full"}) == 200
     # The worker starts once pushes are accepted, and is restarted if Redis is full at its start.
-    wait_for(lambda: bool(re.search(r"worker@\S+ ready", cluster.log())), 60, "the worker is ready")
+    wait_for(lambda: bool(re.search(r"worker@\S+ ready", cluster.log())), "the worker is ready")
     before = cluster.processes()
     enough = client.config_get("maxmemory")["maxmemory"]
     assert client.config_get("maxmemory-policy")["maxmemory-policy"] == "noeviction"
@@ -81,17 +82,17 @@ def test_pushes_get_503_with_retry_after_until_memory_is_free(cluster: Cluster, 
             # Until the web process polls the memory again, the write itself fails.
             assert json.loads(body)["reason"] in ("ingester_unavailable", "redis_full")
             assert client.llen(write_queue("ingester-0")) == 0, "nothing waits that nobody can answer"
-        wait_for(lambda: rejection(cluster) == "redis_full", 90, "pushes are rejected at the endpoint")
+        wait_for(lambda: rejection(cluster) == "redis_full", "pushes are rejected at the endpoint")
         # Long enough for every ingester to miss a heartbeat, and for the periodic work to run.
         met = [*(f"ring heartbeat failed instance=ingester-{number}" for number in range(3)), "scheduled task tick"]
-        wait_for(lambda: all(words in cluster.log() for words in met), 60, "other processes hit the full Redis too")
+        wait_for(lambda: all(words in cluster.log() for words in met), "other processes hit the full Redis too")
     finally:
         client.config_set("maxmemory", enough)
 
     def is_taken() -> bool:
         return push(cluster, marked_profile("mark-after"), {"service_name": "full"}) == 200
 
-    wait_for(is_taken, 90, "pushes are accepted again")
+    wait_for(is_taken, "pushes are accepted again")
     marks["mark-after"] = 1
     for number in range(3):
         assert push(cluster, marked_profile(f"mark-{number}"), {"service_name": "full"}) == 200
@@ -115,8 +116,8 @@ def test_a_full_redis_is_drained_by_ingesters_that_have_messages_waiting(cluster
         enough = client.config_get("maxmemory")["maxmemory"]
         client.config_set("maxmemory", 1)
     try:
-        wait_for(lambda: client.llen(write_queue("ingester-1")) == 0, 90, "the slow ingester drains its queue")
-        wait_for(lambda: '"acks_not_sent"' in cluster.log(), 90, "the ingester's acks do not fit into Redis")
+        wait_for(lambda: client.llen(write_queue("ingester-1")) == 0, "the slow ingester drains its queue")
+        wait_for(lambda: '"acks_not_sent"' in cluster.log(), "the ingester's acks do not fit into Redis")
     finally:
         client.config_set("maxmemory", enough)
     cluster.wait_until_whole(3)
@@ -124,7 +125,6 @@ def test_a_full_redis_is_drained_by_ingesters_that_have_messages_waiting(cluster
     assert found(cluster, "waiting") == (marks, True)
     wait_for(
         lambda: push(cluster, marked_profile("mark-later"), {"service_name": "waiting"}) == 200,
-        30,
         "Redis has free memory again",
     )
 
@@ -137,7 +137,7 @@ def test_at_ninety_percent_both_endpoints_reject_pushes_that_would_still_fit(
     client.setrange("ballast", 32 << 20, b"x")
     client.config_set("maxmemory", int(client.info("memory")["used_memory"] / 0.95))
     try:
-        wait_for(lambda: rejection(cluster) == "redis_full", 90, "the plain endpoint rejects pushes")
+        wait_for(lambda: rejection(cluster) == "redis_full", "the plain endpoint rejects pushes")
         payloads = set(client.keys(PUSH_PAYLOADS))
         message = push_pb2.PushRequest()
         message.series.add().samples.add(raw_profile=marked_profile("mark-refused"))
@@ -153,12 +153,12 @@ def test_at_ninety_percent_both_endpoints_reject_pushes_that_would_still_fit(
         assert set(client.keys(PUSH_PAYLOADS)) <= payloads, "nothing of it reached Redis"
         page = cluster.request("GET", "/metrics")[1].decode()
         assert 'pyroscope_discarded_samples_total{reason="redis_full"' in page
-        wait_for(lambda: memory_share(cluster) > 0.8, 30, "the metric reports the memory usage")
+        wait_for(lambda: memory_share(cluster) > 0.8, "the metric reports the memory usage")
         assert 'phlare_ingester_queue_messages{ingester="ingester-0"} 0.0' in page
     finally:
         client.config_set("maxmemory", enough)
         client.delete("ballast")
-    wait_for(lambda: rejection(cluster) == "", 90, "pushes are accepted again")
+    wait_for(lambda: rejection(cluster) == "", "pushes are accepted again")
 
 
 def test_a_message_with_an_expired_payload_is_acked_and_does_no_harm(cluster: Cluster, client: redis.Redis) -> None:
@@ -170,7 +170,7 @@ def test_a_message_with_an_expired_payload_is_acked_and_does_no_harm(cluster: Cl
     decoder = msgspec.msgpack.Decoder(WireAck)
     acks: dict[str, WireAck] = {}
     while len(acks) < 5:
-        popped = client.blpop([reply_key], timeout=20)
+        popped = client.blpop([reply_key], timeout=HANG_SECONDS)
         assert popped is not None, f"only {sorted(acks)} were answered"
         ack = decoder.decode(popped[1])
         acks[ack.batch_id] = ack

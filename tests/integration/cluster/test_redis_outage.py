@@ -11,10 +11,11 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 DEADLINE_SECONDS = 5
 #: What a busy machine may add to the deadline.
@@ -60,7 +61,7 @@ def test_pushes_are_rejected_promptly_the_ring_is_retained_and_the_cluster_recov
     os.kill(redis, signal.SIGSTOP)
     assert_rejected_clearly(cluster)
     # Longer than the heartbeat timeout. No heartbeat can arrive, so no ingester may be marked unhealthy.
-    wait_for(lambda: ring(cluster)["stale_seconds"] > 6, 60, "the page shows how long Redis has been unavailable")
+    wait_for(lambda: ring(cluster)["stale_seconds"] > 6, "the page shows how long Redis has been unavailable")
     shown = ring(cluster)
     assert shown["healthy_count"] == 3
     assert [cause["kind"] for cause in shown["verdict"]["causes"]] == ["redis"]
@@ -68,14 +69,14 @@ def test_pushes_are_rejected_promptly_the_ring_is_retained_and_the_cluster_recov
 
     os.kill(redis, signal.SIGKILL)  # the replacement Redis is empty
     wait_for(
-        lambda: push(cluster, marked_profile("mark-after"), {"service_name": "away"}) == 200, 60, "pushes are accepted"
+        lambda: push(cluster, marked_profile("mark-after"), {"service_name": "away"}) == 200, "pushes are accepted"
     )
     cluster.wait_until_whole(3)
-    wait_for(lambda: ring(cluster)["stale_seconds"] == 0, 60, "the ring is read again")
+    wait_for(lambda: ring(cluster)["stale_seconds"] == 0, "the ring is read again")
     assert {one["id"]: one["tokens"] for one in ring(cluster)["instances"]} == tokens
 
     def is_complete() -> bool:
         marks, complete = counted_marks(cluster, "away", started_ms, time.time_ns() // 1_000_000 + 60_000)
         return complete and {"mark-before", "mark-after"} <= marks.keys()
 
-    wait_for(is_complete, 60, "all acknowledged profiles are queryable")
+    wait_for(is_complete, "all acknowledged profiles are queryable")

@@ -13,16 +13,15 @@ from ingest.adapters.write_path.redis_memory import RedisMemory
 from ingest.adapters.write_path.redis_publisher import RedisPublisher
 from ingest.distributor.ports import Batch
 from tests.support.cluster import launcher
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import QUICK
 from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered
 from tests.support.cluster.launcher import clean_environment, manage
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.cluster.queue_redis import PASSWORD, QueueRedis
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
-
-PATIENCE_SECONDS = 90
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +45,7 @@ def query(cluster: Cluster, name: str) -> dict[str, Any]:
 
 
 def wait_until_well(cluster: Cluster) -> None:
-    wait_for(lambda: query(cluster, "health")["state"] == "ok", PATIENCE_SECONDS, "the cluster is healthy")
+    wait_for(lambda: query(cluster, "health")["state"] == "ok", "the cluster is healthy")
 
 
 def command(cluster: Cluster, *arguments: str, **more: str) -> tuple[int, str]:
@@ -63,15 +62,12 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
     book, started_ms = PushLedger(), time.time_ns() // 1_000_000 - 1000
     words = "Redis zone-a does not respond, so no pushes reach ingester-0."
     with Pushers(cluster, book, "counted", pushers=8) as pushers:
-        pushers.wait_for_more(20, PATIENCE_SECONDS)
+        pushers.wait_for_more(20)
         with servers["zone-a"].lost():
-            pushers.wait_for_more(20, PATIENCE_SECONDS)
-            wait_for(
-                lambda: words in " ".join(query(cluster, "health")["lines"]), PATIENCE_SECONDS, "the outage is detected"
-            )
+            pushers.wait_for_more(20)
+            wait_for(lambda: words in " ".join(query(cluster, "health")["lines"]), "the outage is detected")
             wait_for(
                 lambda: query(cluster, "ring")["instances"][0]["status"]["why_not_ready"],
-                30,
                 "the ingester reports the outage",
             )
             shown = {name: query(cluster, name) for name in ("health", "status", "ring")}
@@ -82,7 +78,7 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
             url = {"PHLARE_URL": f"http://127.0.0.1:{cluster.port}"}
             doctor = launcher.run(["-m", "phlareweb.cli", "doctor", "--json"], {**clean_environment(), **url}).stdout
         wait_until_well(cluster)
-        pushers.wait_for_more(20, PATIENCE_SECONDS)
+        pushers.wait_for_more(20)
     found = audit(cluster, book, started_ms)
     print(
         f"{len(book.acknowledged)} acknowledged, {book.rejected} refused, {found}",
@@ -111,7 +107,6 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
         stored = push_numbered(cluster, "afterwards", range(3))
         wait_for(
             lambda: held_by(client, "ingester-0", "afterwards").keys() == stored,
-            30,
             "the ingester receives pushes again",
         )
 
@@ -119,7 +114,7 @@ def test_killing_one_queue_redis_is_reported_and_affects_no_push(
 def test_pushes_continue_while_the_main_redis_hangs(cluster: Cluster) -> None:
     wait_until_well(cluster)
     with cluster.halted("redis"):
-        wait_for(lambda: query(cluster, "health")["queries"] == "none", PATIENCE_SECONDS, "the outage is detected")
+        wait_for(lambda: query(cluster, "health")["queries"] == "none", "the outage is detected")
         assert (query(cluster, "health")["pushes"], cluster.request("GET", "/ready")[0]) == ("all", 200)
         assert len(push_numbered(cluster, "meanwhile", range(5))) == 5
 
@@ -139,9 +134,7 @@ def test_messages_on_a_redis_other_than_the_one_in_the_ring_reach_the_ingester(
             with cluster.halted("ingester-0"):
                 before = set(own.keys(payload_key("*")))
                 stored = push_numbered(cluster, service, [1])
-                wait_for(
-                    lambda before=before: not before.issuperset(own.keys(payload_key("*"))), 30, "the message is sent"
-                )
+                wait_for(lambda before=before: not before.issuperset(own.keys(payload_key("*"))), "the message is sent")
                 [key] = set(own.keys(payload_key("*"))) - before
                 payload = own.getdel(key)
             name = new_name()
@@ -150,10 +143,9 @@ def test_messages_on_a_redis_other_than_the_one_in_the_ring_reach_the_ingester(
 
             wait_for(
                 lambda client=client: not client.llen(write_queue("ingester-0")),
-                PATIENCE_SECONDS,
                 "the message is consumed",
             )
-            wait_for(lambda service=service: bool(held_by(main, "ingester-0", service)), 30, "the profile is stored")
+            wait_for(lambda service=service: bool(held_by(main, "ingester-0", service)), "the profile is stored")
             assert held_by(main, "ingester-0", service).keys() == stored
 
     code, output = command(cluster, "ring", "ready", PHLARE_QUEUE_REDIS_URLS="")

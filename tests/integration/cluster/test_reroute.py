@@ -13,14 +13,15 @@ import redis
 
 from ingest.adapters.redis.keys import TICK_KEY, payload_key, read_queue, write_queue
 from ingest.profiles.record.record import encode_record
-from tests.support.cluster.cluster import Cluster, is_running, suspend, wait_for
+from tests.support.cluster.cluster import Cluster, is_running, suspend
 from tests.support.cluster.ingester_reads import client_of, held_by, push_numbered
 from tests.support.cluster.launcher import clean_environment, launch, manage
 from tests.support.cluster.marked_profiles import counted_marks
 from tests.support.cluster.tasks import task_message
 from tests.support.storage.pushes import CPU, Group, push, samples
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 GONE, LEFT = "ingester-3", ("ingester-0", "ingester-1", "ingester-2")
 ENVIRONMENT = {
@@ -42,12 +43,12 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         # during start-up finds its connections closed and exits.
         workers, _ = made.pids("worker"), made.pids("beat")
         with client_of(made) as probe:
-            wait_for(lambda: probe.exists(TICK_KEY), 60, "the worker runs its periodic tasks")
+            wait_for(lambda: probe.exists(TICK_KEY), "the worker runs its periodic tasks")
         suspend(made.data_dir, made.supervisor_pid, *workers)
         (killed,) = map(psutil.Process, made.processes()[GONE])
         made.kill(GONE)
         # Until Redis sees the connection close, it would deliver one more message to the dead ingester.
-        wait_for(lambda: not is_running(killed), 60, "the ingester is dead")
+        wait_for(lambda: not is_running(killed), "the ingester is dead")
         with client_of(made) as probe:
             probe.ping()
         yield made
@@ -85,7 +86,6 @@ def wait_until_all_hold(client: redis.Redis, service: str, identities: set[uuid.
     for ingester in LEFT:
         wait_for(
             lambda one=ingester: held_by(client, one, service).keys() == identities,  # type: ignore[misc]
-            60,
             f"{ingester} has every profile of {service}",
         )
 
@@ -162,7 +162,7 @@ def test_a_worker_reroutes_orphaned_queues_automatically(cluster: Cluster, clien
     client.lpush("ingester.no good:name", b"somebody else's")
     for pid in cluster.pids("worker"):
         os.kill(pid, signal.SIGCONT)
-    wait_for(lambda: not client.exists(write_queue("ingester-9")), 120, "the queue is gone")
+    wait_for(lambda: not client.exists(write_queue("ingester-9")), "the queue is gone")
     wait_until_all_hold(client, "orphaned", identities)
     assert client.llen("ingester.no good:name") == 1, "what is no queue of an ingester is left alone"
     page = cluster.request("GET", "/metrics")[1].decode()

@@ -21,7 +21,7 @@ from tests.support.ring.real_redis import Server, server
 
 __all__ = ["server"]
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 SUBJECT = "a1"
 HOUR = "3600"

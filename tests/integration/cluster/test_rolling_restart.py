@@ -7,10 +7,11 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
-from tests.support.cluster.fault_runs import QUICK, RECOVERY_SECONDS, has_caught_up, run_fault
+from tests.support.cluster.cluster import Cluster
+from tests.support.cluster.fault_runs import QUICK, has_caught_up, run_fault
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 INGESTERS = 3
 STAY_REGISTERED = {"PHLARE_RING_UNREGISTER_ON_SHUTDOWN": "0", "PHLARE_FLUSH_ON_SHUTDOWN": "0"}
@@ -33,9 +34,9 @@ def test_a_rolling_restart_rejects_loses_and_duplicates_nothing(cluster: Cluster
         for number in range(INGESTERS):
             (pid,) = cluster.processes()[f"ingester-{number}"]
             os.kill(pid, signal.SIGTERM)
-            wait_for(lambda pid=pid: not psutil.pid_exists(pid), 90, f"ingester-{number} ends")  # type: ignore[misc]
-            cluster.wait_until_whole(INGESTERS, RECOVERY_SECONDS)
-            wait_for(lambda: has_caught_up(cluster), RECOVERY_SECONDS, "the ingester drains its queue")
+            wait_for(lambda pid=pid: not psutil.pid_exists(pid), f"ingester-{number} ends")  # type: ignore[misc]
+            cluster.wait_until_whole(INGESTERS)
+            wait_for(lambda: has_caught_up(cluster), "the ingester drains its queue")
 
     outcome = run_fault(cluster, "rolling restart", restart_all, lambda: None, 0.0, INGESTERS)
     assert outcome.rejected == 0, outcome

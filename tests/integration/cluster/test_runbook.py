@@ -18,17 +18,17 @@ import pytest
 from ingest.operations.disk_forecast import BUCKET_DISK
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.cluster.alerts import RULES, commands_of, reading, run_shell_line, would_fire
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.fault_runs import QUICK
 from tests.support.cluster.faults import disks_nearly_full, displaced, two_read_only
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.cluster.queue_redis import QueueRedis
 from tests.support.cluster.slow_ingesters import SlowIngesters
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
-PATIENCE_SECONDS = 240
 DAY_MS = 86_400_000
 WEB_THREADS = 8
 SETTINGS = {
@@ -61,7 +61,7 @@ class Scene:
         assert self.push(time_ms) == 200
         self.cluster.manage("flush")
         wait_for(
-            lambda: not any(self.cluster.data_dir.glob("ingesters/*/blocks/*/*")), 60, "only the bucket has the blocks"
+            lambda: not any(self.cluster.data_dir.glob("ingesters/*/blocks/*/*")), "only the bucket has the blocks"
         )
         return sorted(set(self.cluster.data_dir.glob("bucket/anonymous/0*")) - before)
 
@@ -93,7 +93,7 @@ class Watched:
     def fires(self) -> None:
         """Wait until the alert fires."""
         first, began = reading(self._cluster), time.monotonic()
-        wait_for(lambda: self._fires_since(first), PATIENCE_SECONDS, f"{self._name} fires")
+        wait_for(lambda: self._fires_since(first), f"{self._name} fires")
         self._seconds = time.monotonic() - began
 
     def ends(self) -> None:
@@ -104,7 +104,7 @@ class Watched:
             threading.Event().wait(min(self._seconds, 5.0))
             return bool(first) and not self._fires_since(first)
 
-        wait_for(has_ended, PATIENCE_SECONDS, f"{self._name} ends")
+        wait_for(has_ended, f"{self._name} ends")
 
     def type(self, count: int | None = None, **names: str) -> str:
         """Run the next lines of the alert's runbook section, or all remaining lines. ``names`` replace the example
@@ -142,7 +142,7 @@ def overloaded(scene: Scene, alert: Watched) -> None:
     scene.slow.delay("disk", 1.5, "ingester-0", "ingester-1", "ingester-2")
     try:
         alert.fires()
-        wait_for(is_named, 60, "health names the overload")
+        wait_for(is_named, "health names the overload")
         assert "overloaded" in alert.type()
     finally:
         scene.slow.heal()
@@ -174,7 +174,10 @@ def disk_fills_up(scene: Scene, alert: Watched) -> None:
 
     def pretend(free_a_day_ago: int) -> None:
         earlier = [(BUCKET_DISK, hour - 25, free_a_day_ago), (BUCKET_DISK, hour - 1, free_bytes)]
-        with closing(sqlite3.connect(scene.cluster.data_dir / "phlareweb.sqlite3", timeout=60)) as database, database:
+        with (
+            closing(sqlite3.connect(scene.cluster.data_dir / "phlareweb.sqlite3", timeout=HANG_SECONDS)) as database,
+            database,
+        ):
             columns = "name, hour, peak_free_bytes, last_free_bytes"
             database.executemany(f"REPLACE INTO ingest_diskrecord ({columns}) VALUES (?, ?, ?, 0)", earlier)
 
@@ -183,7 +186,7 @@ def disk_fills_up(scene: Scene, alert: Watched) -> None:
     alert.fires()
     assert re.search(rb"\(bucket\)[^}]+ per day; [^}]+ left", scene.cluster.request("GET", "/api/v1/status")[1])
     alert.type()
-    wait_for(lambda: "marked" in scene.cluster.manage("catalogue", "list"), 60, "retention hides the old block")
+    wait_for(lambda: "marked" in scene.cluster.manage("catalogue", "list"), "retention hides the old block")
     scene.cluster.manage("tenant", "set", "anonymous", "retention-period", "0")
     pretend(free_bytes // 2)
     alert.ends()
@@ -207,7 +210,7 @@ def database_away(scene: Scene, alert: Watched) -> None:
         scene.cluster.kill("web")  # its connection to the file would stay open
         alert.fires()
         # One failure is enough for the extrapolated rule, but the health status waits for a second failure.
-        wait_for(lambda: b"does not respond" in scene.cluster.request("GET", "/ready")[1], 60, "the outage is detected")
+        wait_for(lambda: b"does not respond" in scene.cluster.request("GET", "/ready")[1], "the outage is detected")
         assert "The database does not respond" in alert.type()
     alert.ends()
 
@@ -223,7 +226,7 @@ def ingester_away(scene: Scene, alert: Watched) -> None:
 def ingester_not_ready(scene: Scene, alert: Watched) -> None:
     with scene.redis.lost():
         alert.fires()
-        wait_for(lambda: b"cannot be read" in scene.cluster.request("GET", "/api/v1/ring")[1], 30, "the ring says why")
+        wait_for(lambda: b"cannot be read" in scene.cluster.request("GET", "/api/v1/ring")[1], "the ring says why")
         assert "The ingester's queue on Redis zone-a cannot be read" in alert.type()
     alert.ends()
 
@@ -273,11 +276,10 @@ def duty_overdue(scene: Scene, alert: Watched) -> None:
 
 
 def retention_stopped(scene: Scene, alert: Watched) -> None:
-    wait_for(lambda: any(v for k, v in reading(scene.cluster).items() if "retention" in k), 60, "retention has run")
+    wait_for(lambda: any(v for k, v in reading(scene.cluster).items() if "retention" in k), "retention has run")
     with scene.cluster.halted("beat"):
         wait_for(
             lambda: b"Start beat" in scene.cluster.request("GET", "/ready")[1],
-            PATIENCE_SECONDS,
             "the outage is detected",
         )
         alert.fires()
@@ -338,7 +340,6 @@ STORIES = {
 }  # fmt: skip
 
 
-@pytest.mark.quick
 def test_every_alert_has_a_scenario() -> None:
     assert STORIES.keys() == set(re.findall(r"- alert: (\w+)", RULES.read_text("utf-8")))
 
@@ -350,7 +351,6 @@ def test_an_alert_fires_on_its_fault_and_resolves_by_its_runbook(scene: Scene, n
     scene.cluster.wait_until_whole(3)
     wait_for(
         lambda: b'"state":"ok"' in scene.cluster.request("GET", "/api/v1/health")[1],
-        PATIENCE_SECONDS,
         "the cluster is healthy",
     )
     STORIES[name](scene, Watched(scene.cluster, name))

@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import QUICK, has_caught_up
 from tests.support.cluster.launcher import clean_environment, manage
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 LEAVER = "ingester-3"
 
@@ -48,26 +49,25 @@ def test_a_removed_ingester_uploads_everything_leaves_the_ring_and_is_not_restar
     book = PushLedger(service="drain")
     started_ms = time.time_ns() // 1_000_000 - 1000
     pids = cluster.processes()[LEAVER]
-    wait_for(lambda: probe(cluster, LEAVER)[0] == 0, 120, "the probe reports ready")
+    wait_for(lambda: probe(cluster, LEAVER)[0] == 0, "the probe reports ready")
     with Pushers(cluster, book, "drained", pushers=4) as pushers:
-        pushers.wait_for_more(30, 60)
+        pushers.wait_for_more(30)
         assert act(cluster, "POST", f"instances/{LEAVER}/forget")[0] == 409, "it is still running"
         assert act(cluster, "POST", f"instances/{LEAVER}/read-only")[0] == 200
         status, body = act(cluster, "POST", f"instances/{LEAVER}/shutdown")
         assert (status, body["outcome"]) == (200, "done"), body
         wait_for(
             lambda: members(cluster) == ["ingester-0", "ingester-1", "ingester-2"],
-            90,
             "the page no longer lists the ingester",
         )
-        pushers.wait_for_more(30, 60)
+        pushers.wait_for_more(30)
         assert act(cluster, "POST", f"instances/{LEAVER}/shutdown")[1]["outcome"] == "unchanged"
-    wait_for(lambda: has_caught_up(cluster), 120, "every queue is drained")
+    wait_for(lambda: has_caught_up(cluster), "every queue is drained")
     assert book.rejected == 0, book.answers
     found = audit(cluster, book, started_ms)
     assert found.is_clean, (found.lost[:5], found.doubled[:5])
     assert cluster.processes()[LEAVER] == pids, "its process stays and was not started again"
-    wait_for(lambda: probe(cluster, LEAVER)[0] == 1, 60, "the probe reports not ready")
+    wait_for(lambda: probe(cluster, LEAVER)[0] == 1, "the probe reports not ready")
     assert "Left the ring" in probe(cluster, LEAVER)[1]
     lines = act(cluster, "GET", "audit")[1]["entries"]
     assert [(line["actor"], line["action"], line["outcome"]) for line in lines] == [

@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import counted_marks
 from tests.support.cluster.series_pusher import SERVICE, Pusher
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture
@@ -53,22 +54,22 @@ def test_writes_follow_the_shard_size_and_queries_miss_no_acknowledged_push(clus
     started_ms = time.time_ns() // 1_000_000 - 1000
     pusher = Pusher(cluster)
     try:
-        wait_for(lambda: len(growing(cluster)) == 6, 120, "all ingesters receive writes without a shard")
+        wait_for(lambda: len(growing(cluster)) == 6, "all ingesters receive writes without a shard")
         check(cluster, pusher, started_ms)
 
         cluster.manage("tenant", "set", "anonymous", "shard-size", "3")
         check(cluster, pusher, started_ms)
-        wait_for(lambda: len(growing(cluster)) == 3, 180, "three ingesters receive the writes of a shard of three")
+        wait_for(lambda: len(growing(cluster)) == 3, "three ingesters receive the writes of a shard of three")
         check(cluster, pusher, started_ms)
 
         cluster.manage("tenant", "set", "anonymous", "shard-size", "0")
-        wait_for(lambda: len(growing(cluster)) == 6, 180, "all ingesters receive writes again")
+        wait_for(lambda: len(growing(cluster)) == 6, "all ingesters receive writes again")
         check(cluster, pusher, started_ms)
 
         for ingester in ("ingester-0", "ingester-3"):  # one zone of three
             cluster.kill(ingester)
         before = len(pusher.acknowledged)
-        wait_for(lambda: len(pusher.acknowledged) > before, 60, "pushes continue without one zone")
+        wait_for(lambda: len(pusher.acknowledged) > before, "pushes continue without one zone")
         check(cluster, pusher, started_ms)
     finally:
         pusher.stop()

@@ -25,8 +25,9 @@ import pytest
 from phlareweb.agent.delivery.push_contents import runs_by_service
 from phlareweb.agent.delivery.spool import spool_folder
 from tests.integration.agent.receiver import environment, run
-from tests.support.cluster.cluster import Cluster, is_running, wait_for
+from tests.support.cluster.cluster import Cluster, is_running
 from tests.support.hosts.wrong_clock import wrong_clock
+from tests.support.waiting import wait_for
 
 JOBS = int(os.environ.get("SPOOL_JOBS", "12"))
 #: The server is away once in each round of this many jobs.
@@ -113,7 +114,7 @@ def kill_uploaders() -> int:
     for victim in victims:
         with suppress(psutil.NoSuchProcess):
             victim.kill()
-    wait_for(lambda: not any(map(is_running, victims)), 30, "the killed uploaders are gone")
+    wait_for(lambda: not any(map(is_running, victims)), "the killed uploaders are gone")
     return len(victims)
 
 
@@ -174,7 +175,7 @@ def test_each_run_arrives_exactly_once_or_is_counted(cluster: Cluster, proxy: Pr
         assert runs < JOBS + 10, "the spool does not become empty"
         printed.append(run_job(proxy, runs))
         runs += 1
-        wait_for(lambda: not uploaders(), 120, "the uploader has ended")
+        wait_for(lambda: not uploaders(), "the uploader has ended")
 
     stored, lost = totals(cluster, "calls:calls:count::"), totals(cluster, "profiler_losses:lost_runs:count::")
     print(f"{runs} runs, {lost.total()} lost, {len(os.listdir(copies))} spooled requests, {kills} uploaders killed")

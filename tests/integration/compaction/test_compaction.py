@@ -14,10 +14,11 @@ import pytest
 
 from ingest.profiles.labels.labels import label_value
 from ingest.storage.block.reader import Block
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import PROFILE_TYPE, counted_marks, marked_profile, push
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 HOUR_MS = 3_600_000
 PROFILES = 12
@@ -40,7 +41,9 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 def live_blocks(cluster: Cluster) -> list[tuple[int, Block]]:
     """Return the blocks that queries read, with their levels."""
-    connection = sqlite3.connect(f"file:{cluster.data_dir / 'phlareweb.sqlite3'}?mode=ro", uri=True, timeout=30)
+    connection = sqlite3.connect(
+        f"file:{cluster.data_dir / 'phlareweb.sqlite3'}?mode=ro", uri=True, timeout=HANG_SECONDS
+    )
     try:
         found = connection.execute("SELECT level, prefix, ulid FROM ingest_blockrecord WHERE state = 'kept'").fetchall()
     finally:
@@ -86,7 +89,7 @@ def test_compaction_deduplicates_three_replicas_and_drops_deleted_profiles(clust
         results.append(marks())
         return [level for level, _ in live_blocks(cluster)] == [3]
 
-    wait_for(is_merged, 120, "the day is one block")
+    wait_for(is_merged, "the day is one block")
     assert all(body == without for body in [*results, marks()])
     [(_, day)] = live_blocks(cluster)
     assert {label_value(labels, "service_name") for labels in day.series.all_labels()} == {"sound"}

@@ -63,7 +63,6 @@ def sent(client: redis.Redis) -> list[tuple[str, Any]]:
     return [(one["headers"]["task"], json.loads(base64.b64decode(one["body"]))[0]) for one in messages]
 
 
-@pytest.mark.quick
 def test_a_planning_run_sends_a_job_id_and_each_finished_job_sends_the_next(scene: Scene, client: redis.Redis) -> None:
     with pytest.raises(Ignore):
         tasks.compact()
@@ -89,7 +88,6 @@ def test_without_redis_a_job_stays_pending_and_is_sent_again(scene: Scene) -> No
     assert [row.state for row in CompactionJob.objects.all()] == ["sent"]
 
 
-@pytest.mark.quick
 def test_nothing_is_planned_while_compaction_is_disabled(scene: Scene) -> None:
     with override_settings(INGEST=replace(settings.INGEST, compaction_enabled=False)):
         storage.get_storage_maintenance().check()
@@ -97,7 +95,6 @@ def test_nothing_is_planned_while_compaction_is_disabled(scene: Scene) -> None:
     assert not CompactionJob.objects.exists()
 
 
-@pytest.mark.quick
 def test_the_command_compacts_hours_and_days_immediately(scene: Scene, capsys: pytest.CaptureFixture[str]) -> None:
     call_command("compaction", "run")
     assert capsys.readouterr().out.splitlines()[0].endswith("3 blocks of ours: done, 2 blocks")

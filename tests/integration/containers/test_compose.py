@@ -15,12 +15,12 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster.cluster import START_SECONDS, wait_for
 from tests.support.cluster.launcher import ROOT
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.hosts.containers import Container, Engine, engine
 from tests.support.hosts.images import Image, build
 from tests.support.hosts.units import settings_of
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -77,7 +77,7 @@ class Project:
             started = [name for name in ready if name in wanted]
             self.containers |= {name: self._run(name) for name in started}
             for name in started:
-                wait_for(lambda name=name: self._is_up(name), START_SECONDS, f"{name} is up")
+                wait_for(lambda name=name: self._is_up(name), f"{name} is up")
             order.done(*ready)
 
     def _run(self, name: str) -> Container:
@@ -114,9 +114,7 @@ def test_the_cluster_starts_survives_a_restart_and_is_restored_from_a_backup(
         now_ms, expected = time.time_ns() // 1_000_000, ({"mark-compose": 1}, True)
         web = host.port("web-1", 4040)
         web.token = token
-        wait_for(
-            lambda: counted_marks(web, "shop", now_ms - 3_600_000, now_ms) == expected, 120, "the profile is stored"
-        )
+        wait_for(lambda: counted_marks(web, "shop", now_ms - 3_600_000, now_ms) == expected, "the profile is stored")
 
     def manage(*arguments: str) -> str:
         done = project.containers["worker"].execute("python", "manage.py", *arguments)
@@ -130,7 +128,7 @@ def test_the_cluster_starts_survives_a_restart_and_is_restored_from_a_backup(
         agent, profile = host.port("web-0", 4040), marked_profile("mark-compose")
         assert push(agent, profile, {"service_name": "shop"}) == 401
         agent.token = token = manage("tokens", "create", "anonymous", "--name=agents", "--scope=push", "--scope=query")
-        wait_for(lambda: push(agent, profile, {"service_name": "shop"}) == 200, 60, "the token is accepted")
+        wait_for(lambda: push(agent, profile, {"service_name": "shop"}) == 200, "the token is accepted")
         assert_stored()
         manage("flush")
         project.down()
@@ -150,6 +148,6 @@ def test_the_cluster_starts_survives_a_restart_and_is_restored_from_a_backup(
         command = [*image.entrypoint, "python", "manage.py", "restore", "/mnt"]
         volumes = {"/mnt": backup, "/srv/bucket": host.named_volume("bucket", image, "/srv/bucket")}
         restore = host.run("migrate", image, command, services["migrate"]["environment"], volumes)
-        assert restore.process.wait(START_SECONDS) == 0, restore.log()
+        assert restore.process.wait(HANG_SECONDS) == 0, restore.log()
         project.up()
         assert_stored()

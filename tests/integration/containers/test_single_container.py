@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.cluster.cluster import START_SECONDS, wait_for
 from tests.support.cluster.launcher import ROOT
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.hosts.containers import Container, Engine, Port, engine
 from tests.support.hosts.images import Image
+from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -37,7 +37,7 @@ def start(host: Engine, image: Image, volume: Path, environment: Mapping[str, st
         assert container.process.poll() is None, container.log()
         return host.port(NAME, 4040).request("GET", "/ready")[0] == 200
 
-    wait_for(is_ready, START_SECONDS, "the container is ready")
+    wait_for(is_ready, "the container is ready")
     print(f"ready after {time.monotonic() - began:.1f} s")
     return container
 
@@ -45,7 +45,7 @@ def start(host: Engine, image: Image, volume: Path, environment: Mapping[str, st
 def assert_stored(web: Port, *marks: str) -> None:
     now_ms = time.time_ns() // 1_000_000
     expected = (dict.fromkeys(marks, 1), True)
-    wait_for(lambda: counted_marks(web, "shop", now_ms - 3_600_000, now_ms) == expected, 60, f"{marks} are stored")
+    wait_for(lambda: counted_marks(web, "shop", now_ms - 3_600_000, now_ms) == expected, f"{marks} are stored")
 
 
 def push_with_new_token(container: Container, web: Port, mark: str) -> None:
@@ -56,7 +56,7 @@ def push_with_new_token(container: Container, web: Port, mark: str) -> None:
     created = container.execute("python", "manage.py", "tokens", "create", "anonymous", *options)
     assert created.returncode == 0, created.stderr
     web.token = created.stdout.strip()
-    wait_for(lambda: push(web, profile, SERVICE) == 200, 60, "the token is accepted")
+    wait_for(lambda: push(web, profile, SERVICE) == 200, "the token is accepted")
 
 
 def test_docker_run_compiles_nothing_and_keeps_its_data_in_the_volume(host: Engine, image: Image) -> None:
@@ -68,9 +68,7 @@ def test_docker_run_compiles_nothing_and_keeps_its_data_in_the_volume(host: Engi
     script = re.search(r'"(/static/[^"]+\.[0-9a-f]{12}\.js)"', web.request("GET", "/explore")[1].decode())
     assert script is not None
     assert web.request("GET", script[1])[0] == 200
-    wait_for(
-        lambda: json.loads(web.request("GET", "/api/v1/health")[1])["state"] == "ok", 60, "the container is healthy"
-    )
+    wait_for(lambda: json.loads(web.request("GET", "/api/v1/health")[1])["state"] == "ok", "the container is healthy")
     assert list((container.folder / "upper").rglob("*.nbc")) == [], "kernels were compiled at run time"
     container.stop(30, signal.SIGKILL)
 

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.integration.contracts.transcript import Step, Transcript
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, clean_environment
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 HERE = Path(__file__).parent
 #: A folder per release, with its stored data and the transcript of the queries of that data.
@@ -27,7 +28,6 @@ CURRENT_PROGRAMS = Path(sys.executable).parent
 SERVER_SETTINGS = {**OF_ANY_TIME, "PHLARE_COMPACTION_ENABLED": "0", "PHLARE_ROLLUP_RETENTION_SECONDS": "3650d"}
 # Retention would delete the recorded superseded blocks after a minute, possibly while ``phlare sql`` reads them.
 SERVER_SETTINGS["PHLARE_COMPACTION_GRACE_SECONDS"] = "3650d"
-_PATIENCE_SECONDS = 240
 
 
 def read_surface(programs: Path, root: Path, data_dir: Path) -> str:
@@ -88,7 +88,7 @@ class Player:
         """Run a step and return the differences from its recorded result."""
         if step.is_polled:
             with suppress(AssertionError):
-                wait_for(lambda: not step.breaks(self.play(step)), 30, step.name)
+                wait_for(lambda: not step.breaks(self.play(step)), step.name)
         return step.breaks(self.play(step))
 
     def _request(self, step: Step) -> tuple[int, bytes]:
@@ -99,7 +99,7 @@ class Player:
         headers = {"Content-Type": step.content_type}
         request = urllib.request.Request(self.url + step.path, body, headers, method=step.method)
         try:
-            response = _OPENER.open(request, timeout=_PATIENCE_SECONDS)
+            response = _OPENER.open(request, timeout=HANG_SECONDS)
         except urllib.error.HTTPError as error:
             response = error
         with response:
@@ -117,7 +117,7 @@ class Player:
             **{name: value.replace("$URL", self.url) for name, value in step.variables.items()},
         }
         done = subprocess.run(
-            step.command, cwd=self.folder, env=environment, input=b"", stdout=subprocess.PIPE, timeout=_PATIENCE_SECONDS
+            step.command, cwd=self.folder, env=environment, input=b"", stdout=subprocess.PIPE, timeout=HANG_SECONDS
         )
         return done.returncode, done.stdout
 

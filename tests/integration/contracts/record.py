@@ -24,7 +24,8 @@ from tests.integration.contracts.player import PRECEDING, RELEASES, SERVER_SETTI
 from tests.integration.contracts.steps import CPU, request
 from tests.integration.contracts.stored_data import Timetable, capture_uploads, fill
 from tests.integration.contracts.transcript import Step, Transcript
-from tests.support.cluster.cluster import Cluster, clean_environment, wait_for
+from tests.support.cluster.cluster import Cluster, clean_environment
+from tests.support.waiting import wait_for
 
 #: The parts of a data directory that a server does not create again.
 _STORED = ("bucket", "ingesters", "ring", "phlareweb.sqlite3", "phlareweb.sqlite3-wal")
@@ -47,7 +48,7 @@ class ReleasedCluster(Cluster):
                 [self.programs / "phlareweb", "up", *options], env=environment, stdout=log, stderr=log
             )
         try:
-            self.wait_until_whole(3, 900)
+            self.wait_until_whole(3)
             self.wait_until_ready()
             player = Player(self, self.programs)
             player.write(scenario.FILES)
@@ -103,7 +104,7 @@ def _recorded(player: Player, steps: Iterable[Step]) -> Iterator[Step]:
     """Yield the steps with their results, without those that the release does not support."""
     for step in steps:
         if step.is_polled and not step.mentions:
-            wait_for(lambda step=step: bool(player.play(step)["output"]["names"]), 60, step.name)
+            wait_for(lambda step=step: bool(player.play(step)["output"]["names"]), step.name)
         result = player.play(step)
         assert result["code"] not in (500, 503), (step.name, result)
         if step.is_error or (result["code"] < 400 and result["code"] != _USAGE_ERROR):

@@ -14,8 +14,8 @@ from tests.integration.contracts.player import Player
 from tests.integration.contracts.steps import command, request
 from tests.integration.contracts.transcript import Step
 from tests.support.cluster.catalogue import levels
-from tests.support.cluster.cluster import wait_for
 from tests.support.profiles.pprof import pprof
+from tests.support.waiting import wait_for
 from tests.support.writing import remote_write
 
 HOUR, DAY = 3600, 86_400
@@ -71,7 +71,7 @@ def capture_uploads(player: Player, service: str, release: int) -> list[Step]:
             "PHLARE_AGENT_SOURCE": "1",
         }
         player.require(command(f"phlare run {options} -- python shop.py {release**2}", variables=variables))
-        wait_for(lambda: bool(uploads), 60, "the profiler uploads")
+        wait_for(lambda: bool(uploads), "the profiler uploads")
         server.shutdown()
     return uploads
 

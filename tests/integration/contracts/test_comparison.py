@@ -20,7 +20,6 @@ pytestmark = pytest.mark.integration
         (lambda name, url="local": None, True),
     ],
 )
-@pytest.mark.quick
 def test_a_signature_may_only_accept_more(changed: Any, is_break: bool) -> None:
     old, new = ({"start": list(signature_facts(one))} for one in (lambda name, url="": None, changed))
     assert any(breaks(old, new)) == is_break
@@ -36,7 +35,6 @@ def test_a_signature_may_only_accept_more(changed: Any, is_break: bool) -> None:
         (400, b'{"totals": [10000000000]}', True),
     ],
 )
-@pytest.mark.quick
 def test_a_response_may_only_gain_fields_and_change_its_wording(code: int, output: bytes, is_break: bool) -> None:
     step = Step(name="top", result={"code": 200, "output": {"totals": [10**10], "message": "done"}})
     assert bool(step.breaks(step.result_of(code, output))) == is_break

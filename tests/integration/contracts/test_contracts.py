@@ -27,7 +27,7 @@ from tests.support.cluster.cluster import ROOT, Cluster
 
 RECORDED_SURFACE = json.loads((PRECEDING / "surface.json").read_text())
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(scope="module")

@@ -29,14 +29,15 @@ from tests.integration.contracts.steps import querier, request
 from tests.integration.contracts.transcript import Step, Transcript
 from tests.support.clients.toolchains import python_with_pins
 from tests.support.cluster import launcher
-from tests.support.cluster.cluster import ROOT, START_SECONDS, Cluster, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster
 from tests.support.cluster.manual_cluster import Auditor, ManualCluster
 from tests.support.cluster.marked_profiles import PROFILE_TYPE, marked_profile, push
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.ring.real_redis import Server, server  # noqa: F401
+from tests.support.waiting import wait_for
 from tests.support.writing import native_histograms, remote_write
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]
+pytestmark = pytest.mark.integration
 
 #: As ``phlareweb up`` has placed them in the recorded data.
 ZONES = {"ingester-0": "zone-a", "ingester-1": "zone-b", "ingester-2": "zone-c"}
@@ -46,7 +47,6 @@ SETTINGS = {
     "PHLARE_QUERY_HEDGE_SECONDS": "0",  # every query goes to the ingesters of both releases
     "PHLARE_LOCAL_RETENTION_SECONDS": "0",  # only the worker reads uploaded blocks
 }
-WAIT_SECONDS = 120
 #: Each release runs all queries on the other's processes. On the way back, one in this many is enough.
 SAMPLING = 5
 
@@ -103,7 +103,7 @@ def wait_until_serving(cluster: ManualCluster, *ingesters: str) -> None:
         return is_ready and all(serving.get(name) == cluster.running[name].pid for name in ingesters)
 
     cluster.wait_for_state("ACTIVE", *ZONES)
-    wait_for(is_serving, START_SECONDS, f"{ingesters} serve (see {cluster.folder})")
+    wait_for(is_serving, f"{ingesters} serve (see {cluster.folder})")
 
 
 def store_cases_of_options(cluster: ManualCluster) -> list[Step]:
@@ -151,11 +151,11 @@ def under_load(webs: Sequence[ManualCluster], ledger: PushLedger, name: str) -> 
     with ExitStack() as stack:
         pushers = [stack.enter_context(Pushers(web, ledger, f"{name}-{web.port}", pushers=2)) for web in webs]
         auditors = [stack.enter_context(Auditor(web, ledger)) for web in webs]
-        pushers[0].wait_for_more(4, WAIT_SECONDS)
+        pushers[0].wait_for_more(4)
         yield
-        pushers[0].wait_for_more(8, WAIT_SECONDS)
+        pushers[0].wait_for_more(8)
         for auditor, goal in [(auditor, auditor.succeeded + 3) for auditor in auditors]:
-            wait_for(lambda auditor=auditor, goal=goal: auditor.succeeded >= goal, WAIT_SECONDS, "queries succeed")
+            wait_for(lambda auditor=auditor, goal=goal: auditor.succeeded >= goal, "queries succeed")
     assert [auditor.wrong for auditor in auditors] == [set()] * len(webs), name
 
 

@@ -18,10 +18,11 @@ import pytest
 
 from phlareweb.common.proto import push_pb2
 from tests.support.cluster.catalogue import levels
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.formats.jfr_corpus import TICKS_PER_SECOND
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 #: Files whose stacks we name differently from the independent reader, following common conventions. Totals and stack
 #: counts still agree.
@@ -231,12 +232,12 @@ def test_every_file_matches_the_independent_reader(cluster: Cluster, corpus_dir:
     obstacle.parent.mkdir(exist_ok=True)
     obstacle.write_text("a file where the tenant's folder should be: uploads fail until it is gone")
     cluster.manage("flush", "--no-wait")
-    wait_for(lambda: open_profiles(cluster) == 0, 60, "every head is a local block")
+    wait_for(lambda: open_profiles(cluster) == 0, "every head is a local block")
     assert check(cluster, expected, files, "after sealing") == compared
 
     obstacle.unlink()
     # The recordings span years, so each ingester has one in-order block and one out-of-order block.
-    wait_for(lambda: len(levels(cluster)) == 6, 60, "six blocks are in the bucket")
+    wait_for(lambda: len(levels(cluster)) == 6, "six blocks are in the bucket")
     assert check(cluster, expected, files, "after the upload") == compared
 
     cluster.stop()

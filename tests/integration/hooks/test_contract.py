@@ -10,10 +10,11 @@ import pytest
 from tests.integration.agent.receiver import receiving, run
 from tests.support.agent.hook_contract import PROGRAM, check_contract
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.mark.parametrize("recorder", ["native", "fallback"])
+@pytest.mark.oldest
 def test_every_hook_keeps_the_contract(recorder: str) -> None:
     attempts = check_contract(sys.executable, recorder)
 

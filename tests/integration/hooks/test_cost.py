@@ -10,7 +10,7 @@ import pytest
 from tests.integration.agent.receiver import receiving, run
 from tests.support.agent.hook_contract import PROGRAM
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 #: The most frames and live tracked objects that the profiler may add. A task has one wrapper for each of asyncio's
 #: functions that it passes, and the hook that links it.
@@ -23,6 +23,7 @@ def costs_of(*arguments: str) -> dict[str, dict[str, list[float]]]:
     return json.loads(done.stdout)
 
 
+@pytest.mark.oldest
 def test_an_operation_takes_no_more_frames_and_tracked_objects_than_it_must() -> None:
     with receiving() as receiver:
         plain, profiled = costs_of(), costs_of(receiver.url)

@@ -11,7 +11,7 @@ from tests.support.hosts.fleet import INGESTERS, Fleet
 from tests.support.hosts.traffic import Traffic, assert_pushes_unaffected
 from tests.support.hosts.wrong_clock import wrong_clock
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
 SKEW_SECONDS = 60
 

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import ROOT, wait_for
+from tests.support.cluster.cluster import ROOT
 from tests.support.hosts.network import Network, remove_left_over, skip_reason
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
@@ -108,7 +109,7 @@ def test_leftovers_of_a_killed_run_are_removed_by_the_next_run(network: Network)
         "os.kill(os.getpid(), signal.SIGKILL)\n"
     )
     killed = subprocess.Popen([sys.executable, "-c", program], cwd=ROOT)
-    killed.wait(60)
+    killed.wait(HANG_SECONDS)
 
     def left() -> list[str]:
         return [path.name for path in NAMESPACES.iterdir() if f"-{killed.pid}-" in path.name]
@@ -117,9 +118,9 @@ def test_leftovers_of_a_killed_run_are_removed_by_the_next_run(network: Network)
         done = subprocess.run(["ip", "netns", "pids", namespace], capture_output=True, text=True, check=True)
         return done.stdout.split()
 
-    wait_for(lambda: any(map(pids, left())), 90, "the killed run left a process")
+    wait_for(lambda: any(map(pids, left())), "the killed run left a process")
     (orphan,) = [pid for namespace in left() for pid in pids(namespace)]
     remove_left_over()
     assert left() == []
-    wait_for(lambda: not Path("/proc", orphan).exists(), 90, "the orphan is gone")
+    wait_for(lambda: not Path("/proc", orphan).exists(), "the orphan is gone")
     assert (NAMESPACES / network.namespace("here")).exists(), f"those of the living process {os.getpid()} stay"

@@ -10,7 +10,7 @@ from tests.support.hosts.durations import CUT_SECONDS, DELAY_SECONDS
 from tests.support.hosts.fleet import Fleet
 from tests.support.hosts.traffic import Traffic, assert_pushes_unaffected
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
 SLOW_MS, JITTER_MS = 200, 100
 

@@ -9,9 +9,9 @@ import pytest
 
 from tests.support.hosts.durations import REJECTING_CUT_SECONDS
 from tests.support.hosts.fleet import INGESTERS, Fleet, seconds_until
-from tests.support.hosts.traffic import RECOVERY_SECONDS, Traffic
+from tests.support.hosts.traffic import Traffic
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
 
 def web_cut_from_redis(fleet: Fleet, traffic: Traffic) -> None:
@@ -46,11 +46,9 @@ def test_rejections_are_clear_and_stop_after_the_outage(
         traffic.wait_for_more(10)
         trouble(fleet, traffic)
         before = len(traffic.acknowledged)
-        pushed = seconds_until(
-            lambda: len(traffic.acknowledged) >= before + 10, RECOVERY_SECONDS, "pushes are acknowledged again"
-        )
+        pushed = seconds_until(lambda: len(traffic.acknowledged) >= before + 10, "pushes are acknowledged again")
         recovered = pushed + seconds_until(
-            lambda: all(map(fleet.is_caught_up, INGESTERS)), RECOVERY_SECONDS, "every ingester has caught up"
+            lambda: all(map(fleet.is_caught_up, INGESTERS)), "every ingester has caught up"
         )
     verdict = traffic.verdict()
     slowest = max((rejection.seconds for rejection in traffic.rejections), default=0.0)

@@ -10,9 +10,9 @@ import pytest
 from tests.support.cluster.marked_profiles import PROFILE_TYPE
 from tests.support.hosts.durations import CUT_SECONDS
 from tests.support.hosts.fleet import INGESTERS, Fleet, seconds_until
-from tests.support.hosts.traffic import RECOVERY_SECONDS, Traffic
+from tests.support.hosts.traffic import Traffic
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone]
 
 #: A dead connection is dropped after 20 s. The remainder allows for a busy machine.
 REJECTED_WITHIN_SECONDS = 60.0
@@ -50,9 +50,7 @@ def test_pushes_continue_and_queries_fail_with_a_reason(fleet: Fleet) -> None:
             traffic.wait_for_more(10)
         assert status == 503, body
         assert "catalogue" in body
-        recovered = seconds_until(
-            lambda: query_service(fleet, traffic.service)[0] == 200, RECOVERY_SECONDS, "queries are answered again"
-        )
+        recovered = seconds_until(lambda: query_service(fleet, traffic.service)[0] == 200, "queries are answered again")
     verdict = traffic.verdict()
     verdict.report("data_away", slowest_refusal=rejected_seconds, recovered_seconds=recovered)
     verdict.assert_nothing_lost_or_doubled()

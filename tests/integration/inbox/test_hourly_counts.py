@@ -21,7 +21,6 @@ def counted(process: Process, tenant: str = "team-a") -> list[tuple[int, str, st
     return [(one.hour_ms // HOUR_MS, one.verdict.value, one.reason, one.count) for one in found]
 
 
-@pytest.mark.quick
 def test_counts_of_all_processes_are_summed_by_hour_verdict_and_reason(client: redis.Redis) -> None:
     one, other = Process(client), Process(client)
     for process in (one, other):
@@ -41,7 +40,6 @@ def test_counts_of_all_processes_are_summed_by_hour_verdict_and_reason(client: r
     assert counted(one, "team-b") == []
 
 
-@pytest.mark.quick
 def test_bytes_are_summed_with_the_counts(client: redis.Redis) -> None:
     process = Process(client)
     process.now_ms = 100 * HOUR_MS
@@ -56,14 +54,12 @@ def test_bytes_are_summed_with_the_counts(client: redis.Redis) -> None:
     assert found == {"accepted": (4, 654_300), "rejected": (1, 7)}
 
 
-@pytest.mark.quick
 def test_counts_without_bytes_are_read(client: redis.Redis) -> None:
     client.hset(inbox_hours_key("team-a"), mapping={"100/accepted/": 3, "hour": 100})
     (one,) = Process(client).inbox.hours("team-a", 100 * HOUR_MS)
     assert (one.count, one.raw_bytes) == (3, 0)
 
 
-@pytest.mark.quick
 def test_hours_older_than_a_day_are_neither_shown_nor_retained(client: redis.Redis) -> None:
     process = Process(client)
     for hour in range(100, 100 + 3 * RETAINED_HOURS):
@@ -77,7 +73,6 @@ def test_hours_older_than_a_day_are_neither_shown_nor_retained(client: redis.Red
     assert counted(process)[0][0] == 110 + 2 * RETAINED_HOURS
 
 
-@pytest.mark.quick
 def test_the_counts_of_a_tenant_are_deleted_with_its_inbox(client: redis.Redis) -> None:
     process = Process(client, max_tenants=2)
     for number in range(4):
@@ -87,7 +82,6 @@ def test_the_counts_of_a_tenant_are_deleted_with_its_inbox(client: redis.Redis) 
     assert [client.exists(inbox_hours_key(f"team-{number}")) for number in range(4)] == [0, 0, 1, 1]
 
 
-@pytest.mark.quick
 def test_the_counts_expire_a_day_after_the_last_push(client: redis.Redis) -> None:
     process = Process(client)
     process.push(1)
@@ -102,7 +96,6 @@ def test_an_unavailable_redis_is_reported(server: Server, client: redis.Redis) -
         process.inbox.hours("team-a", 0)
 
 
-@pytest.mark.quick
 def test_the_counts_begin_with_the_first_push_that_redis_still_has(client: redis.Redis) -> None:
     process, starts_ms = Process(client), []
     for hour in (100, 101, 102):

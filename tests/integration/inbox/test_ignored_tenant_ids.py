@@ -8,7 +8,6 @@ from tests.support.ring.real_redis import Server
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.quick
 def test_all_processes_see_a_bounded_number_of_the_newest_ids(server: Server) -> None:
     with server.client() as client:
         writer, reader = RedisIgnoredTenantIds(client), RedisIgnoredTenantIds(client)

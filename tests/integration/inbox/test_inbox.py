@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 
 from phlareweb.common.proto import push_pb2
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import marked_profile
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 REST = "/api/v1/profiles?__name__=process_cpu&service_name="
 
@@ -29,7 +30,7 @@ def rows(cluster: Cluster, **parameters: str) -> list[dict[str, Any]]:
 
 def only_row(cluster: Cluster, service: str) -> dict[str, Any]:
     """Wait for the row of a service, and return it."""
-    wait_for(lambda: bool(rows(cluster, service_name=service)), 20, f"a row of {service}")
+    wait_for(lambda: bool(rows(cluster, service_name=service)), f"a row of {service}")
     (row,) = rows(cluster, service_name=service)
     return row
 
@@ -39,9 +40,7 @@ def test_a_stored_profile_is_shown_with_its_figures(cluster: Cluster) -> None:
     headers = {"User-Agent": "my-agent/2.1 (test)"}
     for _ in range(3):
         assert cluster.request("POST", f"{REST}good", body, headers)[0] == 200
-    wait_for(
-        lambda: [row["count"] for row in rows(cluster, service_name="good")] == [3], 20, "three pushes are one row"
-    )
+    wait_for(lambda: [row["count"] for row in rows(cluster, service_name="good")] == [3], "three pushes are one row")
     row = only_row(cluster, "good")
     assert (row["verdict"], row["reason"], row["suspects"], row["words"]) == ("accepted", "", [], [])
     assert (row["door"], row["client"], row["version"]) == ("rest", "my-agent", "2.1")

@@ -21,13 +21,13 @@ from ingest.profiles.labels.selector import Matcher, matchers_to_json
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.querier.types import UnavailableError
 from ingest.storage.parts.deletions import Deletion
-from tests.support.ring.real_redis import Server, eventually
+from tests.support.ring.real_redis import Server
+from tests.support.waiting import wait_for
 from tests.support.writing.inbox_process import Process
 
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.quick
 def test_rows_are_returned_with_their_counts_most_recently_changed_first(client: redis.Redis) -> None:
     process = Process(client)
     for pod in (1, 2, 1, 3):
@@ -39,7 +39,6 @@ def test_rows_are_returned_with_their_counts_most_recently_changed_first(client:
     assert (row.first_ms, row.document["at_ms"]) == (1_000, 1_002)
 
 
-@pytest.mark.quick
 def test_the_flush_interval_is_longer_after_a_large_batch_of_rows(client: redis.Redis) -> None:
     process = Process(client)
     pauses = []
@@ -51,7 +50,6 @@ def test_the_flush_interval_is_longer_after_a_large_batch_of_rows(client: redis.
     assert pauses == [PERIOD_SECONDS, BUSY_PERIOD_SECONDS, PERIOD_SECONDS]
 
 
-@pytest.mark.quick
 def test_counts_of_several_processes_are_summed(client: redis.Redis) -> None:
     one, other = Process(client), Process(client)
     for process in (one, other, one):
@@ -61,7 +59,6 @@ def test_counts_of_several_processes_are_summed(client: redis.Redis) -> None:
     assert sorted(other.shown()) == [("1", "accepted", 3), ("1", "rejected", 3)]
 
 
-@pytest.mark.quick
 def test_a_tenant_sees_only_its_own_pushes(client: redis.Redis) -> None:
     process = Process(client)
     process.push(1, "team-a")
@@ -72,7 +69,6 @@ def test_a_tenant_sees_only_its_own_pushes(client: redis.Redis) -> None:
     assert process.shown("stranger") == []
 
 
-@pytest.mark.quick
 def test_a_deletion_removes_the_rows_about_its_profiles_and_no_later_ones(client: redis.Redis) -> None:
     process = Process(client)
     deletion = Deletion(matchers_to_json([Matcher("pod", "=~", "1|3")]), 0, 2**62)
@@ -87,7 +83,6 @@ def test_a_deletion_removes_the_rows_about_its_profiles_and_no_later_ones(client
     assert process.shown() == [("3", "accepted", 1)]
 
 
-@pytest.mark.quick
 def test_a_busy_healthy_fleet_does_not_evict_a_failing_pod(client: redis.Redis) -> None:
     process = Process(client, max_rows=5)
     process.push(0, outcome=Outcome.REJECTED)
@@ -99,7 +94,6 @@ def test_a_busy_healthy_fleet_does_not_evict_a_failing_pod(client: redis.Redis) 
     assert ("0", "rejected", 1) in shown
 
 
-@pytest.mark.quick
 def test_the_least_recently_active_tenants_lose_their_inbox(client: redis.Redis) -> None:
     process = Process(client, max_tenants=2)
     for tenant in ("a", "b", "a", "c"):
@@ -111,7 +105,6 @@ def test_the_least_recently_active_tenants_lose_their_inbox(client: redis.Redis)
     assert not client.exists(*inbox_keys("b"))
 
 
-@pytest.mark.quick
 def test_every_key_of_a_tenant_expires(client: redis.Redis) -> None:
     process = Process(client, ttl_seconds=60)
     process.push(1)
@@ -120,7 +113,6 @@ def test_every_key_of_a_tenant_expires(client: redis.Redis) -> None:
     assert all(0 < client.ttl(key) <= 60 for key in inbox_keys("team-a"))
 
 
-@pytest.mark.quick
 def test_a_follower_misses_no_row_after_redis_loses_the_inbox(client: redis.Redis) -> None:
     process = Process(client)
     for pod in range(5):
@@ -141,7 +133,6 @@ def test_a_follower_misses_no_row_after_redis_loses_the_inbox(client: redis.Redi
     ),
     st.integers(0, 2**32),
 )
-@pytest.mark.quick
 def test_the_inbox_stays_bounded_and_retains_the_newest_rows(
     client: redis.Redis, pushes: list[tuple[int, str, Outcome]], seed: int
 ) -> None:
@@ -173,7 +164,6 @@ def test_the_inbox_stays_bounded_and_retains_the_newest_rows(
         }
 
 
-@pytest.mark.quick
 def test_without_redis_recording_does_not_block_and_the_writer_resumes_afterwards(server: Server) -> None:
     client = redis.Redis(unix_socket_path=str(server.socket), socket_timeout=1, retry=None)
     process = Process(client)
@@ -190,7 +180,6 @@ def test_without_redis_recording_does_not_block_and_the_writer_resumes_afterward
     client.close()
 
 
-@pytest.mark.quick
 def test_a_thread_flushes_pushes_to_redis_within_a_second(client: redis.Redis) -> None:
     process = Process(client)
     process.writer.start()
@@ -199,7 +188,7 @@ def test_a_thread_flushes_pushes_to_redis_within_a_second(client: redis.Redis) -
         sender.start()
     for sender in senders:
         sender.join()
-    eventually(lambda: process.shown() == [("1", "accepted", 400)], "all pushes are in the inbox")
+    wait_for(lambda: process.shown() == [("1", "accepted", 400)], "all pushes are in the inbox")
     process.push(2)
     process.writer.close()
     assert process.shown()[0] == ("2", "accepted", 1)

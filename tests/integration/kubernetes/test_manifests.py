@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster.cluster import ROOT, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, free_port
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 MANIFESTS = ROOT / "deploy" / "kubernetes"
 QUOTA = {"requests.cpu": "100", "requests.memory": "100Gi", "limits.memory": "100Gi"}
@@ -60,7 +61,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         for command in commands:
             stack.callback(stack.enter_context(subprocess.Popen(command, stdout=log, stderr=log)).kill)
         probe = ["kubectl", "get", "--raw=/readyz"]
-        wait_for(lambda: not subprocess.run(probe, capture_output=True).returncode, 120, f"{log.name} says it is ready")
+        wait_for(lambda: not subprocess.run(probe, capture_output=True).returncode, f"{log.name} says it is ready")
         kubectl("apply", "--kustomize", str(MANIFESTS))
         yield
 

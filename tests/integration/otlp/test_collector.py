@@ -1,6 +1,6 @@
 """The exporters of the OpenTelemetry Collector, unmodified and in both releases of the protocol, over HTTP and gRPC.
 
-They take minutes to build: ``make collector`` runs these tests. The other tests use recordings of their requests.
+They take minutes to build, so only a release runs these tests. The other tests use recordings of their requests.
 """
 
 import subprocess
@@ -12,8 +12,9 @@ from tests.support.clients.otlp_recordings import CPU, OFF_CPU, assert_all_came_
 from tests.support.clients.otlp_tenant import Asked
 from tests.support.clients.toolchains import go_program
 from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import HANG_SECONDS
 
-pytestmark = [pytest.mark.integration, pytest.mark.collector, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 HERE = Path(__file__).parent
 
@@ -21,7 +22,7 @@ HERE = Path(__file__).parent
 def export(cluster: Cluster, source: str, transport: str, tenant: str, *more: str) -> subprocess.CompletedProcess[str]:
     endpoint = f"127.0.0.1:{cluster.grpc_port}" if transport == "grpc" else f"http://127.0.0.1:{cluster.port}"
     command = [str(go_program(HERE / source)), transport, endpoint, tenant, "shop", *more]
-    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=HANG_SECONDS, check=False)
 
 
 @pytest.mark.parametrize("transport", ["grpc", "http"])

@@ -5,7 +5,8 @@ import time
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
 # On the worker that has the shared cluster, not on that of this folder.
 pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("shared_cluster")]
@@ -37,7 +38,7 @@ def test_a_second_sender_with_an_equal_resource_is_rejected(shared_cluster: Clus
     query = f"/prometheus/api/v1/query?time={now}&query=irate(orders_total%7Bjob='colliding'%7D[1m])"
     assert json.loads(shared_cluster.request("GET", query)[1])["data"]["result"][0]["value"][1] == "1"
     inbox = "/api/v1/inbox?reason=bad_request"
-    wait_for(lambda: b"service.instance.id" in shared_cluster.request("GET", inbox)[1], 60, "the inbox has the remedy")
+    wait_for(lambda: b"service.instance.id" in shared_cluster.request("GET", inbox)[1], "the inbox has the remedy")
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from ingest.api.proto import otlp_pb2
 from tests.support.clients.otlp_tenant import Asked
 from tests.support.cluster.cluster import Cluster
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 EXPORT = "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export"
 TYPES = {

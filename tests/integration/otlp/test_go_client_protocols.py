@@ -13,9 +13,10 @@ from ingest.api.proto import querier_pb2
 from phlareweb.common.proto import push_pb2
 from tests.support.clients.otlp_grpc import push_of
 from tests.support.clients.toolchains import go_program
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 SOURCE = Path(__file__).parent / "connect_go"
 PUSH, TYPES = "push.v1.PusherService/Push", "querier.v1.QuerierService/ProfileTypes"
@@ -25,7 +26,7 @@ PROTOCOLS = ["connect", "grpcweb", "grpc"]
 def call(cluster: Cluster, protocol: str, path: str, message: bytes) -> subprocess.CompletedProcess[str]:
     port = cluster.grpc_port if protocol == "grpc" else cluster.port
     command = [str(go_program(SOURCE)), protocol, f"http://127.0.0.1:{port}/{path}", message.hex()]
-    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=HANG_SECONDS, check=False)
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
@@ -41,7 +42,7 @@ def test_a_push_can_be_queried(two_processes: Cluster, protocol: str) -> None:
         found = querier_pb2.ProfileTypesResponse.FromString(bytes.fromhex(response.stdout.strip()))
         return [one.ID for one in found.profile_types]
 
-    wait_for(lambda: types() == ["process_cpu:cpu:nanoseconds:cpu:nanoseconds"], 90, "the type is known")
+    wait_for(lambda: types() == ["process_cpu:cpu:nanoseconds:cpu:nanoseconds"], "the type is known")
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)

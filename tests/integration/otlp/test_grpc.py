@@ -11,9 +11,10 @@ import pytest
 
 from ingest.api.proto import health_pb2, querier_pb2
 from tests.support.clients.otlp_grpc import push_of
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 PUSH = "/push.v1.PusherService/Push"
 STACKTRACES = "/querier.v1.QuerierService/SelectMergeStacktraces"
@@ -66,17 +67,17 @@ def test_an_in_flight_call_completes_when_its_process_is_stopped(two_processes: 
         two_processes.halted(*ingesters),
     ):
         started = time.monotonic()
-        under_way = channel.unary_unary(PUSH).future(push_of("stopped", 1), timeout=60)
-        wait_for(lambda: under_way.running() and time.monotonic() - started > 0.5, 10, "the call is in flight")
+        under_way = channel.unary_unary(PUSH).future(push_of("stopped", 1), timeout=HANG_SECONDS)
+        wait_for(lambda: under_way.running() and time.monotonic() - started > 0.5, "the call is in flight")
         (parent,) = [pid for pid in web if psutil.Process(pid).ppid() not in web]
         os.kill(parent, signal.SIGTERM)
-        error = under_way.exception(timeout=60)
+        error = under_way.exception(timeout=HANG_SECONDS)
 
     assert isinstance(error, grpc.RpcError)
     assert error.code() is grpc.StatusCode.UNAVAILABLE
     assert "did not confirm the profile in time" in error.details()
     assert {one.key: one.value for one in error.trailing_metadata()}["retry-after"]
-    wait_for(lambda: not any(psutil.pid_exists(pid) for pid in web), 90, "the old processes have exited")
+    wait_for(lambda: not any(psutil.pid_exists(pid) for pid in web), "the old processes have exited")
     two_processes.wait_until_ready()
     call(two_processes.grpc_port, PUSH, push_of("again", 1))
 

@@ -1,6 +1,6 @@
 """Requests of the Collector's exporters, recorded from two releases with different revisions of the protocol.
 
-The programs beside this file made the requests; ``make collector`` runs them against a server.
+The programs beside this file made the requests; ``test_collector.py`` runs them against a server.
 """
 
 from pathlib import Path
@@ -11,8 +11,9 @@ import pytest
 from tests.support.clients.otlp_recordings import assert_all_came_back
 from tests.support.clients.otlp_tenant import Asked
 from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import HANG_SECONDS
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 RECORDED = Path(__file__).with_name("recorded")
 EXPORT = "/opentelemetry.proto.collector.profiles.v1development.ProfilesService/Export"
@@ -34,5 +35,8 @@ def test_recorded_requests_are_stored_over_grpc(cluster: Cluster, release: str) 
     body = (RECORDED / f"collector-{release}.bin").read_bytes()
     with grpc.insecure_channel(f"127.0.0.1:{cluster.grpc_port}") as channel:
         send = channel.unary_unary(EXPORT)
-        assert send(body, metadata=[("x-scope-orgid", tenant)], compression=grpc.Compression.Gzip, timeout=60) == b""
+        assert (
+            send(body, metadata=[("x-scope-orgid", tenant)], compression=grpc.Compression.Gzip, timeout=HANG_SECONDS)
+            == b""
+        )
     assert_all_came_back(Asked(cluster, tenant))

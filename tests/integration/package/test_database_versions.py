@@ -13,7 +13,7 @@ from tests.support.cluster.cluster import free_port
 from tests.support.cluster.launcher import ROOT, clean_environment
 from tests.support.cluster.prepared import prepare
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 MIGRATIONS = sorted(path.stem for path in (ROOT / "ingest" / "migrations").glob("0*.py"))
 #: The last migration of 0.8.0, the oldest release from which the upgrade is tested.

@@ -20,10 +20,11 @@ import pytest
 
 from ingest.jit import kernel_cache
 from tests.support.clients.toolchains import cached_build, require
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.launcher import ROOT
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.hosts.images import CERTIFICATES, HOST_CERTIFICATES, bootstrap
+from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
@@ -83,15 +84,15 @@ def test_the_image_serves_with_few_files_and_has_both_commands(buildah: Buildah,
         return False
 
     try:
-        wait_for(is_ready, 600, "the container is ready")
+        wait_for(is_ready, "the container is ready", 600)
         with ExitStack() as idle_agents:
             for _ in range(10):
                 idle_agents.enter_context(socket.create_connection(("127.0.0.1", server.port)))
             profile = marked_profile("mark-image")
-            wait_for(lambda: push(server, profile, {"service_name": "shop"}) == 200, 120, "a push is accepted")
+            wait_for(lambda: push(server, profile, {"service_name": "shop"}) == 200, "a push is accepted")
         now_ms = time.time_ns() // 10**6
         expected = ({"mark-image": 1}, True)
-        wait_for(lambda: counted_marks(server, "shop", now_ms - 600_000, now_ms) == expected, 120, "a query has it")
+        wait_for(lambda: counted_marks(server, "shop", now_ms - 600_000, now_ms) == expected, "a query has it")
         top = buildah(*run, "phlare", "top", '{service_name="shop"}', f"--url=http://127.0.0.1:{server.port}")
         assert "mark-image" in top
         assert "has 1 block" in buildah(*run, "phlareweb", "backup", "/tmp/backup")

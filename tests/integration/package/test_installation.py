@@ -20,13 +20,14 @@ from deploy.wheels.build_wheels import add_prebuilt
 from ingest.jit import kernel_cache
 from tests.support.agent.interpreters import interpreter
 from tests.support.archive.stored import profile, upload
-from tests.support.cluster.cluster import ROOT, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, free_port
 from tests.support.cluster.installation import START_SECONDS, Installation, build_backend, copy_of_the_checkout, wheel
 from tests.support.cluster.launcher import clean_environment
 from tests.support.cluster.prepared import prepare
 from tests.support.ring.real_redis import server_binary
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 PAGES = ("/", "/explore", "/diff", "/upload", "/inbox", "/ring", "/start", "/status", "/limits", "/admin/login/",
          "/accounts/login/", "/api/docs")  # fmt: skip
@@ -215,7 +216,7 @@ def test_the_manuals_commands_start_every_role_by_hand(installation: Installatio
         def have_exited() -> list[object]:
             return [process.args for process in processes if process.poll() is not None]
 
-        wait_for(lambda: have_exited() or installation.is_ready(), START_SECONDS, "the server accepts pushes")
+        wait_for(lambda: have_exited() or installation.is_ready(), "the server accepts pushes")
         assert not have_exited()
         push_and_query(installation)
         assert not have_exited()

@@ -13,7 +13,7 @@ from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 RELEASE = Path(__file__).parent / "release_0_5_0"
 RECORDED = json.loads((RELEASE / "answers.json").read_text())
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 def is_part(expected: Any, got: Any, within: int) -> bool:

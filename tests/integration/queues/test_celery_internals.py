@@ -13,6 +13,7 @@ from kombu.asynchronous import Hub
 
 from ingest.adapters.redis.celery_internals import execute_message, parse_task_message, read_message
 from tests.support.cluster.tasks import broker, task_message
+from tests.support.waiting import HANG_SECONDS
 
 pytestmark = pytest.mark.integration
 
@@ -26,7 +27,7 @@ def test_a_settled_message_leaves_nothing_in_memory(server, client, no_ack, sett
     def consume(messages: int) -> int:
         client.lpush("q", *(task_message("ingest.write", [number], "q") for number in range(messages)))
         for _ in range(messages):
-            connection.drain_events(timeout=30)
+            connection.drain_events(timeout=HANG_SECONDS)
         gc.collect()
         clear_type_cache()
         return sys.getallocatedblocks()

@@ -16,8 +16,9 @@ import redis
 from ingest.adapters.redis.redis_connections import redis_client
 from ingest.adapters.write_path.redis_memory import RedisMemory
 from tests.support.cluster.cluster import ROOT, clean_environment
-from tests.support.ring.real_redis import Server, eventually
+from tests.support.ring.real_redis import Server
 from tests.support.ring.servers import Replicated, replicated
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -59,11 +60,11 @@ def test_a_blocking_read_continues_on_the_new_primary(pair: Replicated) -> None:
 
     with ThreadPoolExecutor(1) as threads:
         waiting = threads.submit(read)
-        eventually(lambda: pair.client(0).info("clients")["blocked_clients"] == 1, "it waits")
+        wait_for(lambda: pair.client(0).info("clients")["blocked_clients"] == 1, "it waits")
         pair.switch_over()
-        eventually(lambda: pair.client(1).info("clients")["blocked_clients"] == 1, "it waits at the other")
+        wait_for(lambda: pair.client(1).info("clients")["blocked_clients"] == 1, "it waits at the other")
         pair.client(1).rpush("list", "x")
-        assert waiting.result(10) == (b"list", b"x")
+        assert waiting.result(HANG_SECONDS) == (b"list", b"x")
     reader.close()
 
 
@@ -82,7 +83,6 @@ def test_celery_drops_a_connection_whose_server_became_a_replica(pair: Replicate
 
 
 @pytest.mark.parametrize("options", ["?db=3", "?db=3&protocol=2"])
-@pytest.mark.quick
 def test_celery_and_our_clients_parse_a_url_the_same_way(server: Server, options: str) -> None:
     owner = server.client()
     owner.config_set("requirepass", "s/cret")
@@ -96,15 +96,14 @@ def test_celery_and_our_clients_parse_a_url_the_same_way(server: Server, options
     client.close()
 
 
-@pytest.mark.quick
 def test_two_hundred_threads_can_block_on_one_redis_client_concurrently(server: Server) -> None:
     client = redis_client(f"unix://{server.socket}", 30, 5)
     with ThreadPoolExecutor(200) as threads:
         waiting = [threads.submit(client.blpop, [f"list-{number}"], 25) for number in range(200)]
-        eventually(lambda: server.client().info("clients")["blocked_clients"] == 200, "all wait")
+        wait_for(lambda: server.client().info("clients")["blocked_clients"] == 200, "all wait")
         for number in range(200):
             client.rpush(f"list-{number}", "x")
-        assert all(one.result(10) for one in waiting)
+        assert all(one.result(HANG_SECONDS) for one in waiting)
     client.close()
 
 
@@ -135,7 +134,6 @@ REDIS_5 = b"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n"
 
 
 @pytest.mark.parametrize(("greeting", "version"), [(REDIS_6_0, "6.0.16"), (REDIS_5, "5.0.14")], ids=["6.0", "5"])
-@pytest.mark.quick
 def test_a_server_that_is_too_old_is_rejected_with_its_version(greeting: bytes, version: str) -> None:
     message = rf"too old: Redis 6.2 or later, or Valkey, is required.*{version}"
     with (
@@ -156,7 +154,7 @@ def test_no_process_starts_on_a_server_that_is_too_old(role: str, module: str, t
             env={**clean_environment(), "DJANGO_SETTINGS_MODULE": "phlareweb.settings", **variables},
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=HANG_SECONDS,
         )
     assert ended.returncode == 1
     assert (
@@ -165,7 +163,6 @@ def test_no_process_starts_on_a_server_that_is_too_old(role: str, module: str, t
     )
 
 
-@pytest.mark.quick
 def test_one_rejected_write_does_not_stop_pushes_when_memory_usage_cannot_be_read(server: Server) -> None:
     server.client().execute_command("ACL", "SETUSER", "app", "on", ">x", "~*", "&*", "+@all", "-info")
     client = redis_client(f"unix://app:x@{server.socket}", 2, 2)

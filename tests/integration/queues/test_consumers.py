@@ -9,6 +9,7 @@ from ingest.adapters.redis.celery_internals import read_message
 from ingest.adapters.redis.queue_consumer import QueueConsumer
 from ingest.adapters.redis.redis_pipeline import PinnedConnection
 from tests.support.cluster.tasks import broker, task_message
+from tests.support.waiting import HANG_SECONDS
 
 pytestmark = pytest.mark.integration
 
@@ -31,7 +32,10 @@ def test_messages_are_handled_in_order_and_a_bad_message_blocks_no_other(server,
     client.lpush("q", read_message(READ_TASK, [1], "q"), *bad, task_message("ingest.maintain", [2], "q"))
     consumer.start()
     try:
-        assert [handled.get(timeout=30) for _ in range(2)] == [("direct" if is_direct else "celery", 1), ("celery", 2)]
+        assert [handled.get(timeout=HANG_SECONDS) for _ in range(2)] == [
+            ("direct" if is_direct else "celery", 1),
+            ("celery", 2),
+        ]
     finally:
         consumer.close()
     client.lpush("q", task_message("ingest.maintain", [3], "q"))

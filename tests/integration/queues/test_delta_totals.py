@@ -10,7 +10,6 @@ from ingest.distributor.deltas import TTL_SECONDS, TotalsUnavailableError
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.quick
 def test_a_total_is_replaced_only_if_unchanged_since_it_was_read(client: redis.Redis) -> None:
     one, other = RedisTotals(client), RedisTotals(client)
     names = [str(number) for number in range(1200)]
@@ -21,14 +20,12 @@ def test_a_total_is_replaced_only_if_unchanged_since_it_was_read(client: redis.R
     assert 0 < client.ttl(totals_key("team-a", "0")) <= TTL_SECONDS
 
 
-@pytest.mark.quick
 def test_a_total_from_an_earlier_redis_run_is_discarded(client: redis.Redis) -> None:
     client.set(totals_key("team-a", "0"), b"snapshot: an earlier total")
     totals = RedisTotals(client)
     assert (totals.read("team-a", ["0"]), totals.swap("team-a", [("0", b"", b"new")])) == ([b""], [True])
 
 
-@pytest.mark.quick
 def test_no_total_is_guessed_while_redis_is_unavailable() -> None:
     unreachable = RedisTotals(redis.Redis(unix_socket_path="/nowhere", retry=None))
     with pytest.raises(TotalsUnavailableError):

@@ -31,10 +31,10 @@ from ingest.operations.facts import HealthFacts
 from ingest.operations.health_status import HealthState, judge
 from ingest.operations.periodic import CoalescingRunner
 from ingest.storage.files.errors import StorageError
-from tests.support.cluster.cluster import wait_for
 from tests.support.ring.rings import NOW_MS, snapshot, spaced
 from tests.support.singletons import override
 from tests.support.storage.ingester import Scene
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -62,7 +62,7 @@ class Server:
             raise error("planted")
         if duty is self.broken and self.fault == HANGS:
             self.is_hanging.set()
-            self.is_repaired.wait(60)
+            self.is_repaired.wait(HANG_SECONDS)
         return result
 
     def _prepare_worker(self, monkeypatch) -> None:
@@ -126,7 +126,7 @@ class Server:
             self.threads.append(thread)
             thread.start()
             thread.join(0.1)  # most tasks end long before the next poll of wait_for
-            wait_for(lambda: not thread.is_alive() or self.is_hanging.is_set() != was_hanging, 30, f"{name} has run")  # noqa: B023
+            wait_for(lambda: not thread.is_alive() or self.is_hanging.is_set() != was_hanging, f"{name} has run")  # noqa: B023
         ticks.note_tick()
 
     def _other_steps(self):
@@ -165,8 +165,8 @@ class Server:
 
         store = SimpleNamespace(try_again=has_ended.set)
         self.notifier.enqueue("group", SimpleNamespace(is_for=lambda _: True, deliver=deliver, store=store))
-        assert has_ended.wait(60)
-        wait_for(lambda: not self.notifier._is_busy, 30, "the outcome is recorded")
+        assert has_ended.wait(HANG_SECONDS)
+        wait_for(lambda: not self.notifier._is_busy, "the outcome is recorded")
 
     def pass_time(self, seconds) -> None:
         """Let time pass in steps that are too short for a gap between ticks, and run everything after each."""

@@ -95,7 +95,6 @@ def turns(worker: Worker, count: int) -> str:
     return "".join(name[0] for name in worker.cache.read[::BLOCKS_PER_SLICE])
 
 
-@pytest.mark.quick
 def test_a_small_query_waits_for_one_slice_of_each_other_tenant(client: redis.Redis, worker: Worker) -> None:
     for _ in range(10):
         send_request(client, "large", 5)
@@ -105,7 +104,6 @@ def test_a_small_query_waits_for_one_slice_of_each_other_tenant(client: redis.Re
     assert turns(worker, 6) == "lsolsl"
 
 
-@pytest.mark.quick
 def test_queries_of_one_tenant_are_also_scheduled_fairly(client: redis.Redis, worker: Worker) -> None:
     send_request(client, "team", 6, "a")
     assert turns(worker, 2) == "aa"
@@ -114,7 +112,6 @@ def test_queries_of_one_tenant_are_also_scheduled_fairly(client: redis.Redis, wo
     assert turns(worker, 2) == "aa"
 
 
-@pytest.mark.quick
 def test_every_slice_is_served_once_and_nothing_is_left(client: redis.Redis, worker: Worker) -> None:
     for tenant, slices in (("a", 3), ("b", 1), ("c", 2)):
         send_request(client, tenant, slices)
@@ -126,7 +123,6 @@ def test_every_slice_is_served_once_and_nothing_is_left(client: redis.Redis, wor
     assert client.keys("*turns*") == client.keys("*payload*") == []
 
 
-@pytest.mark.quick
 def test_a_withdrawn_query_is_not_run(client: redis.Redis, worker: Worker) -> None:
     blocks = [BlockRef("a", "team", "team", 1)]
     request = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=blocks)
@@ -136,7 +132,6 @@ def test_a_withdrawn_query_is_not_run(client: redis.Redis, worker: Worker) -> No
     assert (worker.cache.read, worker.outcomes) == ([], [])
 
 
-@pytest.mark.quick
 def test_a_query_is_sent_in_one_round_trip_with_the_wait_for_its_response(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -152,7 +147,6 @@ def test_a_query_is_sent_in_one_round_trip_with_the_wait_for_its_response(
     assert sent[0] == ["SET", "SET", "EVAL", "LPUSH", "BLPOP"]
 
 
-@pytest.mark.quick
 def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker: Worker) -> None:
     send_request(client, "team", 1)
     worker.cache.is_endless = True
@@ -163,7 +157,6 @@ def test_reading_stops_soon_after_the_caller_cancels(client: redis.Redis, worker
     assert client.keys("phlare:reply:*") == []
 
 
-@pytest.mark.quick
 def test_every_slice_has_a_message_until_it_is_served(client: redis.Redis, worker: Worker) -> None:
     """A message that was lost with a worker then delays no later query."""
     send_request(client, "large", 3)

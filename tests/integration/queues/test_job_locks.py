@@ -38,17 +38,14 @@ def fail() -> None:
     raise JobFailedError
 
 
-@pytest.mark.quick
 def test_every_declared_job_has_a_function() -> None:
     assert runs._implementations.keys() == JOBS.keys()
 
 
-@pytest.mark.quick
 def test_the_locks_have_the_keys_that_earlier_releases_use() -> None:
     assert {job_lock_key(JOBS[duty].lock.name) for duty in LOCKED} >= {"phlare:retention", "phlare:audit:turn"}
 
 
-@pytest.mark.quick
 def test_a_run_excludes_other_runs_and_those_that_have_piled_up(run: Run) -> None:
     meanwhile = []
     assert run(lambda: meanwhile.append(run(fail))) is True
@@ -56,13 +53,11 @@ def test_a_run_excludes_other_runs_and_those_that_have_piled_up(run: Run) -> Non
     assert run(fail) is None
 
 
-@pytest.mark.quick
 def test_a_failed_run_can_be_repeated_at_once(run: Run) -> None:
     assert run(fail) is False
     assert run(lambda: None) is True
 
 
-@pytest.mark.quick
 def test_the_lock_of_a_killed_worker_expires(run: Run, duty: Duty, client: redis.Redis) -> None:
     lock, remaining_ms = JOBS[duty].lock, []
     run(lambda: remaining_ms.append(client.pttl(job_lock_key(lock.name))))

@@ -15,7 +15,6 @@ def connection(server: Server) -> PinnedConnection:
     return PinnedConnection(redis_client(f"unix://{server.socket}", 5.0, 5.0))
 
 
-@pytest.mark.quick
 def test_each_command_gets_its_reply_even_if_other_commands_fail(connection: PinnedConnection) -> None:
     stored, rejected, found = connection.execute_each(("SET", "key", b"\x00\xff"), ("LPUSH", "key", 1), ("GET", "key"))
     assert (stored, found) == (b"OK", b"\x00\xff")
@@ -25,14 +24,12 @@ def test_each_command_gets_its_reply_even_if_other_commands_fail(connection: Pin
     assert connection.execute(("GET", "key")) == [b"\x00\xff"]
 
 
-@pytest.mark.quick
 def test_a_connection_closed_by_the_server_is_reopened(connection: PinnedConnection, client: redis.Redis) -> None:
     connection.execute(("SET", "key", "here"))
     client.execute_command("CLIENT", "KILL", "TYPE", "normal")
     assert connection.execute(("GET", "key")) == [b"here"]
 
 
-@pytest.mark.quick
 def test_a_missing_server_raises_an_error_and_the_connection_recovers(
     connection: PinnedConnection, server: Server
 ) -> None:

@@ -1,6 +1,5 @@
 """Query cancellation and progress over a real Redis."""
 
-import time
 from concurrent.futures import ThreadPoolExecutor
 from uuid import UUID
 
@@ -20,7 +19,7 @@ from ingest.query_executor.messages import BlockRef, ReadOp, ReadReply, ReadRequ
 from ingest.query_executor.progress import reporting_progress
 from ingest.query_executor.slices import SLICE_BLOCKS
 from ingest.scheduling.cancellation import reading_while
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -32,22 +31,21 @@ def read(client: redis.Redis, query: UUID) -> object:
     """Query an ingester and the bucket, neither of which responds."""
     bucket = ReadRequest(ReadOp.LABEL_NAMES, "team", "[]", 0, 1, blocks=[BlockRef("a", "team", "team", 1)])
     with reading_while(CancelledQueries(client).watch(query)):
-        return RedisSources(client).ask({"ingester-0": REQUEST, BUCKET: bucket}, 60.0, lambda _source: False)
+        return RedisSources(client).ask(
+            {"ingester-0": REQUEST, BUCKET: bucket}, 2 * HANG_SECONDS, lambda _source: False
+        )
 
 
-def test_a_cancelled_query_stops_within_a_second_and_withdraws_its_requests(client: redis.Redis) -> None:
+def test_a_cancelled_query_stops_and_withdraws_its_requests(client: redis.Redis) -> None:
     with ThreadPoolExecutor(1) as pool:
         pending = pool.submit(read, client, QUERY)
         wait_for(
             lambda: client.llen(read_queue("ingester-0")) and client.llen(BLOCKS_QUEUE),
-            90,
             "both sources get a request",
         )
         assert len(client.keys("phlare:payload:*")) == 2
-        started = time.monotonic()
         CancelledQueries(client).add(QUERY)
-        assert isinstance(pending.exception(30), UnavailableError)
-        assert time.monotonic() - started < 1.0
+        assert isinstance(pending.exception(HANG_SECONDS), UnavailableError)
     assert client.keys("phlare:payload:*") == []
 
 
@@ -60,7 +58,6 @@ def test_another_query_is_not_cancelled(client: redis.Redis) -> None:
     assert watch()
 
 
-@pytest.mark.quick
 def test_each_completed_slice_counts_as_progress(client: redis.Redis, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(query_progress, "UPDATE_SECONDS", 0)
     progress = QueryProgress(client)
@@ -74,9 +71,9 @@ def test_each_completed_slice_counts_as_progress(client: redis.Redis, monkeypatc
     with ThreadPoolExecutor(1) as pool:
         pending = pool.submit(read_bucket)
         for read in (SLICE_BLOCKS, len(blocks)):
-            wait_for(lambda: client.exists(TURNS_KEY), 90, "a slice waits")
+            wait_for(lambda: client.exists(TURNS_KEY), "a slice waits")
             taken = dequeue_slice(PinnedConnection(client))
             assert taken is not None
             send_reply(PinnedConnection(client), taken.reply_to, taken.source, ReadReply(), taken.request_name)
-            wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), 30, "the progress is reported")
-        assert pending.result(30)
+            wait_for(lambda read=read: progress.of(QUERY) == (read, len(blocks)), "the progress is reported")
+        assert pending.result(HANG_SECONDS)

@@ -25,7 +25,6 @@ def put(client: redis.Redis, instance: str, *names: str) -> bytes:
     return message
 
 
-@pytest.mark.quick
 def test_the_oldest_message_is_the_one_that_a_worker_takes_next(client: redis.Redis, queues: RedisQueues) -> None:
     first, second = put(client, "a", "p.0", "p.1"), put(client, "a", "q.0")
     oldest = queues.oldest("a")
@@ -57,7 +56,6 @@ def test_the_oldest_message_is_the_one_that_a_worker_takes_next(client: redis.Re
         b"[" * 100_000,
     ],
 )
-@pytest.mark.quick
 def test_a_message_that_is_not_a_push_has_no_payloads(client: redis.Redis, queues: RedisQueues, raw: bytes) -> None:
     client.lpush(write_queue("a"), raw)
     oldest = queues.oldest("a")
@@ -67,13 +65,11 @@ def test_a_message_that_is_not_a_push_has_no_payloads(client: redis.Redis, queue
     assert queues.depth("a") == 0
 
 
-@pytest.mark.quick
 def test_a_message_reads_back_as_it_was_written() -> None:
     arguments = ["batch", "reply", ["a.0", "b.1"], {"deep": [1, None]}]
     assert parse_task_message(task_message("ingest.write", arguments, "queue")) == ("ingest.write", arguments)
 
 
-@pytest.mark.quick
 def test_ingesters_are_discovered_from_either_kind_of_queue(client: redis.Redis, queues: RedisQueues) -> None:
     put(client, "one", "p.0")
     client.lpush(read_queue("two"), b"x")
@@ -98,12 +94,10 @@ def test_ingesters_are_discovered_from_either_kind_of_queue(client: redis.Redis,
         ("phlare.general", None),
     ],
 )
-@pytest.mark.quick
 def test_a_key_is_mapped_to_the_owner_of_its_queue(key: str, instance: str | None) -> None:
     assert instance_of_queue(key) == instance
 
 
-@pytest.mark.quick
 def test_the_age_of_the_oldest_push_is_derived_from_its_payload_ttl(client: redis.Redis, queues: RedisQueues) -> None:
     put(client, "a", "p.0")
     client.set(payload_key("p.0"), b"x", ex=500)
@@ -116,7 +110,6 @@ def test_the_age_of_the_oldest_push_is_derived_from_its_payload_ttl(client: redi
     assert third == QueueInfo("c", 0, 2, None)
 
 
-@pytest.mark.quick
 def test_dropping_reports_the_amount_dropped(client: redis.Redis, queues: RedisQueues) -> None:
     put(client, "a", "p.0")
     put(client, "a", "p.1")
@@ -125,7 +118,6 @@ def test_dropping_reports_the_amount_dropped(client: redis.Redis, queues: RedisQ
     assert client.keys("*") == []
 
 
-@pytest.mark.quick
 def test_messages_can_be_taken_out_of_a_full_redis(client: redis.Redis, queues: RedisQueues) -> None:
     put(client, "a", "p.0")
     put(client, "a", "p.1")

@@ -23,9 +23,9 @@ from ingest.querier.types import UnavailableError
 from ingest.query_executor.messages import PROTOCOL_VERSION, ReadOp, ReadReply, ReadRequest, encode_reply
 from ring.client import RingClient
 from ring.config import RingConfig
-from tests.support.cluster.cluster import wait_for
 from tests.support.ring import rings
 from tests.support.ring.real_redis import Server
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -108,7 +108,7 @@ def test_a_reply_is_used_only_if_its_sender_is_at_most_one_version_away(
 ) -> None:
     def respond() -> None:
         with server.client() as own:
-            _, message = own.brpop([read_queue("a"), BLOCKS_QUEUE], timeout=60)
+            _, message = own.brpop([read_queue("a"), BLOCKS_QUEUE], timeout=HANG_SECONDS)
             (label, _, reply_to), *_ = json.loads(base64.b64decode(json.loads(message)["body"]))
             own.rpush(reply_to, msgspec.msgpack.encode([label, "", encode_reply(ReadReply(rows=7)), "", *trailer]))
 
@@ -122,24 +122,21 @@ def test_a_reply_is_used_only_if_its_sender_is_at_most_one_version_away(
         assert f"uses version {rejected_version} of the read protocol" in reply
 
 
-@pytest.mark.quick
 def test_two_responses_of_three_suffice_and_the_third_source_is_not_queried(
     server: Server, client: redis.Redis
 ) -> None:
     with responding(server, dict.fromkeys(SOURCES, RESPONDS)) as contacted:
         assert read(client) == {"a": ord("a"), "b": ord("b")}
     assert sorted(contacted) == ["a", "b"]
-    wait_for(lambda: not client.exists(FOREGROUND_KEY), 5, "background reads may continue")
+    wait_for(lambda: not client.exists(FOREGROUND_KEY), "background reads may continue")
     assert client.keys("phlare:*") == [], "nothing is left of the requests"
 
 
-@pytest.mark.quick
 def test_a_failing_source_is_replaced_immediately(server: Server, client: redis.Redis) -> None:
     with responding(server, {"a": RESPONDS, "b": BREAKS, "c": RESPONDS}):
         assert read(client) == {"a": ord("a"), "b": "it broke", "c": ord("c")}
 
 
-@pytest.mark.quick
 def test_an_unresponsive_source_is_replaced_after_the_delay_and_reported(server: Server, client: redis.Redis) -> None:
     with responding(server, {"a": HANGS, "b": RESPONDS, "c": RESPONDS}):
         found = read(client, hedge_seconds=0.2)
@@ -160,7 +157,6 @@ def test_without_redis_no_source_can_be_queried(server: Server, client: redis.Re
         read(client)
 
 
-@pytest.mark.quick
 def test_the_oldest_unuploaded_data_is_taken_over_all_ring_members(client: redis.Redis) -> None:
     clock = itertools.count(step=TTL_SECONDS)
     unuploaded = PendingUploads(client, lambda: next(clock))

@@ -13,6 +13,7 @@ from redis.retry import Retry
 from ingest.adapters.write_path.redis_limits import RedisLimits
 from ingest.distributor.rates import LEASE_SECONDS, PAUSE_SECONDS
 from tests.support.ring.real_redis import Server
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -36,7 +37,7 @@ def test_processes_share_the_burst_and_rate_up_to_their_leases(server: Server) -
         assert child.stdin is not None
         child.stdin.write(interval)
         child.stdin.flush()
-    found = [tuple(map(int, child.communicate(timeout=60)[0].split())) for child in children]
+    found = [tuple(map(int, child.communicate(timeout=HANG_SECONDS)[0].split())) for child in children]
     total = sum(taken for taken, _, _ in found)
     allowed = BURST + RATE * SECONDS
     slack = PROCESSES * (RATE * LEASE_SECONDS + SIZE)
@@ -49,7 +50,6 @@ def test_processes_share_the_burst_and_rate_up_to_their_leases(server: Server) -
     assert store_calls <= PROCESSES * SECONDS * (3 / PAUSE_SECONDS + 1 / LEASE_SECONDS)
 
 
-@pytest.mark.quick
 def test_the_bucket_refills_by_the_redis_clock(client: redis.Redis) -> None:
     shared = RedisLimits(client)
     lease = shared.lend("team-a", 400, 500, 1000, 2000)
@@ -63,13 +63,11 @@ def test_the_bucket_refills_by_the_redis_clock(client: redis.Redis) -> None:
     assert rejected is not None
     assert rejected.granted_bytes == 0
     before = rejected.level_bytes
-    while (now := shared.level_bytes("team-a", 1000, 2000)) is not None and now < before + 100:
-        assert time.monotonic() - started < 10
+    wait_for(lambda: shared.level_bytes("team-a", 1000, 2000) >= before + 100, "the bucket fills")
     assert time.monotonic() - started > 0.09  # 100 bytes at 1000 per second, less rounding
     assert 0 < client.pttl("phlare:rate:team-a") <= 62_000
 
 
-@pytest.mark.quick
 def test_a_lowered_burst_also_caps_accumulated_tokens(client: redis.Redis) -> None:
     shared = RedisLimits(client)
     shared.lend("team-a", 1, 1, 1, 10_000)
@@ -78,7 +76,6 @@ def test_a_lowered_burst_also_caps_accumulated_tokens(client: redis.Redis) -> No
     assert (lease.granted_bytes, lease.level_bytes) == (0, 200)
 
 
-@pytest.mark.quick
 def test_without_redis_the_limit_store_is_unavailable(server: Server) -> None:
     shared = RedisLimits(redis.Redis(unix_socket_path=str(server.socket), retry=Retry(NoBackoff(), 1)))
     server.kill()
@@ -88,7 +85,6 @@ def test_without_redis_the_limit_store_is_unavailable(server: Server) -> None:
     assert shared.active_series("team-a", 1) is None
 
 
-@pytest.mark.quick
 def test_a_bucket_that_was_emptied_while_the_clock_was_ahead_is_replaced(client: redis.Redis) -> None:
     client.hset("phlare:rate:team-a", mapping={"level": 0, "at": round((time.time() + 86_400) * 1e6)})
     lease = RedisLimits(client).lend("team-a", 400, 400, 1000, 2000)

@@ -22,8 +22,8 @@ from ingest.alerting.rules.notifier import AlertOrigin
 from ingest.application import receivers
 from ingest.text.networks import parse_blocklist
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
-from tests.support.cluster.cluster import wait_for
 from tests.support.singletons import override
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.django_db]
 
@@ -55,7 +55,6 @@ def carry_out_one(client: redis.Redis) -> None:
     receivers.carry_out_test(*arguments)
 
 
-@pytest.mark.quick
 def test_a_failure_is_logged_once_and_shown_until_a_delivery_succeeds(chat: Script, client: redis.Redis) -> None:
     assert receivers.list_receivers() is None
     receivers.announce()
@@ -85,7 +84,6 @@ def test_a_failure_is_logged_once_and_shown_until_a_delivery_succeeds(chat: Scri
     assert recovered.told_ms > 0
 
 
-@pytest.mark.quick
 def test_a_rejected_message_among_accepted_messages_is_logged_once(chat: Script, client: redis.Redis) -> None:
     other = NotificationSubject("team-a", "Busy")
     chat.answers = [ScriptedResponse(status, "so") for status in (400, 200, 400, 200, 200)]
@@ -102,7 +100,6 @@ def test_a_rejected_message_among_accepted_messages_is_logged_once(chat: Script,
 
 
 @pytest.mark.parametrize("name", ["alertmanager-2", "webhook", "release-webhook"])
-@pytest.mark.quick
 def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
     chat: Script, client: redis.Redis, name: str
 ) -> None:
@@ -112,7 +109,7 @@ def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
     with ThreadPoolExecutor(1) as pool:
         pending = pool.submit(receivers.send_test, named, "team-a", "<!here>")
         carry_out_one(client)
-        result = pending.result(30)
+        result = pending.result(HANG_SECONDS)
     assert (result.status, result.said, result.problem) == (200, '"thanks"', "")
     ((path, headers, body),) = chat.requests
     assert headers["Authorization"] == f"Basic {base64.b64encode(f'root:{PASSWORD}'.encode()).decode()}"
@@ -125,7 +122,6 @@ def test_a_worker_sends_a_test_notification_and_the_caller_sees_the_result(
     assert client.keys("*:test") == []
 
 
-@pytest.mark.quick
 def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Redis, monkeypatch) -> None:  # type: ignore[no-untyped-def]
     monkeypatch.setattr("ingest.adapters.alerting.receiver_records._TEST_SECONDS", 0.1)
     receivers.announce()
@@ -135,7 +131,6 @@ def test_a_test_that_no_worker_takes_is_withdrawn(chat: Script, client: redis.Re
     assert chat.requests == []
 
 
-@pytest.mark.quick
 def test_no_message_is_sent_until_retry_after_has_passed(chat: Script, client: redis.Redis) -> None:
     chat.answers = [ScriptedResponse(429, "", (("Retry-After", "600"),)), ScriptedResponse(200)]
     (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
@@ -144,10 +139,9 @@ def test_no_message_is_sent_until_retry_after_has_passed(chat: Script, client: r
     (pause,) = client.keys("*:paused")
     assert (len(chat.requests), client.ttl(pause)) == (1, pytest.approx(570, abs=30))
     client.pexpire(pause, 1)
-    wait_for(lambda: not receivers.get_sender().deliver(endpoint, TAXES, {}).problem, 20, "the pause ends")
+    wait_for(lambda: not receivers.get_sender().deliver(endpoint, TAXES, {}).problem, "the pause ends")
 
 
-@pytest.mark.quick
 def test_a_body_that_is_too_large_is_resent_with_one_alert(chat: Script) -> None:
     chat.answers = [ScriptedResponse(413), ScriptedResponse(200)]
     (endpoint,) = receivers.endpoints(ReceiverKind.WEBHOOK)
@@ -156,7 +150,6 @@ def test_a_body_that_is_too_large_is_resent_with_one_alert(chat: Script) -> None
     assert [json.loads(body)["truncatedAlerts"] for _, _, body in chat.requests] == [0, 2]
 
 
-@pytest.mark.quick
 def test_a_long_report_is_shortened_and_ends_with_its_link(chat: Script) -> None:
     (endpoint,) = receivers.endpoints(ReceiverKind.RELEASE_WEBHOOK)
     receivers.get_sender().announce(endpoint, TAXES, {"text": "a line\n" * 1000}, "https://profiles.example")
@@ -165,7 +158,6 @@ def test_a_long_report_is_shortened_and_ends_with_its_link(chat: Script) -> None
     assert text.endswith("a line\nShortened. See https://profiles.example")
 
 
-@pytest.mark.quick
 def test_forbidden_networks_apply_only_to_added_receivers(chat: Script, settings) -> None:  # type: ignore[no-untyped-def]
     chat.answers = [ScriptedResponse(200)]
     settings.INGEST = replace(current.INGEST, receiver_forbidden_networks=parse_blocklist(["127.0.0.0/8"]))
@@ -188,7 +180,6 @@ def test_a_successful_test_clears_the_rejections_of_its_tenant(chat: Script) -> 
     assert [tenants_after_test() for _ in range(4)] == [["team-a", "team-b"]] * 3 + [["team-b"]]
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(("deliveries", "state"), [(0, "untested"), (2, "failing"), (4, "working")])
 def test_the_state_of_a_receiver_outlasts_redis(chat: Script, client: redis.Redis, deliveries: int, state: str) -> None:
     receivers.announce()

@@ -14,7 +14,8 @@ from ingest.adapters.write_path.redis_publisher import RedisPublisher
 from ingest.distributor.ports import Batch
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import Ack, AckCode
-from tests.support.ring.real_redis import Server, eventually
+from tests.support.ring.real_redis import Server
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -48,7 +49,6 @@ def fill_to(client: redis.Redis, memory: RedisMemory, share: float) -> None:
     memory.poll()
 
 
-@pytest.mark.quick
 def test_a_hint_is_an_ordinary_message_and_its_payload_is_stored_once(
     client: redis.Redis, publisher: RedisPublisher
 ) -> None:
@@ -71,13 +71,12 @@ def test_a_payload_is_deleted_once_its_ack_is_read(
     try:
         stored = Ack("batch0", "a", {"batch0.0": bytes([AckCode.STORED])})
         PinnedConnection(client).execute(*ack_commands([("phlare:acks:me", stored)]))
-        eventually(lambda: not client.exists(payload_key("batch0.0")), "it is dropped")
+        wait_for(lambda: not client.exists(payload_key("batch0.0")), "it is dropped")
         assert client.exists(payload_key("batch1.0")), "the other is still wanted"
     finally:
         reader.close()
 
 
-@pytest.mark.quick
 def test_above_half_of_the_memory_only_live_ingesters_get_messages(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
@@ -90,7 +89,6 @@ def test_above_half_of_the_memory_only_live_ingesters_get_messages(
     assert depths(client)["c"] == 1
 
 
-@pytest.mark.quick
 def test_a_lagging_ingester_is_not_waited_for_until_it_catches_up(
     client: redis.Redis,
     memory: RedisMemory,
@@ -111,7 +109,6 @@ def test_a_lagging_ingester_is_not_waited_for_until_it_catches_up(
     assert depths(client)["a"] == 2
 
 
-@pytest.mark.quick
 def test_hints_alone_cause_no_wait_and_no_empty_round_trip(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
@@ -120,7 +117,6 @@ def test_hints_alone_cause_no_wait_and_no_empty_round_trip(
     assert not client.exists(payload_key("batch0.0"))
 
 
-@pytest.mark.quick
 def test_pushes_are_rejected_from_ninety_percent(client: redis.Redis, memory: RedisMemory) -> None:
     fill_to(client, memory, PUSHES_BELOW - 0.05)
     assert memory.rejection() is None
@@ -130,7 +126,6 @@ def test_pushes_are_rejected_from_ninety_percent(client: redis.Redis, memory: Re
     assert rejected.reason is Reason.REDIS_FULL
 
 
-@pytest.mark.quick
 def test_a_redis_that_rejects_a_write_counts_as_full_until_the_next_poll(
     client: redis.Redis, memory: RedisMemory, publisher: RedisPublisher
 ) -> None:
@@ -143,7 +138,6 @@ def test_a_redis_that_rejects_a_write_counts_as_full_until_the_next_poll(
     assert memory.rejection() is None
 
 
-@pytest.mark.quick
 def test_an_eviction_policy_that_would_drop_pushes_is_logged_once(client: redis.Redis, memory: RedisMemory) -> None:
     with capture_logs() as lines:
         memory.poll()
@@ -167,9 +161,9 @@ def test_memory_is_polled_in_the_background(client: redis.Redis, memory: RedisMe
     memory.start()
     try:
         client.config_set("maxmemory", int(client.info("memory")["used_memory"] / 0.95))
-        eventually(lambda: memory.rejection() is not None, "the bound is seen")
+        wait_for(lambda: memory.rejection() is not None, "the bound is seen")
         client.config_set("maxmemory", 0)
-        eventually(lambda: memory.rejection() is None, "and its end")
+        wait_for(lambda: memory.rejection() is None, "and its end")
     finally:
         memory.close()
 
@@ -183,6 +177,5 @@ def test_memory_is_polled_in_the_background(client: redis.Redis, memory: RedisMe
     ],
     ids=["its own bound", "no bound", "a server that does not say"],
 )
-@pytest.mark.quick
 def test_a_server_without_maxmemory_uses_the_configured_limit(info: dict[str, int], share: float) -> None:
     assert share_of(info, 200) == share

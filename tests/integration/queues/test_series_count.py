@@ -9,7 +9,7 @@ import redis
 from ingest.adapters.write_path import redis_limits
 from ingest.adapters.write_path.redis_limits import RedisLimits
 from ingest.distributor.series import GroupSeries
-from tests.support.ring.real_redis import eventually
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -26,7 +26,6 @@ def rejected(shared: RedisLimits, groups: list[GroupSeries], limit: int) -> tupl
     return result.refused
 
 
-@pytest.mark.quick
 def test_a_single_service_is_limited_as_by_a_set_model(client: redis.Redis) -> None:
     drawn = random.Random(1)
     shared = RedisLimits(client, LONG_SECONDS)
@@ -47,7 +46,6 @@ def test_a_single_service_is_limited_as_by_a_set_model(client: redis.Redis) -> N
         assert shared.active_series("team-a", limit) == len(known)
 
 
-@pytest.mark.quick
 def test_tenants_are_counted_separately(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
     rejected(shared, [group(1), group(2)], 5)
@@ -69,21 +67,20 @@ def test_a_series_is_active_for_one_to_two_windows(client: redis.Redis) -> None:
         return now is not None and now.window == number
 
     client.delete("phlare:series:team-b")
-    eventually(lambda: shared.register("team-b", [], 5).window == window + 1, "the next window")  # type: ignore[union-attr]
+    wait_for(lambda: shared.register("team-b", [], 5).window == window + 1, "the next window")  # type: ignore[union-attr]
     registered = shared.register("team-a", [group(1), group(3)], 5)  # series 2 sends nothing
     if registered is None or registered.window != window + 1:
         pytest.fail("the test was held up for a whole window")
     assert registered.active == 3
-    eventually(lambda: shared.register("team-b", [], 5).window == window + 2, "the window after")  # type: ignore[union-attr]
+    wait_for(lambda: shared.register("team-b", [], 5).window == window + 2, "the window after")  # type: ignore[union-attr]
     last = shared.register("team-a", [], 5)
     assert last is not None
     if last.window != window + 2:
         pytest.fail("the test was held up for a whole window")
     assert last.active == 2  # 1 and 3 were in the window before; 2 was not
-    eventually(lambda: shared.active_series("team-a", 5) == 0, "all are silent")
+    wait_for(lambda: shared.active_series("team-a", 5) == 0, "all are silent")
 
 
-@pytest.mark.quick
 def test_a_large_request_is_registered_in_chunks_and_keeps_its_indexes(
     client: redis.Redis, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -94,7 +91,6 @@ def test_a_large_request_is_registered_in_chunks_and_keeps_its_indexes(
     assert rejected(shared, groups[35:], 80) == tuple(range(5, 15))
 
 
-@pytest.mark.quick
 def test_a_series_takes_few_bytes_and_everything_expires(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
     rejected(shared, [group(0)], 100_000)
@@ -109,7 +105,6 @@ def test_a_series_takes_few_bytes_and_everything_expires(client: redis.Redis) ->
     assert all(client.pttl(key) > 0 for key in client.keys("phlare:series:*"))
 
 
-@pytest.mark.quick
 def test_the_series_limit_can_be_raised_and_lowered_within_a_window(client: redis.Redis) -> None:
     shared = RedisLimits(client, LONG_SECONDS)
     assert rejected(shared, [group(number) for number in range(10)], 4) == tuple(range(4, 10))

@@ -87,7 +87,6 @@ def generated_pushes(drawn: random.Random) -> Iterator[list[GroupSeries]]:
         ]
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("seed", range(12))
 def test_the_registry_matches_the_model_and_only_adds_to_a_plain_limit(registry: Registry, seed: int) -> None:
     drawn = random.Random(seed)
@@ -108,7 +107,6 @@ def test_the_registry_matches_the_model_and_only_adds_to_a_plain_limit(registry:
         assert in_first_pool == len(plain.active(registration.window))
 
 
-@pytest.mark.quick
 def test_small_services_deploy_in_every_window_beside_two_that_flood(registry: Registry) -> None:
     limit = 200
     for window in range(6):
@@ -120,7 +118,6 @@ def test_small_services_deploy_in_every_window_beside_two_that_flood(registry: R
         registry.advance(1)
 
 
-@pytest.mark.quick
 def test_the_largest_service_is_listed_with_its_widest_label_until_its_series_expire(registry: Registry) -> None:
     registry.accepted(pods("checkout", 9), 100)
     for first in range(0, 120, 10):
@@ -133,7 +130,6 @@ def test_the_largest_service_is_listed_with_its_widest_label_until_its_series_ex
     assert all(registry.client.pttl(key) > 0 for key in registry.client.keys(f"{series_key(TENANT)}*"))
 
 
-@pytest.mark.quick
 def test_ids_in_service_names_count_as_one_service(registry: Registry, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(redis_limits, "MAX_SERVICES", 5)
     for window in range(4):
@@ -146,7 +142,6 @@ def test_ids_in_service_names_count_as_one_service(registry: Registry, monkeypat
     assert max(map(registry.client.hlen, registry.client.keys(f"{series_key(TENANT)}:services:*"))) <= 2 * 5 + 3
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("pods_per_job", [1, 3, 9])
 def test_a_service_deploys_beside_many_small_ones_and_is_not_blamed(registry: Registry, pods_per_job: int) -> None:
     limit = 400

@@ -13,7 +13,7 @@ from ingest.profiles.record.acks import AckCode
 from ring.core.quorum import QuorumOutcome
 from tests.support.cluster.queue_redis import QueueRedis
 from tests.support.cluster.sharded_write_path import ShardedWritePath, push
-from tests.support.ring.real_redis import eventually
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -45,21 +45,19 @@ def scene() -> Iterator[Scene]:
             one.kill()  # or each reader would wait for the end of its blocking read
 
 
-@pytest.mark.quick
 def test_an_unavailable_ingester_fills_only_its_own_redis(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher()
     for _ in range(5):
         assert push(batcher, ReplicaSet(("b", "c"), 0, absent=("a",))).verdict is QuorumOutcome.OK
-    eventually(lambda: [scene.payloads(name) for name in ("x", "y", "main")] == [5, 0, 0], "only its Redis keeps them")
+    wait_for(lambda: [scene.payloads(name) for name in ("x", "y", "main")] == [5, 0, 0], "only its Redis keeps them")
     scene.lanes.redises.poll()
     assert +scene.lanes.redises.depths() == {"a": 5}
 
     scene.lanes.read("a")
-    eventually(lambda: scene.payloads("x") == batcher.hinted_batches == 0, "they are dropped once it has them")
+    wait_for(lambda: scene.payloads("x") == batcher.hinted_batches == 0, "they are dropped once it has them")
 
 
-@pytest.mark.quick
 def test_an_unknown_redis_falls_back_to_the_main_redis(scene: Scene) -> None:
     scene.lanes.read("c")
     push(scene.lanes.batcher(), ReplicaSet(("c",), 0, absent=("d",)))
@@ -67,7 +65,6 @@ def test_an_unknown_redis_falls_back_to_the_main_redis(scene: Scene) -> None:
     assert scene.lanes.redises.fault("new").trouble is RedisFaultKind.UNKNOWN
 
 
-@pytest.mark.quick
 def test_a_hung_redis_delays_no_push_and_later_gets_a_bounded_backlog(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher(max_waiting_bytes=1000)
@@ -75,7 +72,7 @@ def test_a_hung_redis_delays_no_push_and_later_gets_a_bounded_backlog(scene: Sce
         writes = [push(batcher, QUORUM, bytes(100)) for _ in range(40)]
     assert {write.verdict for write in writes} == {QuorumOutcome.OK}
     assert writes[-1].server_code is AckCode.UNREACHABLE
-    eventually(lambda: scene.depth("x", "a") > 10, "what had gathered is sent")
+    wait_for(lambda: scene.depth("x", "a") > 10, "what had gathered is sent")
     assert scene.depth("x", "a") <= 20, "one round trip was under way, and one waited"
 
 
@@ -88,12 +85,11 @@ def test_a_lost_redis_is_reported_and_used_again_when_it_returns(scene: Scene) -
         assert (rejected.verdict, rejected.server_code) == (QuorumOutcome.FAILED_SERVER, AckCode.UNREACHABLE)
         redises.poll()
         assert (redises.fault("x").trouble, redises.fault("y")) == (RedisFaultKind.AWAY, None)
-    eventually(lambda: push(batcher, ALL).verdict is QuorumOutcome.OK, "all three store")
+    wait_for(lambda: push(batcher, ALL).verdict is QuorumOutcome.OK, "all three store")
     redises.poll()
     assert redises.fault("x") is None
 
 
-@pytest.mark.quick
 def test_a_nearly_full_redis_gets_no_more_messages(scene: Scene) -> None:
     scene.lanes.read("b", "c")
     batcher = scene.lanes.batcher()

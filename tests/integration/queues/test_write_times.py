@@ -10,7 +10,6 @@ from ingest.querier.types import UnavailableError
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.quick
 def test_the_earliest_write_of_a_tenant_since_a_mark_is_returned(client: redis.Redis) -> None:
     times = WriteTimes(client, lambda: 0.0)
     times.note({"shop": 10_000})
@@ -24,7 +23,6 @@ def test_the_earliest_write_of_a_tenant_since_a_mark_is_returned(client: redis.R
     assert client.ttl(write_times_key("shop")) > 0
 
 
-@pytest.mark.quick
 def test_dropped_or_lost_entries_invalidate_everything(client: redis.Redis) -> None:
     times = WriteTimes(client, lambda: 0.0)
     marks = []
@@ -38,7 +36,6 @@ def test_dropped_or_lost_entries_invalidate_everything(client: redis.Redis) -> N
     assert times.since("shop", last)[1] == 0
 
 
-@pytest.mark.quick
 def test_a_write_time_that_redis_rejected_is_recorded_later(client: redis.Redis) -> None:
     seconds = 0.0
     times = WriteTimes(client, lambda: seconds)
@@ -51,7 +48,6 @@ def test_a_write_time_that_redis_rejected_is_recorded_later(client: redis.Redis)
     assert times.since("shop", mark)[1] == 20_000
 
 
-@pytest.mark.quick
 def test_no_write_time_is_guessed_while_redis_is_unavailable() -> None:
     with pytest.raises(UnavailableError):
         WriteTimes(redis.Redis(unix_socket_path="/nowhere", retry=None), lambda: 0.0).since("shop", 0)

@@ -12,11 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.sender import Sender
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 DAY_MS = 86_400_000
 ENVIRONMENT = {
@@ -68,14 +69,14 @@ class Tenant:
             labels = {"service_name": "kept", "number": str(number)}
             assert push(self.sender, marked_profile(mark, time_ns), labels) == 200
         self.cluster.manage("flush")
-        wait_for(lambda: len(self.blocks()) > len(before), 60, "the block is in the catalogue")
+        wait_for(lambda: len(self.blocks()) > len(before), "the block is in the catalogue")
         (made,) = self.blocks().keys() - before.keys()
         return made
 
     def blocks(self) -> dict[str, str]:
         """Return the state of each block in the catalogue."""
         connection = sqlite3.connect(
-            f"file:{self.cluster.data_dir / 'phlareweb.sqlite3'}?mode=ro", uri=True, timeout=30
+            f"file:{self.cluster.data_dir / 'phlareweb.sqlite3'}?mode=ro", uri=True, timeout=HANG_SECONDS
         )
         try:
             found = connection.execute("SELECT ulid, state FROM ingest_blockrecord WHERE tenant = ?", [self.name])
@@ -111,29 +112,29 @@ def test_expired_blocks_are_hidden_can_be_restored_and_are_finally_deleted(clust
     young = ours.push_block("mark-young", 1, 4)
     others = theirs.push_block("mark-old", 40, 2)
     everything = {"mark-old": 3, "mark-young": 4}
-    wait_for(lambda: ours.marks() == everything, 60, "all profiles are queryable")
+    wait_for(lambda: ours.marks() == everything, "all profiles are queryable")
 
     output = cluster.manage("retention", "preview", "--tenant", "ours", "--period", "30d")
     assert "The next run hides 1 block of" in output
-    wait_for(lambda: ours.marks() == everything, 60, "a preview changes nothing")
+    wait_for(lambda: ours.marks() == everything, "a preview changes nothing")
 
     ours.set_period("30d")
-    wait_for(lambda: ours.marks() == {"mark-young": 4}, 60, "the old profiles are hidden")
+    wait_for(lambda: ours.marks() == {"mark-young": 4}, "the old profiles are hidden")
     ours.set_period("default")
-    wait_for(lambda: ours.marks() == everything, 60, "a longer period restores the old profiles")
+    wait_for(lambda: ours.marks() == everything, "a longer period restores the old profiles")
 
     ours.set_period("30d")
-    wait_for(lambda: ours.blocks()[old] == "marked", 60, "the block is marked")
+    wait_for(lambda: ours.blocks()[old] == "marked", "the block is marked")
     cluster.kill("worker")
-    wait_for(lambda: not (ours.folder / old).exists(), 120, "the objects are deleted by the next worker")
-    wait_for(lambda: ours.marks() == {"mark-young": 4}, 60, "the retained profiles are unchanged")
-    wait_for(lambda: theirs.marks() == {"mark-old": 2}, 60, "the other tenant lost nothing")
+    wait_for(lambda: not (ours.folder / old).exists(), "the objects are deleted by the next worker")
+    wait_for(lambda: ours.marks() == {"mark-young": 4}, "the retained profiles are unchanged")
+    wait_for(lambda: theirs.marks() == {"mark-old": 2}, "the other tenant lost nothing")
     assert len(list((ours.folder / young).iterdir())) == len(list((theirs.folder / others).iterdir())) == 7
-    wait_for(lambda: deleted_blocks(cluster) == 1, 60, "the deletion is counted")
+    wait_for(lambda: deleted_blocks(cluster) == 1, "the deletion is counted")
     assert "phlare_retention_last_success_timestamp_seconds" in metrics(cluster)
 
     assert cluster.manage("catalogue", "rebuild").strip().endswith("0 left out, 0 removed")
     assert ours.blocks() == {young: "kept", old: "gone"}
-    wait_for(lambda: ours.marks() == {"mark-young": 4}, 60, "a rebuild brings nothing back")
+    wait_for(lambda: ours.marks() == {"mark-young": 4}, "a rebuild brings nothing back")
     lines = [json.loads(line[line.index("{") :]) for line in cluster.log().splitlines() if '"retention_round"' in line]
     assert sum(line["deleted"] for line in lines) == 1

@@ -8,7 +8,7 @@ import pytest
 
 from ring.redis_store import LoadedRing
 from tests.support.ring.members import Cluster
-from tests.support.ring.real_redis import eventually
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -21,7 +21,7 @@ def test_changes_are_coalesced_while_a_reader_pauses_and_the_last_change_is_seen
 ) -> None:
     (member,) = cluster.active("i-0")
     reader = cluster.reader()
-    reader.wait_until_ready(10)
+    reader.wait_until_ready(HANG_SECONDS)
     load, reads = reader.store.load, list[float]()
 
     def slow_load() -> LoadedRing:
@@ -34,7 +34,7 @@ def test_changes_are_coalesced_while_a_reader_pauses_and_the_last_change_is_seen
         member.store.set_read_only("i-0", number % 2 == 0, "storm")
         time.sleep(0.005)  # spread over a second, like starting instances
     last = member.store.load().view.revision
-    eventually(lambda: reader.revision == last, "the last change is seen")
+    wait_for(lambda: reader.revision == last, "the last change is seen")
     monkeypatch.undo()
     elapsed = time.monotonic() - reads[0]
     assert len(reads) <= elapsed / (READ_SECONDS * (1 + PAUSES)) + 2

@@ -33,7 +33,6 @@ def contents(store: RedisRingStore) -> RingDesc:
     return RingDesc.of(replace(one, heartbeat_ms=0) for one in store.load().view.ring)
 
 
-@pytest.mark.quick
 def test_three_writers_converge_in_every_order_and_with_any_retries(store: RedisRingStore) -> None:
     old = [entry("a", JOINING, 5), entry("b", ACTIVE, 6), entry("c", ACTIVE, 7)]
     new = [entry("a", ACTIVE, 5, 8), entry("b", LEAVING, 6), entry("c", ACTIVE, 7, 9)]
@@ -49,7 +48,6 @@ def test_three_writers_converge_in_every_order_and_with_any_retries(store: Redis
         assert store.load().view.revision == 6
 
 
-@pytest.mark.quick
 def test_a_removed_entry_stays_removed_despite_a_stale_former_owner(store: RedisRingStore) -> None:
     joining = entry("a", JOINING, 5, 10, 20)
     assert store.publish(joining, None, "joined")
@@ -66,7 +64,6 @@ def test_a_removed_entry_stays_removed_despite_a_stale_former_owner(store: Redis
     assert store.load().view.revision == revision
 
 
-@pytest.mark.quick
 def test_a_removal_is_recorded_once_with_its_time_and_a_repeat_changes_nothing(store: RedisRingStore) -> None:
     for name in "ab":
         store.publish(entry(name, ACTIVE, ord(name)), None, "started")

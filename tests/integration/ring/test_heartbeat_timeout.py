@@ -13,14 +13,12 @@ from ring.config import RingConfig
 from ring.core.desc import Instance
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
-from tests.support.ring.real_redis import Server, eventually
+from tests.support.ring.real_redis import Server
 from tests.support.singletons import override
 from tests.support.site.health import FixedHealth
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
-
-#: A reader that a busy machine delays for several polls assumes a Redis outage, and ignores missed heartbeats for 20 s.
-LONGEST_SECONDS = 45
 
 
 def test_ring_api_status_api_and_history_agree_on_a_heartbeat_timeout(server: Server, client: Client) -> None:
@@ -32,7 +30,7 @@ def test_ring_api_status_api_and_history_agree_on_a_heartbeat_timeout(server: Se
     reader = RingClient(server.client(), RingConfig(), poll_seconds=0.5)
     reader.start()
     try:
-        reader.wait_until_ready(10)
+        reader.wait_until_ready(HANG_SECONDS)
         checks, view = HealthChecks([], time.monotonic), RingView(reader, store.client, 60)
         health = FixedHealth(reader.snapshot, reader.now_ms())
         parts = {"ring_view": view, "health_watch": health, "started_seconds": time.monotonic() - 3600}
@@ -44,9 +42,9 @@ def test_ring_api_status_api_and_history_agree_on_a_heartbeat_timeout(server: Se
         assert {one["name"]: one["health"] for one in status["components"] if one["kind"] == "ingester"} == {
             "a": "ok", "b": "ok", "c": "down"
         }  # fmt: skip
-        eventually(lambda: store.history()[0].after == "UNHEALTHY", "the history has it", LONGEST_SECONDS)
+        wait_for(lambda: store.history()[0].after == "UNHEALTHY", "the history has it")
         store.heartbeat("c")
-        eventually(lambda: store.history()[0].before == "UNHEALTHY", "and its end", LONGEST_SECONDS)
+        wait_for(lambda: store.history()[0].before == "UNHEALTHY", "and its end")
         assert re.fullmatch(r"heartbeats again after \d\d s", store.history()[0].reason)
     finally:
         reader.close()

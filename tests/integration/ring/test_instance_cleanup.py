@@ -10,7 +10,7 @@ from ring.core.states import InstanceState
 from ring.lifecycler import Lifecycler
 from ring.redis_store import RedisRingStore
 from tests.support.ring.members import Cluster, wait_until_active
-from tests.support.ring.real_redis import eventually
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -25,8 +25,8 @@ def stored(cluster: Cluster, instance_id: str):  # type: ignore[no-untyped-def]
 def member_with_file(cluster: Cluster, folder: Path, clear: bool) -> Lifecycler:
     config = replace(cluster.config, tokens_file_dir=str(folder), clear_tokens_on_shutdown=clear)
     member = cluster.member("a", config=config)
-    wait_until_active(member, 10)
-    eventually(lambda: list(folder.iterdir()) != [], "tokens are kept")
+    wait_until_active(member)
+    wait_for(lambda: list(folder.iterdir()) != [], "tokens are kept")
     return member
 
 
@@ -39,14 +39,14 @@ def test_without_a_final_sleep_shutdown_is_immediate(cluster: Cluster) -> None:
 
 def test_heartbeats_continue_during_the_final_sleep(cluster: Cluster) -> None:
     member = cluster.member("a", config=replace(cluster.config, final_sleep_seconds=1.5))
-    wait_until_active(member, 10)
+    wait_until_active(member)
     member.leave(5)
     ending = threading.Thread(target=member.finish, args=(5,))
     ending.start()
     first = stored(cluster, "a").heartbeat_ms
-    eventually(lambda: (found := stored(cluster, "a")) is not None and found.heartbeat_ms > first, "it goes on beating")
+    wait_for(lambda: (found := stored(cluster, "a")) is not None and found.heartbeat_ms > first, "it goes on beating")
     assert stored(cluster, "a").state is InstanceState.LEAVING
-    ending.join(20)
+    ending.join(HANG_SECONDS)
     assert stored(cluster, "a") is None
 
 
@@ -88,9 +88,9 @@ def test_the_second_instance_joins_after_the_first_or_after_a_timeout(cluster: C
         can_join_timeout_seconds=60.0,
     )
     second = cluster.member("i-2", "z", config=ordered)
-    eventually(lambda: second.state is InstanceState.PENDING, "it waits")
+    wait_for(lambda: second.state is InstanceState.PENDING, "it waits")
     impatient = cluster.member("i-4", "z", config=replace(ordered, can_join_timeout_seconds=0.6))
-    wait_until_active(impatient, 20)
+    wait_until_active(impatient)
     assert second.state is InstanceState.PENDING, "number four gave up waiting, number two did not"
-    wait_until_active(cluster.member("i-1", "z", config=replace(ordered, can_join_timeout_seconds=0.0)), 20)
-    wait_until_active(second, 20)
+    wait_until_active(cluster.member("i-1", "z", config=replace(ordered, can_join_timeout_seconds=0.0)))
+    wait_until_active(second)

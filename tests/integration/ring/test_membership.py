@@ -13,8 +13,9 @@ from ring.errors import NotReadyError, RingConfigError
 from ring.lifecycler import Lifecycler
 from ring.redis_store import RedisRingStore
 from tests.support.ring.members import Cluster, wait_until_active
-from tests.support.ring.real_redis import Server, eventually
+from tests.support.ring.real_redis import Server
 from tests.support.ring.rings import healthy_instances
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -43,7 +44,7 @@ def test_instances_that_join_concurrently_never_share_a_token(cluster: Cluster) 
     crowded = replace(cluster.config, tokens_per_instance=64)
     members = [cluster.member(f"i-{number}", config=crowded) for number in range(12)]
     for member in members:
-        wait_until_active(member, 20)
+        wait_until_active(member)
     tokens = [token for member in members for token in (member.entry.tokens if member.entry else ())]
     assert len(tokens) == len(set(tokens)) == 12 * 64
 
@@ -55,7 +56,7 @@ def test_a_leaving_instance_takes_no_writes_keeps_its_heartbeat_and_then_is_remo
     assert leaver.leave(5)
     reader.wait_for(lambda: reader.snapshot.ring.instances["a"].state is InstanceState.LEAVING, 5)
     first = stored(cluster, "a").heartbeat_ms
-    eventually(lambda: stored(cluster, "a").heartbeat_ms > first, "heartbeats go on while leaving")
+    wait_for(lambda: stored(cluster, "a").heartbeat_ms > first, "heartbeats go on while leaving")
     assert leaver.finish(5)
     assert stored(cluster, "a") is None
     assert leaver.state is None
@@ -65,13 +66,13 @@ def test_a_leaving_instance_takes_no_writes_keeps_its_heartbeat_and_then_is_remo
 def test_an_instance_that_stays_registered_returns_with_its_tokens(cluster: Cluster) -> None:
     config = replace(cluster.config, unregister_on_shutdown=False)
     first = cluster.member("a", config=config)
-    wait_until_active(first, 5)
+    wait_until_active(first)
     before = stored(cluster, "a")
     assert first.leave(5)
     assert first.finish(5)
     assert stored(cluster, "a").state is InstanceState.LEAVING
     second = cluster.member("a", zone="moved", config=config)
-    wait_until_active(second, 5)
+    wait_until_active(second)
     after = stored(cluster, "a")
     assert (after.tokens, after.registered_ms, after.zone) == (before.tokens, before.registered_ms, "moved")
 
@@ -105,10 +106,10 @@ def test_an_outage_is_recorded_once_by_any_number_of_observers(cluster: Cluster)
         lines = reversed(first.store.history())
         return [(one.before, one.after) for one in lines if "UNHEALTHY" in (one.before, one.after)]
 
-    eventually(lambda: outages() == [("ACTIVE", "UNHEALTHY")], "its silence is told")
+    wait_for(lambda: outages() == [("ACTIVE", "UNHEALTHY")], "its silence is told")
     cluster.active("a")
     both = [("ACTIVE", "UNHEALTHY"), ("UNHEALTHY", "ACTIVE")]
-    eventually(lambda: outages() == both, "and its return")
+    wait_for(lambda: outages() == both, "and its return")
     reader.wait_for(lambda: reader.revision == reader.store.load().view.revision, 5)
     assert outages() == both
     assert re.fullmatch(r"heartbeats again after \d+ s", first.store.history()[0].reason)
@@ -119,7 +120,7 @@ def test_instances_register_again_with_their_tokens_after_redis_is_flushed(clust
     cluster.active("a", "b")
     before = {name: stored(cluster, name) for name in "ab"}
     cluster.server.client().flushall()
-    eventually(lambda: all(stored(cluster, name) is not None for name in "ab"), "both registered again")
+    wait_for(lambda: all(stored(cluster, name) is not None for name in "ab"), "both registered again")
     for name in "ab":
         after = stored(cluster, name)
         assert (after.state, after.tokens) == (before[name].state, before[name].tokens)
@@ -130,7 +131,7 @@ def test_instances_register_again_with_their_tokens_after_redis_is_flushed(clust
 def test_a_reader_never_sees_an_emptied_ring(cluster: Cluster) -> None:
     config = replace(cluster.config, heartbeat_period_seconds=0.5, heartbeat_timeout_seconds=5.0)
     for name in "abc":
-        wait_until_active(cluster.member(name, config=config), 5)
+        wait_until_active(cluster.member(name, config=config))
     reader = cluster.reader(config, poll_seconds=0.02)
     reader.wait_for(lambda: len(reader.snapshot) == 3, 5)
     cluster.server.client().flushall()
@@ -141,7 +142,7 @@ def test_a_reader_never_sees_an_emptied_ring(cluster: Cluster) -> None:
         assert len(found.instances) == 3
         return all(stored(cluster, name) is not None for name in "abc")
 
-    eventually(registered_again, "all registered again")
+    wait_for(registered_again, "all registered again")
 
 
 def test_an_instance_that_died_with_the_store_is_dropped_after_the_grace_period(cluster: Cluster) -> None:
@@ -157,7 +158,7 @@ def test_a_forgotten_live_instance_registers_again(cluster: Cluster) -> None:
     (member,) = cluster.active("a")
     before = stored(cluster, "a")
     assert member.store.remove("a", "forgotten")
-    eventually(lambda: stored(cluster, "a") is not None, "registered again")
+    wait_for(lambda: stored(cluster, "a") is not None, "registered again")
     after = stored(cluster, "a")
     assert after.tokens == before.tokens
     assert after.registered_ms > before.registered_ms
@@ -170,20 +171,20 @@ def test_readers_keep_their_ring_and_clock_when_redis_is_killed(cluster: Cluster
     reader.wait_for(lambda: len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 3, 5)
     tokens = {member.instance_id: member.entry.tokens for member in members if member.entry}
     cluster.server.kill()
-    eventually(lambda: reader.stale_since is not None, "the reader notices")
-    eventually(lambda: reader.stale_seconds > 1.5 * cluster.config.heartbeat_timeout_seconds, "longer than the timeout")
+    wait_for(lambda: reader.stale_since is not None, "the reader notices")
+    wait_for(lambda: reader.stale_seconds > 1.5 * cluster.config.heartbeat_timeout_seconds, "longer than the timeout")
     found = reader.snapshot.replica_sets([1], WRITE, reader.now_ms())[0]
     assert isinstance(found, ReplicaSet)
     assert len(found.instances) == 3
     assert reader.last_error
-    eventually(lambda: all(member.failures for member in members), "the members notice")
+    wait_for(lambda: all(member.failures for member in members), "the members notice")
 
     cluster.server.start()
-    eventually(lambda: reader.stale_since is None, "the reader is back")
-    eventually(lambda: all(stored(cluster, name) is not None for name in "abc"), "all registered again")
+    wait_for(lambda: reader.stale_since is None, "the reader is back")
+    wait_for(lambda: all(stored(cluster, name) is not None for name in "abc"), "all registered again")
     assert {name: stored(cluster, name).tokens for name in "abc"} == tokens
     assert len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 3
-    eventually(lambda: all(not member.last_error for member in members), "the members are well again")
+    wait_for(lambda: all(not member.last_error for member in members), "the members are well again")
 
 
 @pytest.mark.parametrize("socket_timeout_seconds", [0.2, 30], ids=["gives up", "gets its answer in the end"])
@@ -194,11 +195,11 @@ def test_a_hung_redis_counts_as_unavailable(cluster: Cluster, socket_timeout_sec
     cluster.server.pause()
     try:
         member.stop()  # its next heartbeat would come some time after the reader is back
-        eventually(lambda: reader.stale_seconds > 1.5, "the reader notices")
+        wait_for(lambda: reader.stale_seconds > 1.5, "the reader notices")
         assert len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 1
     finally:
         cluster.server.resume()
-    eventually(lambda: reader.stale_since is None, "the reader is back")
+    wait_for(lambda: reader.stale_since is None, "the reader is back")
     assert len(healthy_instances(reader.snapshot, WRITE, reader.now_ms())) == 1
 
 
@@ -228,13 +229,13 @@ def test_a_start_without_redis_waits_for_it(cluster: Cluster) -> None:
     cluster.server.kill()
     reader = cluster.reader()
     member = cluster.member("a")
-    eventually(lambda: member.failures > 0, "it tries")
+    wait_for(lambda: member.failures > 0, "it tries")
     assert member.state is None
     with pytest.raises(NotReadyError, match="was not ready"):
         reader.wait_until_ready(0.05)
     cluster.server.start()
-    wait_until_active(member, 10)
-    reader.wait_until_ready(10)
+    wait_until_active(member)
+    reader.wait_until_ready(HANG_SECONDS)
 
 
 def test_a_reader_waits_for_its_first_read_but_not_for_a_dead_redis(cluster: Cluster) -> None:
@@ -253,14 +254,14 @@ def test_a_heartbeat_corrects_a_wrong_zone_in_the_entry(cluster: Cluster) -> Non
     (member,) = cluster.active("a")
     entry = stored(cluster, "a")
     assert member.store.publish(replace(entry, zone="wrong", addr="nowhere"), entry, "someone meddles")
-    eventually(lambda: stored(cluster, "a").zone == "", "the zone is restored")
+    wait_for(lambda: stored(cluster, "a").zone == "", "the zone is restored")
     assert stored(cluster, "a").addr == "ingester.a"
 
 
 def test_the_read_only_flag_survives_heartbeats_and_restarts(cluster: Cluster) -> None:
     (member,) = cluster.active("a")
     member.store.set_read_only("a", True, "test")
-    eventually(lambda: bool(member.entry and member.entry.read_only), "the instance learns of it")
+    wait_for(lambda: bool(member.entry and member.entry.read_only), "the instance learns of it")
     member.stop()
     before = stored(cluster, "a")
     cluster.active("a")
@@ -271,12 +272,12 @@ def test_the_read_only_flag_survives_heartbeats_and_restarts(cluster: Cluster) -
 def test_the_tokens_file_brings_an_unregistered_instance_back(cluster: Cluster, tmp_path: Path) -> None:
     config = replace(cluster.config, tokens_file_dir=str(tmp_path), join_after_seconds=0.2)
     first = cluster.member("a", config=config)
-    wait_until_active(first, 5)
+    wait_until_active(first)
     tokens = stored(cluster, "a").tokens
     first.finish(5)
     assert stored(cluster, "a") is None
     second = cluster.member("a", config=replace(config, join_after_seconds=60.0))
-    wait_until_active(second, 5)
+    wait_until_active(second)
     assert stored(cluster, "a").tokens == tokens
     second.clear_tokens_file()
     assert list(tmp_path.iterdir()) == []
@@ -285,13 +286,13 @@ def test_the_tokens_file_brings_an_unregistered_instance_back(cluster: Cluster, 
 def test_a_damaged_tokens_file_does_not_stop_the_start(cluster: Cluster, tmp_path: Path) -> None:
     (tmp_path / "test.a.tokens.json").write_text("{")
     member = cluster.member("a", config=replace(cluster.config, tokens_file_dir=str(tmp_path)))
-    wait_until_active(member, 5)
+    wait_until_active(member)
 
 
 def test_a_join_with_an_observe_period_passes_through_the_joining_state(cluster: Cluster) -> None:
     config = replace(cluster.config, join_after_seconds=0.1, observe_period_seconds=0.2)
     member = cluster.member("a", config=config)
-    wait_until_active(member, 10)
+    wait_until_active(member)
     states = [line.after for line in reversed(member.store.history())]
     assert states == ["PENDING", "JOINING", "ACTIVE"]
 
@@ -299,11 +300,11 @@ def test_a_join_with_an_observe_period_passes_through_the_joining_state(cluster:
 def test_an_instance_is_ready_once_active_and_stays_ready(cluster: Cluster) -> None:
     config = replace(cluster.config, join_after_seconds=0.3, min_ready_seconds=0.3)
     member = cluster.member("a", config=config)
-    eventually(lambda: member.state is InstanceState.PENDING, "it is waiting to join")
+    wait_for(lambda: member.state is InstanceState.PENDING, "it is waiting to join")
     assert member.why_not_ready() == "The instance a has no tokens."
-    wait_until_active(member, 5)
+    wait_until_active(member)
     assert "minimum ready duration" in (member.why_not_ready() or "")
-    eventually(lambda: member.why_not_ready() is None, "ready")
+    wait_for(lambda: member.why_not_ready() is None, "ready")
     cluster.server.kill()
     assert member.why_not_ready() is None
 
@@ -311,22 +312,22 @@ def test_an_instance_is_ready_once_active_and_stays_ready(cluster: Cluster) -> N
 def test_readiness_can_require_all_other_instances_to_be_healthy(cluster: Cluster) -> None:
     config = replace(cluster.config, readiness_checks_ring=True)
     slow = cluster.member("b", config=replace(config, join_after_seconds=1.0))
-    eventually(lambda: slow.state is InstanceState.PENDING, "the other one is waiting to join")
+    wait_for(lambda: slow.state is InstanceState.PENDING, "the other one is waiting to join")
     member = cluster.member("a", config=config)
-    wait_until_active(member, 5)
+    wait_until_active(member)
     assert member.why_not_ready() == "The instance b is in state PENDING."
-    wait_until_active(slow, 5)
-    eventually(lambda: member.why_not_ready() is None, "ready")
+    wait_until_active(slow)
+    wait_for(lambda: member.why_not_ready() is None, "ready")
 
 
 def test_instances_without_heartbeats_are_forgotten_only_if_configured(cluster: Cluster) -> None:
     forgetful = replace(cluster.config, auto_forget_seconds=1.5)
     (unresponsive,) = cluster.active("silent")
     watcher = cluster.member("watcher", config=forgetful)
-    wait_until_active(watcher, 5)
+    wait_until_active(watcher)
     cluster.active("beating")
     unresponsive.stop()
-    eventually(lambda: stored(cluster, "silent") is None, "forgotten")
+    wait_for(lambda: stored(cluster, "silent") is None, "forgotten")
     assert stored(cluster, "beating") is not None
     assert "forgotten by watcher" in watcher.store.history()[0].reason
 
@@ -354,9 +355,10 @@ def test_heartbeats_do_not_make_readers_rebuild_the_topology(cluster: Cluster) -
 def test_time_comes_from_the_store(cluster: Cluster) -> None:
     reader = cluster.reader()
     cluster.active("a")
-    reader.wait_until_ready(5)
-    seconds, microseconds = cluster.server.client().time()  # type: ignore[misc]
-    assert abs(reader.now_ms() - (seconds * 1000 + microseconds // 1000)) < 1000
+    reader.wait_until_ready(HANG_SECONDS)
+    client = cluster.server.client()
+    (first_second, _), now_ms, (last_second, _) = client.time(), reader.now_ms(), client.time()
+    assert first_second - 1 <= now_ms // 1000 <= last_second + 1
 
 
 def test_a_reader_warns_once_about_a_degraded_ring_topology(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
@@ -367,9 +369,9 @@ def test_a_reader_warns_once_about_a_degraded_ring_topology(cluster: Cluster, ca
     def said() -> list[str]:
         return [line.getMessage() for line in caplog.records if "ring configuration" in line.getMessage()]
 
-    eventually(lambda: said() != [], "it says so")
+    wait_for(lambda: said() != [], "it says so")
     before = reader.snapshot
-    eventually(lambda: reader.snapshot is not before, "it goes on polling")
+    wait_for(lambda: reader.snapshot is not before, "it goes on polling")
     reader.close()
     assert len(said()) == 1
     assert "The replication factor is 3 but the ring has 2 instances: only 2 replicas" in said()[0]

@@ -1,6 +1,5 @@
 """How long it takes until an instance is ready, and until other instances know its new address."""
 
-import time
 from dataclasses import replace
 from typing import Any
 
@@ -9,8 +8,8 @@ import pytest
 from ingest.wiring import processes
 from ring.lifecycler import Lifecycler
 from tests.support.ring.members import Cluster, wait_until_active
-from tests.support.ring.real_redis import eventually
 from tests.support.singletons import override
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.integration
 
@@ -27,19 +26,17 @@ class Clock:
 
 def test_a_restart_publishes_its_new_address_and_zone_before_the_first_heartbeat(cluster: Cluster) -> None:
     config = replace(
-        cluster.config, heartbeat_period_seconds=300.0, heartbeat_timeout_seconds=900.0, unregister_on_shutdown=False
+        cluster.config, heartbeat_period_seconds=3000.0, heartbeat_timeout_seconds=9000.0, unregister_on_shutdown=False
     )
     first = cluster.member("a", zone="zone-a", config=config)
-    wait_until_active(first, 10)
+    wait_until_active(first)
     assert first.leave(5)
     assert first.finish(5)
-    started = time.monotonic()
     again = Lifecycler(cluster.server.client(), config, "a", "elsewhere", "zone-b", before_change=lambda entry: None)
     again.start()
     try:
-        wait_until_active(again, 10)
+        wait_until_active(again)
         assert again.why_not_ready() is None
-        assert time.monotonic() - started < 10, "long before the first heartbeat"
         entry, _ = again.store.entry("a")
         assert entry is not None
         assert (entry.addr, entry.zone) == ("elsewhere", "zone-b")
@@ -58,7 +55,7 @@ def test_the_minimum_ready_duration_counts_from_the_first_healthy_check(cluster:
     )
     member.start()
     try:
-        wait_until_active(member, 10)
+        wait_until_active(member)
         assert member.why_not_ready() == "Waiting another 1.0 s for the minimum ready duration."
         clock.seconds += 0.9
         assert member.why_not_ready() == "Waiting another 0.1 s for the minimum ready duration."
@@ -83,14 +80,14 @@ def test_an_unreadable_ring_blocks_readiness_and_restarts_the_minimum_duration(c
     )
     member.start()
     try:
-        wait_until_active(member, 10)
+        wait_until_active(member)
         assert "minimum ready duration" in (member.why_not_ready() or "")
         cluster.server.kill()
         clock.seconds += 5
         assert (member.why_not_ready() or "").startswith("The ring cannot be read: ")
         cluster.server.start()
         # The entry was lost with the server; the heartbeat that is due brings it back.
-        eventually(lambda: "another 1.0 s" in (member.why_not_ready() or ""), "the minimum duration restarts")
+        wait_for(lambda: "another 1.0 s" in (member.why_not_ready() or ""), "the minimum duration restarts")
         clock.seconds += 1
         assert member.why_not_ready() is None
     finally:

@@ -27,7 +27,6 @@ def store(server: Server) -> RedisRingStore:
     return RedisRingStore(server.client(), "test")
 
 
-@pytest.mark.quick
 def test_a_published_entry_is_loaded_with_a_heartbeat_from_the_store_clock(store: RedisRingStore) -> None:
     one = entry("a", read_only=True, read_only_updated_ms=7, versions=(("ingester", 3),))
     assert store.publish(one, None, "started")
@@ -40,7 +39,6 @@ def test_a_published_entry_is_loaded_with_a_heartbeat_from_the_store_clock(store
     assert loaded.epoch
 
 
-@pytest.mark.quick
 def test_a_reset_leaves_only_the_roster_and_the_leases_in_a_new_epoch(store: RedisRingStore) -> None:
     assert store.publish(entry("a"), None, "started")
     store.record_commits("a", 3)
@@ -60,7 +58,6 @@ def test_a_reset_leaves_only_the_roster_and_the_leases_in_a_new_epoch(store: Red
     assert after.epoch not in ("", before.epoch)
 
 
-@pytest.mark.quick
 def test_a_ring_without_registrations_is_empty_and_has_a_time(store: RedisRingStore) -> None:
     loaded = store.load()
     assert len(loaded.view.ring) == 0
@@ -68,7 +65,6 @@ def test_a_ring_without_registrations_is_empty_and_has_a_time(store: RedisRingSt
     assert (loaded.view.revision, loaded.epoch) == (0, "")
 
 
-@pytest.mark.quick
 def test_nothing_in_the_ring_ever_expires(store: RedisRingStore) -> None:
     store.publish(entry("a"), None, "started")
     store.heartbeat("a")
@@ -77,7 +73,6 @@ def test_nothing_in_the_ring_ever_expires(store: RedisRingStore) -> None:
     assert all(store.client.ttl(key) == -1 for key in keys)
 
 
-@pytest.mark.quick
 def test_a_publish_requires_the_expected_entry(store: RedisRingStore) -> None:
     one, other = entry("a"), entry("a", tokens=(9,))
     assert not store.publish(one, other, "expected another"), "absent"
@@ -91,7 +86,6 @@ def test_a_publish_requires_the_expected_entry(store: RedisRingStore) -> None:
     assert found.tokens == (9,)
 
 
-@pytest.mark.quick
 def test_a_publish_bound_to_a_revision_fails_after_any_change(store: RedisRingStore) -> None:
     store.publish(entry("a"), None, "started")
     revision = store.load().view.revision
@@ -102,7 +96,6 @@ def test_a_publish_bound_to_a_revision_fails_after_any_change(store: RedisRingSt
     assert store.publish(entry("c"), None, "bound", revision + 1)
 
 
-@pytest.mark.quick
 def test_a_heartbeat_of_an_unknown_instance_writes_nothing(store: RedisRingStore) -> None:
     found, ring_ms = store.heartbeat("nobody")
     assert found is None
@@ -110,7 +103,6 @@ def test_a_heartbeat_of_an_unknown_instance_writes_nothing(store: RedisRingStore
     assert store.client.exists(store.key) == 0
 
 
-@pytest.mark.quick
 def test_concurrent_heartbeats_and_changes_of_twenty_instances_lose_nothing(server: Server) -> None:
     names = [f"i-{number}" for number in range(20)]
     errors: list[Exception] = []
@@ -145,7 +137,6 @@ def test_concurrent_heartbeats_and_changes_of_twenty_instances_lose_nothing(serv
     assert loaded.view.revision == 20 * 4
 
 
-@pytest.mark.quick
 def test_the_read_only_flag_is_set_once_and_keeps_its_time(store: RedisRingStore) -> None:
     store.publish(entry("a"), None, "started")
     before, _ = store.entry("a")
@@ -166,7 +157,6 @@ def test_the_read_only_flag_is_set_once_and_keeps_its_time(store: RedisRingStore
     assert not store.set_read_only("nobody", True, "test")
 
 
-@pytest.mark.quick
 def test_removal_is_conditional_on_the_observed_heartbeat(store: RedisRingStore) -> None:
     store.publish(entry("a"), None, "started")
     found, _ = store.entry("a")
@@ -177,7 +167,6 @@ def test_removal_is_conditional_on_the_observed_heartbeat(store: RedisRingStore)
     assert len(store.load().view.ring) == 0
 
 
-@pytest.mark.quick
 def test_the_history_lists_changes_and_reasons_newest_first(store: RedisRingStore) -> None:
     one = entry("a")
     store.publish(one, None, "started")
@@ -194,7 +183,6 @@ def test_the_history_lists_changes_and_reasons_newest_first(store: RedisRingStor
     assert len(store.history(limit=1)) == 1
 
 
-@pytest.mark.quick
 def test_the_history_is_bounded(store: RedisRingStore) -> None:
     store.client.rpush(store.history_key, *["5 {}"] * (HISTORY_ENTRIES + 50))
     store.publish(entry("a"), None, "started")
@@ -202,7 +190,6 @@ def test_the_history_is_bounded(store: RedisRingStore) -> None:
     assert [line.reason for line in store.history()] == ["started"], "lines of another version are skipped"
 
 
-@pytest.mark.quick
 def test_a_damaged_entry_is_reported_and_hides_no_other_entry(store: RedisRingStore) -> None:
     store.publish(entry("a"), None, "started")
     store.client.hset(store.key, "instance:b", "{")
@@ -213,7 +200,6 @@ def test_a_damaged_entry_is_reported_and_hides_no_other_entry(store: RedisRingSt
     assert store.load().damaged == ()
 
 
-@pytest.mark.quick
 def test_two_rings_on_one_server_are_isolated(store: RedisRingStore, server: Server) -> None:
     other = RedisRingStore(server.client(), "other")
     store.publish(entry("a"), None, "started")
@@ -222,7 +208,6 @@ def test_two_rings_on_one_server_are_isolated(store: RedisRingStore, server: Ser
     assert list(other.load().view.ring.instances) == ["b"]
 
 
-@pytest.mark.quick
 def test_a_client_that_decodes_responses_reads_the_same_ring(store: RedisRingStore, server: Server) -> None:
     store.publish(entry("a"), None, "started")
     decoding = RedisRingStore(redis.Redis(unix_socket_path=str(server.socket), decode_responses=True), "test")
@@ -248,19 +233,16 @@ def test_a_client_that_decodes_responses_reads_the_same_ring(store: RedisRingSto
         '{"addr":"q","state":"ACTIVE","tokens":["x"]}',
     ],
 )
-@pytest.mark.quick
 def test_an_entry_without_a_known_state_or_with_impossible_tokens_is_damaged(text: str) -> None:
     with pytest.raises(EntryDamagedError, match="of a cannot be read"):
         decode_entry("a", text, 0)
 
 
-@pytest.mark.quick
 def test_fields_of_a_newer_version_are_ignored() -> None:
     text = encode_entry(entry("a")).replace('{"addr"', '{"colour":"red","addr"')
     assert decode_entry("a", text, 0) == entry("a")
 
 
-@pytest.mark.quick
 def test_the_history_records_only_what_happened_whatever_observers_believe(store: RedisRingStore) -> None:
     """An observer with an outdated view may report a silence after the return, and a return during the next silence."""
     instance, random = entry("a"), Random(1)

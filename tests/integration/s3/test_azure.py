@@ -9,10 +9,11 @@ import pytest
 
 from tests.support.cluster.azurite import KEY, Azurite
 from tests.support.cluster.catalogue import levels
-from tests.support.cluster.cluster import OF_ANY_TIME, Cluster, wait_for
+from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 DAY_NS = 86_400 * 10**9
 SINGLE = ("--ingesters=1", "--zones=1")
@@ -41,8 +42,8 @@ def test_profiles_are_uploaded_compacted_read_backed_up_and_expired(azurite: Azu
         for number, mark in enumerate(pushed):
             assert push(cluster, marked_profile(mark, old_ns + number * 10**9), {"service_name": "shop"}) == 200
             cluster.manage("flush")
-        wait_for(lambda: len(levels(cluster)) == 1, 120, "the two blocks are compacted")
-        wait_for(lambda: marks(cluster) == pushed, 60, "a query reads the compacted block")
+        wait_for(lambda: len(levels(cluster)) == 1, "the two blocks are compacted")
+        wait_for(lambda: marks(cluster) == pushed, "a query reads the compacted block")
         assert "The backup is complete" in cluster.manage("backup", str(tmp_path / "backup"))
         status = cluster.request("GET", "/status", headers={"Accept": "application/json"})[1].decode()
         assert "Azure, container profiles" in json.dumps(json.loads(status))
@@ -50,9 +51,7 @@ def test_profiles_are_uploaded_compacted_read_backed_up_and_expired(azurite: Azu
         assert not (cluster.data_dir / "bucket").exists()
 
         cluster.manage("tenant", "set", "anonymous", "retention-period", "30d", "--yes")
-        wait_for(
-            lambda: not any(name.startswith("one/anonymous/0") for name in azurite.stored()), 120, "retention deletes"
-        )
+        wait_for(lambda: not any(name.startswith("one/anonymous/0") for name in azurite.stored()), "retention deletes")
         assert marks(cluster) == {}
     finally:
         cluster.kill_everything()
@@ -61,7 +60,7 @@ def test_profiles_are_uploaded_compacted_read_backed_up_and_expired(azurite: Azu
     restored.manage("restore", str(tmp_path / "backup"))
     restored.start()
     try:
-        wait_for(lambda: marks(restored) == pushed, 60, "a query reads the restored block")
+        wait_for(lambda: marks(restored) == pushed, "a query reads the restored block")
         restored.manage("verify")
     finally:
         restored.kill_everything()

@@ -12,11 +12,12 @@ import pytest
 
 from ingest.operations.identity import METADATA_FOLDER
 from tests.support.cluster.catalogue import levels
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.s3_server import BUCKET, S3Server
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 PREFIX = "clusters/one"
 REPLICAS = 3
@@ -84,9 +85,7 @@ def test_s3_data_survives_an_outage_and_the_loss_of_local_data_and_catalogue(clu
     marks = push_marks(cluster, 0, MANY_PROFILES)
     assert metric(cluster, "phlare_uploaded_objects_per_profile") is None
     cluster.manage("flush")
-    wait_for(
-        lambda: metric(cluster, "phlare_uploaded_blocks_total") == REPLICAS, 60, "every ingester uploads its block"
-    )
+    wait_for(lambda: metric(cluster, "phlare_uploaded_blocks_total") == REPLICAS, "every ingester uploads its block")
     objects = [key for key in s3.stored() if not key.startswith(f"{PREFIX}/{METADATA_FOLDER}/")]
     assert len(objects) == REPLICAS * OBJECTS_A_BLOCK
     assert metric(cluster, "phlare_uploaded_objects_per_profile") == REPLICAS * OBJECTS_A_BLOCK / MANY_PROFILES
@@ -108,10 +107,10 @@ def test_s3_data_survives_an_outage_and_the_loss_of_local_data_and_catalogue(clu
     cluster.kill("ingester-1")
     cluster.wait_until_whole(REPLICAS)
     s3.gate.open()
-    wait_for(lambda: len(metas(s3)) >= 2 * REPLICAS, 120, "the uploads catch up")
+    wait_for(lambda: len(metas(s3)) >= 2 * REPLICAS, "the uploads catch up")
     cluster.manage("flush")
-    wait_for(lambda: len(metas(s3)) >= 3 * REPLICAS, 120, "the last blocks are uploaded")
-    wait_for(lambda: len(levels(cluster)) == len(metas(s3)), 60, "the catalogue lists every block")
+    wait_for(lambda: len(metas(s3)) >= 3 * REPLICAS, "the last blocks are uploaded")
+    wait_for(lambda: len(levels(cluster)) == len(metas(s3)), "the catalogue lists every block")
     assert found(cluster) == (marks, True)
 
     before = listed(cluster)
@@ -125,8 +124,8 @@ def test_s3_data_survives_an_outage_and_the_loss_of_local_data_and_catalogue(clu
         path.unlink()
     cluster.start()
     cluster.wait_until_whole(REPLICAS)
-    wait_for(lambda: listed(cluster) == before, 120, "a worker adds the missing blocks to the catalogue")
-    wait_for(lambda: found(cluster)[1], 120, "the recovery ends")
+    wait_for(lambda: listed(cluster) == before, "a worker adds the missing blocks to the catalogue")
+    wait_for(lambda: found(cluster)[1], "the recovery ends")
     assert found(cluster) == (marks, True)
     damaged = f"{PREFIX}/anonymous/01ARZ3NDEKTSV4RRFFQ69G5FAV/meta.json"
     s3.client.put_object(Bucket=BUCKET, Key=damaged, Body=json.dumps({"version": 1}).encode())

@@ -29,7 +29,7 @@ from tests.support.cluster.seaweedfs import LISTING_KEY_ID
 from tests.support.storage.memory_bucket import DepthFirstBucket, MemoryBucket
 from tests.support.storage.permissions import unreadable
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]  # the first test of a store may install it
+pytestmark = pytest.mark.integration
 
 #: Each is installed and started once, by one worker.
 SEAWEEDFS = pytest.param("seaweedfs", marks=[pytest.mark.external, pytest.mark.xdist_group("seaweedfs")])
@@ -114,7 +114,6 @@ def denied_fake(bucket: MemoryBucket) -> Iterator[Bucket]:
     yield bucket
 
 
-@pytest.mark.quick
 def test_bytes_and_files_are_stored_and_read_back(bucket: Bucket, tmp_path: Path) -> None:
     local = tmp_path / "local"
     local.write_bytes(b"from a file" * 100_000)
@@ -134,20 +133,17 @@ def test_bytes_and_files_are_stored_and_read_back(bucket: Bucket, tmp_path: Path
     assert local.exists(), "a put copies, it does not move"
 
 
-@pytest.mark.quick
 def test_a_byte_range_is_read(bucket: Bucket) -> None:
     bucket.put("t/k", b"0123456789")
     assert (bucket.read("t/k", 0, 1), bucket.read("t/k", 3, 4), bucket.read("t/k", 9, 1)) == (b"0", b"3456", b"9")
 
 
-@pytest.mark.quick
 def test_an_object_is_not_decompressed_because_of_its_name(bucket: Bucket) -> None:
     content = gzip.compress(b"profile")
     bucket.put("t/k.pb.gz", content)
     assert bucket.get("t/k.pb.gz") == content
 
 
-@pytest.mark.quick
 def test_put_is_idempotent(bucket: Bucket) -> None:
     for _ in range(2):
         bucket.put("t/k", b"same")
@@ -155,7 +151,6 @@ def test_put_is_idempotent(bucket: Bucket) -> None:
     assert list(bucket.list("")) == ["t/k"]
 
 
-@pytest.mark.quick
 def test_a_missing_object_is_not_found(store: Store, tmp_path: Path) -> None:
     bucket = store.bucket
     bucket.put("t/1/a", b"x")
@@ -177,7 +172,6 @@ def test_a_missing_object_is_not_found(store: Store, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("store", WITH_PERMISSIONS, indirect=True)
-@pytest.mark.quick
 def test_an_unreadable_object_is_denied_and_never_taken_for_missing(store: Store, tmp_path: Path) -> None:
     for key in ("s/1/a", "t/1/a", "u/1/a"):
         store.bucket.put(key, b"x")
@@ -198,7 +192,6 @@ def test_an_unreadable_object_is_denied_and_never_taken_for_missing(store: Store
         assert [key for key in bucket.list("") if key != "t/1/a"] == ["s/1/a", "u/1/a"]
 
 
-@pytest.mark.quick
 def test_delete_is_idempotent_and_leaves_other_objects(bucket: Bucket) -> None:
     bucket.put("t/1/a", b"x")
     bucket.put("t/2/a", b"x")
@@ -210,7 +203,6 @@ def test_delete_is_idempotent_and_leaves_other_objects(bucket: Bucket) -> None:
     assert bucket.get("t/1/a") == b"again"
 
 
-@pytest.mark.quick
 def test_keys_are_listed_in_order_below_any_prefix(store: Store) -> None:
     bucket, keys = store.bucket, ["a-b/1/x", "a/1/x", "a/1/y", "a/10/x", "a/2/x", "b/1/x", "top"]
     for key in reversed(keys):
@@ -241,7 +233,6 @@ def test_a_listing_of_several_pages_has_the_keys_of_every_legal_tenant_id(bucket
 
 
 @pytest.mark.parametrize("empty_page", [None, 0, 1])
-@pytest.mark.quick
 def test_a_listing_is_complete_despite_a_wrong_next_marker_and_an_empty_page(
     s3: S3Server, empty_page: int | None
 ) -> None:
@@ -260,7 +251,6 @@ def test_a_listing_is_complete_despite_a_wrong_next_marker_and_an_empty_page(
     assert list(storage.as_bucket().list("")) == keys
 
 
-@pytest.mark.quick
 def test_a_read_is_one_request_and_a_listing_one_per_page(s3: S3Server, tmp_path: Path) -> None:
     bucket = S3Blocks(**s3.options("counted")).as_bucket()
     for number in range(PAGE_KEYS + 1):
@@ -277,7 +267,6 @@ def test_a_read_is_one_request_and_a_listing_one_per_page(s3: S3Server, tmp_path
     assert [method for method, _ in s3.gate.requests] == 3 * ["GET"] + 2 * ["HEAD"] + 3 * ["LIST"]
 
 
-@pytest.mark.quick
 def test_a_key_that_could_escape_the_bucket_is_rejected(bucket: Bucket, tmp_path: Path) -> None:
     calls: tuple[Callable[[str], object], ...] = (
         lambda key: bucket.put(key, b"x"),
@@ -294,14 +283,12 @@ def test_a_key_that_could_escape_the_bucket_is_rejected(bucket: Bucket, tmp_path
     assert list(bucket.list("")) == []
 
 
-@pytest.mark.quick
 def test_a_prefix_cannot_escape_the_bucket(bucket: Bucket) -> None:
     for prefix in ("../", "a/../../", "/etc/"):
         with pytest.raises(InvalidKeyError):
             list(bucket.list(prefix))
 
 
-@pytest.mark.quick
 def test_a_missing_local_file_is_not_mistaken_for_a_missing_object(bucket: Bucket, tmp_path: Path) -> None:
     with pytest.raises(BucketError) as caught:
         bucket.put("t/a", tmp_path / "absent")
@@ -310,7 +297,6 @@ def test_a_missing_local_file_is_not_mistaken_for_a_missing_object(bucket: Bucke
     assert list(bucket.list("")) == []
 
 
-@pytest.mark.quick
 def test_a_storage_that_renames_instead_of_overwriting_is_rejected_and_leaves_no_stray_object(tmp_path: Path) -> None:
     bucket = StorageBucket(FileSystemStorage(location=tmp_path))
     bucket.put("t/a", b"first")
@@ -350,7 +336,6 @@ def test_an_unavailable_server_is_a_transient_error_and_a_missing_bucket_is_perm
     assert not caught.value.transient
 
 
-@pytest.mark.quick
 def test_a_hung_server_times_out_within_seconds(s3: S3Server) -> None:
     config = S3Blocks(**s3.options()).connection.meta.client.meta.config
     assert (config.connect_timeout, config.read_timeout) == (

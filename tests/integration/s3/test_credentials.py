@@ -173,7 +173,6 @@ def test_uploads_and_reads_need_no_permission_to_list(store: StrictS3, block: Pa
         pytest.param({}, {}, "Unable to locate credentials", id="no credentials"),
     ],
 )
-@pytest.mark.quick
 def test_missing_credentials_or_permissions_are_reported(
     store: StrictS3, allowed: dict[str, bool], variables: dict[str, str], said: str
 ) -> None:
@@ -183,7 +182,6 @@ def test_missing_credentials_or_permissions_are_reported(
     assert said in ended.stdout + ended.stderr
 
 
-@pytest.mark.quick
 def test_no_test_contacts_a_metadata_endpoint() -> None:
     assert os.environ["AWS_EC2_METADATA_DISABLED"] == "true"
     assert clean_environment()["AWS_EC2_METADATA_DISABLED"] == "true"

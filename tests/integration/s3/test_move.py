@@ -17,15 +17,16 @@ import psycopg
 import pytest
 
 from tests.support.cluster import postgresql
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.launcher import ROOT, clean_environment, launch
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.postgresql import Databases
 from tests.support.cluster.s3_server import KEY_ID, SECRET, S3Server
 from tests.support.cluster.sender import Sender
 from tests.support.storage.sample_rows import fill_all_tables, restore_snapshot, save_snapshot, use_up_ids
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 GUIDE = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/how-to/move-to-postgresql.md").read_text(), re.DOTALL)
 RULES = "groups: [{name: daily, interval: 1h, rules: [{alert: Never, expr: vector(1) < 0}]}]"
@@ -80,7 +81,7 @@ def test_the_guide_moves_a_server_although_its_first_restore_is_killed(
         (tmp_path / "rules.yaml").write_text(RULES)
         old.manage("rules", "load", str(tmp_path / "rules.yaml"))
         client, profile = Sender(old, {"Authorization": f"Bearer {token}"}), marked_profile("mark-early")
-        wait_for(lambda: push(client, profile, {"service_name": "shop"}) == 200, 60, "the token is accepted")
+        wait_for(lambda: push(client, profile, {"service_name": "shop"}) == 200, "the token is accepted")
         run_in_shell(first_backup, tmp_path, in_old_shell)
         assert push(client, marked_profile("mark-late"), {"service_name": "shop"}) == 200
         until_ms = time.time_ns() // 1_000_000
@@ -109,7 +110,7 @@ def test_the_guide_moves_a_server_although_its_first_restore_is_killed(
     new.start()
     try:
         client = Sender(new, client.headers)
-        wait_for(lambda: counted_marks(client, "shop", until_ms - 3_600_000, until_ms)[1], 60, "a worker reads")
+        wait_for(lambda: counted_marks(client, "shop", until_ms - 3_600_000, until_ms)[1], "a worker reads")
         assert observe(new, token, until_ms) == before
         new.manage("tokens", "create", "anonymous", "--name=later", *scopes)
         assert push(client, marked_profile("mark-moved"), {"service_name": "shop"}) == 200
@@ -126,7 +127,7 @@ def kill_while_converting(databases: Databases, backup: Path, variables: Mapping
     with psycopg.connect(databases.direct) as blocker, (backup.parent / "killed.log").open("wb") as log:
         blocker.execute("CREATE TABLE django_session ()")
         process = launch(["manage.py", "restore", str(backup)], {**clean_environment(), **variables}, log)
-        wait_for(lambda: databases.value(waiting) > 0 or process.poll() is not None, 120, "the restore waits")
+        wait_for(lambda: databases.value(waiting) > 0 or process.poll() is not None, "the restore waits")
         process.kill()
         assert process.wait() == -signal.SIGKILL
         blocker.rollback()

@@ -14,15 +14,16 @@ import redis
 from botocore.exceptions import ClientError
 
 from phlareweb.host.data_dir import redis_socket
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.launcher import clean_environment, launch
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.marked_samples import counted_samples, marked_sample
 from tests.support.cluster.s3_server import BUCKET, S3Server
 from tests.support.cluster.sender import Sender
 from tests.support.findings.stored_incidents import store_cascade
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 #: The id has a wildcard of Redis, and the others begin with it, match it or differ only in case.
 LEAVING, STAYING = "team*", ("team*2", "team", "Team*")
@@ -58,7 +59,7 @@ class Team:
     def push(self) -> None:
         self.pushes += 1
         profile = marked_profile(f"mark-{self.marker}")
-        wait_for(lambda: push(self.client, profile, {"service_name": self.marker}) == 200, 60, "a push is accepted")
+        wait_for(lambda: push(self.client, profile, {"service_name": self.marker}) == 200, "a push is accepted")
         sample = marked_sample(self.marker, "a", self.pushes, time.time_ns() // 10**6)
         headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
         assert self.client.request("POST", "/api/v1/write", sample, headers)[0] < 300
@@ -114,7 +115,7 @@ def stores_with(marker: str, cluster: Cluster, s3: S3Server) -> set[str]:
 
 
 def configuration_of(tenant: str, cluster: Cluster) -> list[int]:
-    with closing(sqlite3.connect(cluster.data_dir / "phlareweb.sqlite3", timeout=60)) as database:
+    with closing(sqlite3.connect(cluster.data_dir / "phlareweb.sqlite3", timeout=HANG_SECONDS)) as database:
         tables = ("apitoken", "rulegroup", "incidentrecord", "profiledeletion", "tenantchange")
         query = "SELECT count(*) FROM ingest_{} WHERE tenant = ?"
         return [database.execute(query.format(table), [tenant]).fetchone()[0] for table in tables]
@@ -127,9 +128,7 @@ def test_a_killed_removal_is_resumed_and_leaves_no_trace(cluster: Cluster, s3: S
         team.configure()
     cluster.manage("flush")
     cache = cluster.data_dir / "block-cache"
-    wait_for(
-        lambda: leaving.has_its_data() and any(files_with(leaving.marker, cache)), 120, "a worker caches its blocks"
-    )
+    wait_for(lambda: leaving.has_its_data() and any(files_with(leaving.marker, cache)), "a worker caches its blocks")
     for team in teams:
         team.push()
     stores = {"wal", "metrics", "block-cache", "phlareweb.sqlite3", "bucket", "redis"}
@@ -143,7 +142,7 @@ def test_a_killed_removal_is_resumed_and_leaves_no_trace(cluster: Cluster, s3: S
     variables = {**clean_environment(), **cluster.environment, "PHLARE_DATA_DIR": str(cluster.data_dir)}
     with (tmp_path / "killed.log").open("wb") as log:
         killed = launch(["manage.py", "tenant", "remove", LEAVING, "--yes"], variables, log)
-    wait_for(lambda: configuration_of(LEAVING, cluster)[0] == 0, 60, "the removal has begun")
+    wait_for(lambda: configuration_of(LEAVING, cluster)[0] == 0, "the removal has begun")
     killed.kill()
     assert killed.wait() == -signal.SIGKILL
     assert "The last copy of team*'s data is gone" in cluster.manage("tenant", "remove", LEAVING, "--yes")

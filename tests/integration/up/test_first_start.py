@@ -15,10 +15,11 @@ import pytest
 
 from ingest.jit import kernel_cache
 from ingest.jit.compilation import DIRECT_KERNELS, first_kernel_modules
-from tests.support.cluster.cluster import START_SECONDS, Cluster, free_port, wait_for
+from tests.support.cluster.cluster import Cluster, free_port
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 AS_A_BROWSER = {"Accept": "text/html"}
 
@@ -48,7 +49,7 @@ class Unfinished:
             path.with_suffix(".whole").replace(path)
             with suppress(OSError), open(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK), "wb") as waiting:
                 waiting.write(content)
-        wait_for(lambda: self.is_compiled, START_SECONDS, "the compiler continues")
+        wait_for(lambda: self.is_compiled, "the compiler continues")
 
 
 @pytest.fixture
@@ -87,7 +88,7 @@ def test_the_first_start_serves_progress_pages_and_rejects_pushes_until_required
     with ThreadPoolExecutor(1) as pool:
         starting = pool.submit(cluster.start)
         try:
-            wait_for(serves, START_SECONDS, "the web server responds")
+            wait_for(serves, "the web server responds")
             status, page, headers = cluster.request("GET", "/explore", headers=AS_A_BROWSER)
             assert (status, headers["refresh"]) == (503, "2")
             assert f'<progress value="{total - 1}" max="{total}">' in page.decode()

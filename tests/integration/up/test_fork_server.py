@@ -8,9 +8,10 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 
 def children(cluster: Cluster) -> list[psutil.Process]:
@@ -41,7 +42,6 @@ def test_a_killed_process_is_restarted_even_without_the_fork_server(tmp_path: Pa
         assert cluster.log().count("was killed by signal 9") == 4
         wait_for(
             lambda: all(child.status() != psutil.STATUS_ZOMBIE for child in children(cluster)),
-            10,
             "the leftovers of the killed process are cleaned up",
         )
         assert cluster.stop() == 0
@@ -60,9 +60,9 @@ def test_an_interrupt_during_loading_starts_no_more_processes(tmp_path: Path) ->
             stderr=subprocess.STDOUT,
         )
     try:
-        wait_for((tmp_path / "data" / "redis" / "redis.sock").exists, 60, "the first processes are started")
+        wait_for((tmp_path / "data" / "redis" / "redis.sock").exists, "the first processes are started")
         up.send_signal(signal.SIGINT)
-        assert up.wait(60) == 0
+        assert up.wait(HANG_SECONDS) == 0
         assert b"ingester-0 " not in log.read_bytes()
     finally:
         up.kill()

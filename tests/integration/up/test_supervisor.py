@@ -11,10 +11,11 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.support.waiting import HANG_SECONDS
+
 pytestmark = pytest.mark.integration
 
 ROOT = Path(__file__).resolve().parents[3]
-WAIT_SECONDS = 20.0
 
 #: Runs a supervisor over the scripts it is given as ``name:start stage:stop stage:script``.
 DRIVER = """
@@ -72,7 +73,7 @@ class Driver:
         return self._output.read_text().splitlines()
 
     def wait_for(self, condition: Callable[[list[str]], object], what: str) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS
+        deadline = time.monotonic() + HANG_SECONDS
         while not condition(self.lines()):
             assert time.monotonic() < deadline, f"{what} did not happen; the output was {self.lines()}"
             time.sleep(0.02)
@@ -100,7 +101,7 @@ def drive(tmp_path: Path) -> Iterator[Callable[..., Driver]]:
 
 def ends(pid: int) -> bool:
     """Return whether the process has exited or exits soon."""
-    deadline = time.monotonic() + WAIT_SECONDS
+    deadline = time.monotonic() + HANG_SECONDS
     while psutil.pid_exists(pid) and psutil.Process(pid).status() != psutil.STATUS_ZOMBIE:
         if time.monotonic() > deadline:
             return False
@@ -108,17 +109,15 @@ def ends(pid: int) -> bool:
     return True
 
 
-@pytest.mark.quick
 def test_sigterm_stops_ready_processes_stage_by_stage(drive):
     driver = drive(f"inner:0:1:{POLITE}", f"outer:1:0:{POLITE}")
     driver.wait_for_line("all ready")
     driver.wait_for(lambda _: driver.pids("inner") and driver.pids("outer"), "both scripts run")
     driver.process.terminate()
-    assert driver.process.wait(WAIT_SECONDS) == 0
+    assert driver.process.wait(HANG_SECONDS) == 0
     assert [line for line in driver.lines() if line.endswith("bye")] == ["outer | bye", "inner | bye"]
 
 
-@pytest.mark.quick
 def test_a_task_runs_before_its_dependants(drive):
     driver = drive("task:0:0:echo prepared", f"server:1:0:{POLITE}")
     driver.wait_for_line("pid")
@@ -126,15 +125,13 @@ def test_a_task_runs_before_its_dependants(drive):
     assert lines.index("task   | prepared") < next(i for i, line in enumerate(lines) if "pid" in line)
 
 
-@pytest.mark.quick
 def test_a_failed_task_stops_everything_and_reports_its_status(drive):
     driver = drive("task:0:0:echo broken; exit 7", f"server:0:1:{POLITE}")
-    assert driver.process.wait(WAIT_SECONDS) == 1
+    assert driver.process.wait(HANG_SECONDS) == 1
     assert "up     | task ended with status 7; giving up" in driver.lines()
     assert "task   | broken" in driver.lines()
 
 
-@pytest.mark.quick
 def test_a_killed_server_is_restarted_and_the_restart_is_logged(drive):
     driver = drive(f"server:0:0:{POLITE}")
     driver.wait_for(lambda _: driver.pids("server"), "the server starts")
@@ -147,19 +144,18 @@ def test_a_process_that_does_not_exit_in_time_is_killed(drive):
     driver = drive(f"server:0:0:{STUBBORN}")
     driver.wait_for(lambda _: driver.pids("server"), "the server starts")
     driver.process.terminate()
-    assert driver.process.wait(WAIT_SECONDS) == 1
+    assert driver.process.wait(HANG_SECONDS) == 1
     assert ends(driver.pids("server")[0])
     assert any("server did not end within 2 s; killing it" in line for line in driver.lines())
 
 
-@pytest.mark.quick
 def test_the_second_ctrl_c_kills_at_once(drive):
     driver = drive(f"first:0:0:{STUBBORN}", f"second:0:9:{STUBBORN}")
     driver.wait_for(lambda _: driver.pids("first") and driver.pids("second"), "the server starts")
     driver.process.send_signal(signal.SIGINT)
     driver.wait_for_line("stopping")
     driver.process.send_signal(signal.SIGINT)
-    assert driver.process.wait(WAIT_SECONDS) == 1
+    assert driver.process.wait(HANG_SECONDS) == 1
     assert ends(driver.pids("first")[0])
     assert ends(driver.pids("second")[0])
 
@@ -169,12 +165,11 @@ def test_killing_the_supervisor_kills_its_processes(drive):
     driver = drive(f"polite:0:0:{POLITE}", f"stubborn:0:0:{STUBBORN}")
     driver.wait_for(lambda _: driver.pids("polite") and driver.pids("stubborn"), "the server starts")
     driver.process.kill()
-    driver.process.wait(WAIT_SECONDS)
+    driver.process.wait(HANG_SECONDS)
     assert ends(driver.pids("polite")[0])
     assert ends(driver.pids("stubborn")[0])
 
 
-@pytest.mark.quick
 def test_children_of_a_dead_server_are_killed(drive):
     driver = drive(f"server:0:0:({STUBBORN}) & echo parent $$; wait")
     driver.wait_for(lambda _: driver.pids("server"), "the server starts")
@@ -184,7 +179,6 @@ def test_children_of_a_dead_server_are_killed(drive):
     assert ends(child)
 
 
-@pytest.mark.quick
 def test_the_last_output_of_a_server_is_not_lost(drive):
     driver = drive("server:0:0:echo one; printf two; exit 1")
     driver.wait_for_line("starting it again")

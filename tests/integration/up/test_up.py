@@ -16,13 +16,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.support.cluster.cluster import ROOT, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, free_port
 from tests.support.cluster.launcher import LaunchedProcess, clean_environment, launch
 from tests.support.cluster.prepared import prepare
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
-
-START_SECONDS, STOP_SECONDS = 120.0, 90.0
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 class Up:
@@ -59,7 +58,7 @@ class Up:
         return self._output.read_text()
 
     def wait_for(self, pattern: str, times: int = 1) -> None:
-        deadline = time.monotonic() + START_SECONDS
+        deadline = time.monotonic() + HANG_SECONDS
         while len(re.findall(pattern, self.text(), re.MULTILINE)) < times:
             assert self.process.poll() is None, f"up ended:\n{self.text()}"
             assert time.monotonic() < deadline, f"{pattern!r} was not written {times} times:\n{self.text()}"
@@ -69,7 +68,7 @@ class Up:
         self.wait_for(rf"phlareweb is ready at http://127\.0\.0\.1:{self.port} ")
 
     def get(self, path: str) -> int:
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}", timeout=10) as response:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}", timeout=HANG_SECONDS) as response:
             return int(response.status)
 
     def processes(self) -> list[psutil.Process]:
@@ -81,7 +80,7 @@ class Up:
 
     def stop(self) -> int:
         self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(STOP_SECONDS)
+        return self.process.wait(HANG_SECONDS)
 
 
 @pytest.fixture
@@ -133,7 +132,7 @@ def test_a_terminal_shows_only_the_url_and_the_next_steps(tmp_path):
         while "shows them here" not in shown:
             shown += os.read(screen, 4096).decode()
         up.send_signal(signal.SIGINT)
-        assert up.wait(STOP_SECONDS) == 0
+        assert up.wait(HANG_SECONDS) == 0
         shown += os.read(screen, 1 << 16).decode()
     finally:
         up.kill()
@@ -165,7 +164,7 @@ def test_a_killed_web_server_comes_back_on_its_port(start):
             return up.get("/healthz") == 200
         return False
 
-    wait_for(responds, 30, "the port responds again")
+    wait_for(responds, "the port responds again")
 
 
 def test_killing_the_supervisor_leaves_nothing_behind_and_the_next_start_continues(start):
@@ -173,7 +172,7 @@ def test_killing_the_supervisor_leaves_nothing_behind_and_the_next_start_continu
     first.wait_until_ready()
     children = first.processes()
     first.process.send_signal(signal.SIGKILL)
-    assert psutil.wait_procs(children, timeout=20)[1] == []
+    assert psutil.wait_procs(children, timeout=HANG_SECONDS)[1] == []
     second = start()
     second.wait_until_ready()
     assert second.stop() == 0, second.text()
@@ -183,7 +182,7 @@ def test_a_second_up_on_the_same_data_fails_with_the_pid_of_the_first(start):
     first = start()
     first.wait_for("Started worker-1")
     second = start()
-    assert second.process.wait(START_SECONDS) == 1
+    assert second.process.wait(HANG_SECONDS) == 1
     assert f"Another up (process {first.process.pid}) runs on" in second.text()
     assert "Traceback" not in second.text()
 
@@ -199,10 +198,9 @@ def test_a_second_up_on_the_same_data_fails_with_the_pid_of_the_first(start):
         pytest.param(("--bind", "192.0.2.1"), "Cannot listen on 192.0.2.1", id="an address of another machine"),
     ],
 )
-@pytest.mark.quick
 def test_an_invalid_configuration_fails_with_a_message(start, options, words):
     up = start(*options)
-    assert up.process.wait(START_SECONDS) == 1
+    assert up.process.wait(HANG_SECONDS) == 1
     assert words in up.text()
     assert "Traceback" not in up.text()
 
@@ -212,7 +210,7 @@ def test_a_port_in_use_fails_with_a_message(start, tmp_path):
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         up = start("--port", str(taken.getsockname()[1]))
-        assert up.process.wait(START_SECONDS) == 1
+        assert up.process.wait(HANG_SECONDS) == 1
     assert "Choose another with --port" in up.text()
 
 

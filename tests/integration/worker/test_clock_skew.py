@@ -16,9 +16,10 @@ from ingest.adapters.redis.keys import TICK_KEY, TICK_TTL_SECONDS
 from tests.support.cluster.cluster import ROOT, clean_environment
 from tests.support.cluster.prepared import prepare
 from tests.support.hosts.wrong_clock import wrong_clock
-from tests.support.ring.real_redis import Server, eventually
+from tests.support.ring.real_redis import Server
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(200)]
+pytestmark = pytest.mark.integration
 
 AHEAD_SECONDS = 120
 
@@ -81,19 +82,18 @@ def test_every_periodic_task_runs_and_the_skew_is_logged(
     log: Path, environment: dict[str, str], server: Server
 ) -> None:
     client = server.client()
-    eventually(lambda: client.exists(TICK_KEY) == 1, "a tick is run", 90)
+    wait_for(lambda: client.exists(TICK_KEY) == 1, "a tick is run")
     first = int(client.get(TICK_KEY))
-    eventually(lambda: int(client.get(TICK_KEY)) > first, "and the next one")
+    wait_for(lambda: int(client.get(TICK_KEY)) > first, "and the next one")
     folder = environment["PROMETHEUS_MULTIPROC_DIR"]
-    eventually(lambda: retained_seconds(folder) > 0, "a round of retention is run")
+    wait_for(lambda: retained_seconds(folder) > 0, "a round of retention is run")
     first_round = retained_seconds(folder)
-    eventually(lambda: retained_seconds(folder) > first_round, "and the next one")
+    wait_for(lambda: retained_seconds(folder) > first_round, "and the next one")
     assert f"{AHEAD_SECONDS} s ahead of the Redis clock" in log.read_text()
     reported = check_periodic_runs(client, TICK_TTL_SECONDS, patience_seconds=60)
     assert f"the worker's clock is {AHEAD_SECONDS} s ahead of the Redis clock" in reported
 
 
-@pytest.mark.quick
 def test_a_run_from_before_the_clock_was_set_back_is_not_reported_as_recent(server: Server) -> None:
     client = server.client()
     client.set(TICK_KEY, 1, ex=TICK_TTL_SECONDS + 86_400)

@@ -7,10 +7,10 @@ import pytest
 
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.ingester_workers import Machine
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.integration
 
 
 def test_a_clone_is_stopped_and_takes_over_only_from_an_unresponsive_process(machine: Machine) -> None:
@@ -24,7 +24,7 @@ def test_a_clone_is_stopped_and_takes_over_only_from_an_unresponsive_process(mac
             return entry and entry.state
 
         first = machine.start("-P", "solo")
-        wait_for(lambda: first.serves() and state() is InstanceState.ACTIVE, 240, "the first ingester serves")
+        wait_for(lambda: first.serves() and state() is InstanceState.ACTIVE, "the first ingester serves")
         history = store.history()
         clone = elsewhere.start("-P", "solo")
         assert clone.end() == 1
@@ -33,7 +33,7 @@ def test_a_clone_is_stopped_and_takes_over_only_from_an_unresponsive_process(mac
 
         os.kill(first.process.pid, signal.SIGSTOP)
         successor = elsewhere.start("-P", "solo")
-        wait_for(lambda: successor.serves() and store.history() != history, 240, "the successor has joined")
+        wait_for(lambda: successor.serves() and store.history() != history, "the successor has joined")
         os.kill(first.process.pid, signal.SIGCONT)
         assert first.end() == 1
         assert f"in use by process {successor.process.pid}" in first.path.read_text()

@@ -14,11 +14,11 @@ from ingest.adapters.write_path.redis_acks import WireAck
 from ingest.operations.types import ActionOutcome, IngesterCommand
 from ingest.profiles.record.acks import AckCode
 from ring.redis_store import RedisRingStore
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.ingester_workers import Machine, Worker
 from tests.support.cluster.tasks import task_message
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 ID = "ingester-0"
 SECONDS = 60.0
@@ -88,17 +88,17 @@ def test_after_a_shutdown_the_process_stays_up_outside_the_ring_and_is_not_ready
     machine: Machine, client: redis.Redis
 ) -> None:
     worker = machine.start_and_join()
-    wait_for(lambda: ready_reason(client) == "", 60, "the ingester reports ready")
+    wait_for(lambda: ready_reason(client) == "", "the ingester reports ready")
     ingesters = RedisIngesters(client)
     assert ingesters.send_command(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.DONE
     assert entry(client) is None
     assert worker.process.poll() is None
-    wait_for(lambda: "Left the ring" in (ready_reason(client) or ""), 60, "the ingester reports that it has left")
+    wait_for(lambda: "Left the ring" in (ready_reason(client) or ""), "the ingester reports that it has left")
     assert ingesters.send_command(ID, IngesterCommand.SHUTDOWN, SECONDS).outcome is ActionOutcome.UNCHANGED
     client.set(payload_key("late.0"), b"anything")
     queue = write_queue(ID)
     client.lpush(queue, task_message("ingest.write", ["late", "phlare:acks:test", ["late.0"]], queue))
-    popped = client.blpop(["phlare:acks:test"], timeout=20)
+    popped = client.blpop(["phlare:acks:test"], timeout=HANG_SECONDS)
     assert popped is not None
     assert msgspec.msgpack.decode(popped[1], type=WireAck).codes == {"late.0": bytes([AckCode.NOT_SERVING])}
     stopped(worker)
@@ -121,13 +121,12 @@ def test_a_command_whose_caller_gave_up_is_never_executed(machine: Machine, clie
     assert "was withdrawn" in given_up.message
     assert client.llen(read_queue(ID)) == 1, "the message waits for an ingester"
     worker = machine.start_and_join()
-    wait_for(lambda: client.llen(read_queue(ID)) == 0, 60, "the message is taken")
+    wait_for(lambda: client.llen(read_queue(ID)) == 0, "the message is taken")
     assert ingesters.send_command(ID, IngesterCommand.GET_PREPARED, SECONDS).outcome is ActionOutcome.DONE
-    wait_for(lambda: entry(client) is not None, 60, "the ingester joins the ring")
+    wait_for(lambda: entry(client) is not None, "the ingester joins the ring")
     assert "ingester_ordered" not in [event["event"] for event in worker.events() if event.get("order") == "shutdown"]
 
 
-@pytest.mark.quick
 def test_a_flush_can_be_waited_for(machine: Machine, client: redis.Redis) -> None:
     machine.start_and_join()
     ingesters = RedisIngesters(client)

@@ -3,10 +3,10 @@
 import pytest
 
 from ingest.storage.wal.writer import WalWriter
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.ingester_workers import Machine
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 def test_a_process_pool_is_rejected_because_it_would_split_the_heads(machine: Machine) -> None:
@@ -27,7 +27,7 @@ def test_an_ingester_without_a_name_is_rejected(machine: Machine) -> None:
 
 def test_a_second_ingester_on_the_same_data_is_rejected_until_the_first_is_killed(machine: Machine) -> None:
     first = machine.start("-P", "solo")
-    wait_for(first.serves, 120, "the first ingester serves")
+    wait_for(first.serves, "the first ingester serves")
     second = machine.start("-P", "solo")
     assert second.end() != 0
     said = second.path.read_text()
@@ -37,10 +37,9 @@ def test_a_second_ingester_on_the_same_data_is_rejected_until_the_first_is_kille
     first.process.kill()
     first.process.wait()
     third = machine.start("-P", "solo")
-    wait_for(third.serves, 120, "an ingester serves after the kill")
+    wait_for(third.serves, "an ingester serves after the kill")
 
 
-@pytest.mark.quick
 def test_an_ingester_stops_at_a_record_of_a_later_release(machine: Machine) -> None:
     wal = machine.folder / "data" / "ingesters" / "ingester-0" / "wal"
     writer = WalWriter(wal, 1 << 20)

@@ -19,8 +19,9 @@ from ring.redis_store import RedisRingStore
 from tests.support.cluster.ingester_workers import Machine, Worker
 from tests.support.cluster.tasks import task_message
 from tests.support.storage.pushes import Group, push, samples
+from tests.support.waiting import HANG_SECONDS
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 ID = "ingester-0"
 ACKS = "phlare:acks:test"
@@ -40,7 +41,7 @@ def started_with_a_profile(machine: Machine, client: redis.Redis) -> Worker:
     client.set(payload_key("one.0"), encode_record(record.tenant, time.time_ns(), record.symbols, record.groups))
     queue = write_queue(ID)
     client.lpush(queue, task_message("ingest.write", ["one", ACKS, ["one.0"]], queue))
-    popped = client.blpop([ACKS], timeout=60)
+    popped = client.blpop([ACKS], timeout=HANG_SECONDS)
     assert popped is not None
     assert msgspec.msgpack.decode(popped[1], type=WireAck).codes == {"one.0": bytes([AckCode.STORED])}
     return worker

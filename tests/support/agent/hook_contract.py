@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.integration.agent.receiver import receiving, run
 from tests.integration.hooks.programs.scenarios import SCENARIOS
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 PROGRAM = Path(__file__).resolve().parents[2] / "integration" / "hooks" / "programs" / "contract.py"
 
@@ -29,7 +29,7 @@ def check_contract(python: str, recorder: str, *packages: str, **variables: str)
         for scenario, sample_type in SCENARIOS.items():
             name = scenario.__name__
             expected = 0 if (name, recorder) == ("sqlite3", "fallback") else report["attempts"][name]
-            wait_for(lambda: counted(name, sample_type) >= expected, 30, f"{expected} of {name} arrive")  # noqa: B023
+            wait_for(lambda: counted(name, sample_type) >= expected, f"{expected} of {name} arrive")  # noqa: B023
             assert counted(name, sample_type) == expected, name
         assert not [sample for sample in receiver.select("failures") if "/next" in str(sample.labels)]
     assert "Exception ignored" not in done.stderr

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -12,12 +10,8 @@ from tests.support.cluster.cluster import ROOT
 
 #: ``make pythons`` installs conda-forge's builds here.
 CONDA = ROOT / ".venv" / "pythons"
-#: This interpreter, pyenv's interpreters from 3.12 on, and the colon-separated paths in PHLARE_TEST_PYTHONS.
-PYTHONS = [
-    sys.executable,
-    *sorted(map(str, Path.home().glob(".pyenv/versions/3.1[2-5].*[0-9]/bin/python"))),
-    *filter(None, os.environ.get("PHLARE_TEST_PYTHONS", "").split(":")),
-]
+#: Those that the profiler supports. "default" is the one that runs the tests, which CI does on 3.11 and 3.15.
+PYTHONS = ("default", "3.12", "3.13", "3.14")
 
 
 def interpreter(name: str) -> str:

@@ -11,6 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.support.waiting import HANG_SECONDS
+
 _PROMPT = b"\0$ "
 
 
@@ -40,7 +42,13 @@ def run_in_terminal(
         shown, done = reader.submit(read_terminal), None
         try:
             done = subprocess.run(
-                command, stdout=subprocess.PIPE, stderr=device, env=variables, cwd=folder, text=True, timeout=200
+                command,
+                stdout=subprocess.PIPE,
+                stderr=device,
+                env=variables,
+                cwd=folder,
+                text=True,
+                timeout=HANG_SECONDS,
             )
         finally:
             if done is None or not waits_for_uploader:

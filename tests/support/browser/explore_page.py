@@ -14,6 +14,7 @@ from playwright.sync_api import Page, expect
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 from tests.support.site.page_modules import NODE, ROOT
+from tests.support.waiting import HANG_SECONDS
 
 CHECKOUT = '{service_name="checkout"}'
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
@@ -61,7 +62,9 @@ def formatted(folder: Path, expressions: list[str]) -> list[str]:
     module = (ROOT / "static" / "phlare" / "lib" / "format.js").read_text("utf-8")
     script = f"{module}\nconsole.log(JSON.stringify([{', '.join(expressions)}]));"
     run = [NODE, "--input-type=module", "-"]
-    done = subprocess.run(run, input=script, cwd=folder, capture_output=True, text=True, timeout=60, check=True)
+    done = subprocess.run(
+        run, input=script, cwd=folder, capture_output=True, text=True, timeout=HANG_SECONDS, check=True
+    )
     texts: list[str] = json.loads(done.stdout)
     return texts
 

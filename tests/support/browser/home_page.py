@@ -6,9 +6,6 @@ import json
 
 from tests.support.cluster.cluster import Cluster
 
-#: A service that was checked while its profiles were being pushed is checked again only after a pause.
-PATIENCE_SECONDS = 400
-
 
 def is_listed(cluster: Cluster, text: str) -> bool:
     return any(text in one["text"] for one in json.loads(cluster.request("GET", "/api/v1/attention")[1])["findings"])

@@ -16,8 +16,9 @@ from contextlib import closing
 from itertools import count
 from pathlib import Path
 
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.launcher import clean_environment
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 FIRST = """\
 import time
@@ -104,7 +105,7 @@ def serve(url: str, folder: Path, release: str, seconds: float) -> Counter[tuple
     log = folder / "log"
     with log.open("w") as output, subprocess.Popen(command, cwd=folder, env=environment, stderr=output) as process:
         try:
-            wait_for(lambda: "Uvicorn running" in log.read_text(), 120, "the service starts")
+            wait_for(lambda: "Uvicorn running" in log.read_text(), "the service starts")
             deadline = time.monotonic() + seconds
             with ThreadPoolExecutor(len(_REQUESTS)) as pool:
                 return sum(pool.map(lambda request: _load(port, *request, deadline), _REQUESTS), Counter())
@@ -117,7 +118,7 @@ def _load(port: int, method: str, path: str, deadline: float) -> Counter[tuple[s
     for number in count():
         if number >= _MIN_REQUESTS and time.monotonic() > deadline:
             break
-        with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=HANG_SECONDS)) as connection:
             connection.request(method, path.format(number))
             with connection.getresponse() as response:
                 response.read()

@@ -8,9 +8,10 @@ from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, Page, ViewportSize, expect
 
-#: Timeout for Playwright's ``expect``. A busy machine may need this long, and a passing check returns at once.
-PATIENCE_MS = 60_000
-expect.set_options(timeout=PATIENCE_MS)
+from tests.support.waiting import HANG_SECONDS
+
+_HANG_MS = HANG_SECONDS * 1000
+expect.set_options(timeout=_HANG_MS)
 
 
 def in_pixels(size: tuple[int, int]) -> ViewportSize:
@@ -31,7 +32,7 @@ class TrackedPage:
     is_own: bool = False
 
     def __post_init__(self) -> None:
-        self.page.set_default_timeout(PATIENCE_MS)
+        self.page.set_default_timeout(_HANG_MS)
         self.page.on("console", lambda one: self.complaints.append(one.text) if one.type == "error" else None)
         self.page.on("pageerror", lambda error: self.complaints.append(str(error)))
         self.page.on("request", lambda one: self._look_at(one.url))

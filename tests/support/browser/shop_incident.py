@@ -23,8 +23,9 @@ from threading import Thread
 from urllib.error import HTTPError
 from urllib.parse import urlencode
 
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.launcher import clean_environment
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 SHOP = """\
 import ctypes
@@ -142,7 +143,7 @@ def cause_incident(url: str, folder: Path) -> Iterator[Incident]:
         end_ms = time.time_ns() // 10**6
         # Until a later upload has arrived, the figures of the range can change between two queries.
         for host, port in zip(("web-1", "web-2"), ports, strict=True):
-            wait_for(partial(_has_later_calls, url, host, port, end_ms), 120, f"{host} uploads later calls")
+            wait_for(partial(_has_later_calls, url, host, port, end_ms), f"{host} uploads later calls")
         for other in others:
             other.result()
         yield Incident(start_ms, end_ms, f"127.0.0.1:{payments}")
@@ -153,7 +154,7 @@ def _has_later_calls(url: str, host: str, port: int, end_ms: int) -> bool:
     _get(port, "/order")
     query = urlencode({"service": "shop", "query": f'{{host="{host}"}}', "from": end_ms + 1, "until": end_ms + 600_000})
     try:
-        with urllib.request.urlopen(f"{url}/api/v1/endpoints?{query}", timeout=60) as response:
+        with urllib.request.urlopen(f"{url}/api/v1/endpoints?{query}", timeout=HANG_SECONDS) as response:
             return b"GET /order" in response.read()
     except HTTPError as error:  # no profiles yet
         error.close()
@@ -212,7 +213,7 @@ def _profiled(url: str, folder: Path, arguments: tuple[str, ...], variables: dic
 def _server(url: str, folder: Path, options: tuple[str, ...], variables: dict[str, str]) -> Iterator[int]:
     port = free_port()
     with _profiled(url, folder, (*options, "--", sys.executable, "main.py", str(port)), variables):
-        wait_for(lambda: f"Running on http://127.0.0.1:{port}" in (folder / "log").read_text(), 120, "a server starts")
+        wait_for(lambda: f"Running on http://127.0.0.1:{port}" in (folder / "log").read_text(), "a server starts")
         yield port
 
 
@@ -222,7 +223,7 @@ def _write(path: Path, source: str) -> None:
 
 
 def _get(port: int, path: str) -> None:
-    urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=60).close()
+    urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=HANG_SECONDS).close()
 
 
 def _load(port: int, path: str, seconds: float) -> None:

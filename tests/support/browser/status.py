@@ -6,11 +6,8 @@ import re
 
 from playwright.sync_api import Page, expect
 
-#: A busy machine may need this long, and a passing check returns at once.
-PATIENCE_MS = 120_000
-
 
 def has_status(page: Page, *states: str) -> None:
     """Expect the page header to show one of these states (see showStatus in static/phlare/lib/notices.js)."""
     pattern = re.compile(f"^({'|'.join(states)})$")
-    expect(page.locator("#status")).to_have_attribute("data-state", pattern, timeout=PATIENCE_MS)
+    expect(page.locator("#status")).to_have_attribute("data-state", pattern)

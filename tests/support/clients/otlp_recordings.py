@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.support.clients.otlp_tenant import Asked
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 OFF_CPU = "off_cpu:off_cpu:nanoseconds::"
@@ -11,7 +11,7 @@ EVENTS = "events:events:count::"
 
 
 def assert_all_came_back(session: Asked) -> None:
-    wait_for(lambda: bool(session.values("service_name")), 90, "the service is known")
+    wait_for(lambda: bool(session.values("service_name")), "the service is known")
     assert session.values("service_name") == {"shop"}
     assert session.values("region") == {"eu-west"}
     assert session.values("thread.name") == {"worker", "idle"}

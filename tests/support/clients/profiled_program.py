@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 
@@ -68,5 +69,5 @@ def run_program(cluster: Cluster, service: str, command: Sequence[str], seconds:
     )
     assert done.returncode == 0, done.stderr[-4000:]
     program = Program(cluster, service, start_ms, time.time_ns() // 1_000_000 + 60_000)
-    wait_for(lambda: service in program.label_values("service_name"), 90, f"{service} is known: {done.stderr[-1000:]}")
+    wait_for(lambda: service in program.label_values("service_name"), f"{service} is known: {done.stderr[-1000:]}")
     return program

@@ -12,8 +12,9 @@ from pathlib import Path
 from azure.storage.blob import ContainerClient, generate_container_sas
 
 from tests.support.clients.toolchains import node_project
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.s3_server import Gate
+from tests.support.waiting import wait_for
 
 ACCOUNT, CONTAINER = "phlare", "profiles"
 KEY = base64.b64encode(b"test-secret").decode()
@@ -37,7 +38,7 @@ class Azurite:
         environment = os.environ | {"AZURITE_ACCOUNTS": f"{ACCOUNT}:{KEY}"}
         with (self._folder / "azurite.log").open("wb") as log:
             self._process = subprocess.Popen(command, cwd=self._folder, env=environment, stdout=log, stderr=log)
-        wait_for(self._listens, 120, "Azurite listens")
+        wait_for(self._listens, "Azurite listens")
         self.gate.open()
         with self._client() as client:
             client.create_container()

@@ -26,11 +26,10 @@ import psutil
 
 from tests.support.cluster.launcher import ROOT, LaunchedProcess, clean_environment, launch, manage
 from tests.support.cluster.prepared import prepare
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 #: Identifies a process's role by its command line or process title.
 _ROLE = re.compile(r"\b(ingester-\d+(?=@)|worker(?=@)|beat(?= --pidfile)|granian|fork_server|file_reader)")
-#: A cold start compiles every kernel; a warm one takes seconds.
-START_SECONDS = 240.0
 
 
 def free_port() -> int:
@@ -71,21 +70,6 @@ _OWN_PORTS = _claim_ports()
 _CHOOSES_PORT = threading.Lock()
 
 
-def wait_for(condition: Callable[[], bool], timeout_seconds: float, what: str) -> None:
-    """Wait until ``condition`` is true. On timeout, fail the test with the description ``what``.
-
-    A slow condition is polled less often, because polling takes CPU time from the awaited work.
-    """
-    deadline = time.monotonic() + timeout_seconds
-    began = time.monotonic()
-    while not condition():
-        ended = time.monotonic()
-        if ended > deadline:
-            raise AssertionError(f"{what} within {timeout_seconds:g} s")
-        time.sleep(min(max(0.1, 10 * (ended - began)), 1.0))
-        began = time.monotonic()
-
-
 #: Settings of a cluster that accepts and queries profiles of any age, such as old recordings.
 OF_ANY_TIME = {
     "PHLARE_LIMIT_REJECT_OLDER_THAN": "0",
@@ -111,14 +95,14 @@ class Cluster:
     ready_path: str = "/ready"  #: the probe for which a start waits
     _supervisor: subprocess.Popen[bytes] | LaunchedProcess | None = None
 
-    def start(self, timeout_seconds: float = START_SECONDS) -> float:
+    def start(self) -> float:
         """Start the cluster and wait until it accepts pushes. Returns the elapsed seconds."""
         self.data_dir.mkdir(parents=True, exist_ok=True)
         prepare(self.data_dir, clean_environment())
         started = time.monotonic()
         self._supervisor = self._start_supervisor()
         try:
-            self.wait_until_ready(timeout_seconds)
+            self.wait_until_ready()
         except BaseException:
             self.kill_everything()  # start() failed, so the caller will not stop the cluster
             raise
@@ -141,14 +125,14 @@ class Cluster:
                 stdin=subprocess.DEVNULL,
             )
 
-    def wait_until_ready(self, timeout_seconds: float = START_SECONDS) -> None:
+    def wait_until_ready(self) -> None:
         """Wait until ``/ready`` succeeds and every ingester is in the ring."""
-        wait_for(self._is_ready_or_dead, timeout_seconds, f"no cluster is ready (see {self.data_dir / 'up.log'})")
+        wait_for(self._is_ready_or_dead, f"no cluster is ready (see {self.data_dir / 'up.log'})")
         assert self._supervisor is not None
         if self._supervisor.poll() is not None:
             raise AssertionError(f"up ended with {self._supervisor.returncode}:\n{self.log()[-4000:]}")
 
-    def wait_until_whole(self, ingesters: int, timeout_seconds: float = START_SECONDS) -> None:
+    def wait_until_whole(self, ingesters: int) -> None:
         """Wait until this many ingesters are ACTIVE, healthy and serving."""
 
         def is_whole() -> bool:
@@ -168,13 +152,13 @@ class Cluster:
             ]
             return len(serving) == ingesters
 
-        wait_for(is_whole, timeout_seconds, f"{ingesters} ingesters serve")
+        wait_for(is_whole, f"{ingesters} ingesters serve")
 
-    def stop(self, timeout_seconds: float = 120.0) -> int:
+    def stop(self) -> int:
         """Stop as Ctrl-C does; returns the exit code."""
         assert self._supervisor is not None
         self._supervisor.send_signal(signal.SIGINT)
-        return self._supervisor.wait(timeout_seconds)
+        return self._supervisor.wait(HANG_SECONDS)
 
     def kill_everything(self) -> None:
         """Send SIGKILL to the supervisor and all its descendants."""
@@ -182,8 +166,8 @@ class Cluster:
         victims = self._below()
         for pid in [self._supervisor.pid, *(process.pid for process in victims)]:
             _kill(pid)
-        self._supervisor.wait(30)
-        wait_for(lambda: not any(map(is_running, victims)), 90, "killed processes are still there")
+        self._supervisor.wait(HANG_SECONDS)
+        wait_for(lambda: not any(map(is_running, victims)), "killed processes are still there")
 
     def manage(self, *arguments: str) -> str:
         """Run a management command on this cluster's data; returns what it printed."""
@@ -210,7 +194,7 @@ class Cluster:
 
     def pids(self, role: str) -> list[int]:
         """Return the process ids of a role. Waits until one exists, because ``/ready`` does not wait for the worker."""
-        wait_for(lambda: role in self.processes(), START_SECONDS, f"{role} runs")
+        wait_for(lambda: role in self.processes(), f"{role} runs")
         return self.processes()[role]
 
     @property
@@ -241,7 +225,7 @@ class Cluster:
         path: str,
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
-        timeout_seconds: float = 40.0,
+        timeout_seconds: float = HANG_SECONDS,
     ) -> tuple[int, bytes, dict[str, str]]:
         """Make one HTTP request; raises OSError or http.client.HTTPException when the server is unreachable."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout_seconds)
@@ -287,11 +271,11 @@ def suspend(data_dir: Path, *pids: int) -> None:
     """
     with ExitStack() as held:
         if (file := data_dir / "phlareweb.sqlite3").exists():
-            held.enter_context(closing(sqlite3.connect(file, timeout=60))).execute("BEGIN IMMEDIATE")
+            held.enter_context(closing(sqlite3.connect(file, timeout=HANG_SECONDS))).execute("BEGIN IMMEDIATE")
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
         # The signal is asynchronous: until a thread has stopped, it can still take the lock.
-        wait_for(lambda: not any(map(_has_running_thread, pids)), 60, "the processes are suspended")
+        wait_for(lambda: not any(map(_has_running_thread, pids)), "the processes are suspended")
 
 
 def _has_running_thread(pid: int) -> bool:

@@ -20,12 +20,13 @@ from urllib.parse import urlsplit
 import pytest
 
 from tests.support.cluster import launcher, postgresql
-from tests.support.cluster.cluster import START_SECONDS, free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.launcher import ROOT, LaunchedProcess, clean_environment
 from tests.support.cluster.nginx import NGINX, configure_nginx
 from tests.support.cluster.s3_server import Gate, S3Server
 from tests.support.hosts.units import environment_file, read_unit
 from tests.support.ring.real_redis import server_binary
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 WEBS = ("web-0", "web-1")
 INGESTERS = ("ingester-0", "ingester-1", "ingester-2")
@@ -94,7 +95,7 @@ class Deployment:
         """Stop a process as a service manager does, or kill it."""
         process = self._running.pop(name)
         process.send_signal(how)
-        process.wait(START_SECONDS)
+        process.wait(HANG_SECONDS)
 
     def close(self) -> None:
         """Kill everything."""
@@ -105,10 +106,10 @@ class Deployment:
     def wait_until_ready(self, *names: str) -> None:
         """Wait until the probes of these processes succeed and the ingesters among them have empty queues."""
         for name in names:
-            wait_for(lambda name=name: self.probe(name) == 200, START_SECONDS, f"{self.log(name)} is ready")
+            wait_for(lambda name=name: self.probe(name) == 200, f"{self.log(name)} is ready")
         for name in set(names) & set(INGESTERS):
             empty = re.compile(rf"^{name} +0 ", re.MULTILINE)  # the same check as in deploy/kubernetes/upgrade.sh
-            wait_for(lambda empty=empty: bool(empty.search(self.manage("queues"))), 60, f"{name} has caught up")
+            wait_for(lambda empty=empty: bool(empty.search(self.manage("queues"))), f"{name} has caught up")
 
     def probe(self, name: str, path: str = "/ready") -> int:
         """Return the HTTP status of a process's probe, or 0 if there is no response."""
@@ -120,7 +121,7 @@ class Deployment:
 
     def ask(self, name: str, method: str, path: str, body: bytes | None = None, token: str = "") -> Response:
         """Send a request to one process."""
-        connection = http.client.HTTPConnection(_LOOPBACK, self.ports[name], timeout=40)
+        connection = http.client.HTTPConnection(_LOOPBACK, self.ports[name], timeout=HANG_SECONDS)
         return _exchange(connection, method, path, body, {"Authorization": f"Bearer {token}"} if token else {})
 
     def request(

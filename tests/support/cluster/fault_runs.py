@@ -10,13 +10,13 @@ import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.health_audit import HealthAuditor, health
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
+from tests.support.waiting import wait_for
 
 #: Faults last longer under ``make chaos`` than in the test suite.
 IS_LONG = os.environ.get("PHLARE_CHAOS_LONG") == "1"
-RECOVERY_SECONDS = 180.0
 #: The backlog allowed for an ingester that has caught up. Under load some messages are always in flight.
 QUEUE_OF_ONE_THAT_KEEPS_UP = 20
 _PUSHES_BEFORE = 50
@@ -31,6 +31,9 @@ QUICK = {
     "PHLARE_RING_HEARTBEAT_PERIOD_SECONDS": "1",
     "PHLARE_RING_HEARTBEAT_TIMEOUT_SECONDS": "5",
 }
+#: For tests in which no push may be rejected: a slow machine must not reach the deadline. A longer one would delay each
+#: ingester that leaves the ring by as much.
+PATIENT = {"PHLARE_PUSH_DEADLINE_SECONDS": "30"}
 
 
 def fault_seconds(short_seconds: float, long_seconds: float) -> float:
@@ -68,7 +71,7 @@ def run_fault(
     started_ms = time.time_ns() // 1_000_000 - 1000
     cluster.wait_until_whole(ingesters)
     with Pushers(cluster, book, "harmed", pushers=8) as pushers:
-        pushers.wait_for_more(_PUSHES_BEFORE, 60)
+        pushers.wait_for_more(_PUSHES_BEFORE)
         harmed = time.monotonic()
         try:
             with HealthAuditor(cluster, book) as auditor:
@@ -78,11 +81,11 @@ def run_fault(
         finally:
             heal()
         healed = time.monotonic()
-        pushers.wait_for_more(_PUSHES_AFTER, RECOVERY_SECONDS)
-        cluster.wait_until_whole(ingesters, RECOVERY_SECONDS)
-        wait_for(lambda: has_caught_up(cluster), RECOVERY_SECONDS, "every queue is drained")
+        pushers.wait_for_more(_PUSHES_AFTER)
+        cluster.wait_until_whole(ingesters)
+        wait_for(lambda: has_caught_up(cluster), "every queue is drained")
         recovered = time.monotonic()
-        wait_for(lambda: health(cluster)["state"] == "ok", 60, "health is ok again")
+        wait_for(lambda: health(cluster)["state"] == "ok", "health is ok again")
     found = audit(cluster, book, started_ms)
     outcome = FaultOutcome(
         harm=harm,

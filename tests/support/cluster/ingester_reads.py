@@ -15,8 +15,9 @@ from ingest.adapters.redis.keys import write_queue
 from ingest.profiles.labels.selector import make_matcher, matchers_to_json
 from ingest.query_executor.messages import PartSelection, ReadOp, ReadReply, ReadRequest, u64_column
 from phlareweb.host.data_dir import redis_socket
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import marked_profile
+from tests.support.waiting import wait_for
 
 ALWAYS_NS = (0, 2**62)
 
@@ -54,9 +55,9 @@ def held_by(client: redis.Redis, ingester: str, service: str) -> Counter[UUID]:
     return found
 
 
-def wait_until_drained(client: redis.Redis, *ingesters: str, timeout_seconds: float = 60.0) -> None:
+def wait_until_drained(client: redis.Redis, *ingesters: str) -> None:
     """Wait until the queues of these ingesters are empty."""
-    wait_for(lambda: not any(client.llen(write_queue(one)) for one in ingesters), timeout_seconds, "queues are empty")
+    wait_for(lambda: not any(client.llen(write_queue(one)) for one in ingesters), "queues are empty")
 
 
 def shown_states(cluster: Cluster) -> dict[str, str]:

@@ -6,10 +6,10 @@ import json
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.launcher import LaunchedProcess, clean_environment, launch
 from tests.support.cluster.prepared import prepare
 from tests.support.ring.real_redis import Server
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 SERVING = "ingester_serving"
 
@@ -31,7 +31,7 @@ class Worker:
 
     def end(self) -> int:
         """Wait for the process to exit, and return the exit code."""
-        return self.process.wait(120)
+        return self.process.wait(HANG_SECONDS)
 
 
 @dataclass
@@ -69,5 +69,5 @@ class Machine:
     def start_and_join(self) -> Worker:
         """Start an ingester and wait until it is ACTIVE. It serves earlier, because a thread joins the ring."""
         worker = self.start("-P", "solo")
-        wait_for(lambda: worker.serves() and "after=ACTIVE" in worker.path.read_text(), 120, "the ingester has joined")
+        wait_for(lambda: worker.serves() and "after=ACTIVE" in worker.path.read_text(), "the ingester has joined")
         return worker

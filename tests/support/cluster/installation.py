@@ -22,7 +22,8 @@ from urllib.parse import urlencode
 
 from ingest.jit import kernel_cache
 from tests.support.clients.toolchains import cached_build
-from tests.support.cluster.cluster import ROOT, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, clean_environment, free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 START_SECONDS = 900.0
 #: Packages larger than this are not reinstalled.
@@ -163,12 +164,12 @@ class Installation:
                 stderr=subprocess.STDOUT,
             )
         try:
-            wait_for(lambda: process.poll() is not None or self.is_ready(), START_SECONDS, f"{log} says it is ready")
+            wait_for(lambda: process.poll() is not None or self.is_ready(), f"{log} says it is ready", START_SECONDS)
             assert process.poll() is None, log.read_text()[-4000:]
             yield
         finally:
             process.send_signal(signal.SIGINT)
-            process.wait(120)
+            process.wait(HANG_SECONDS)
 
     def is_ready(self) -> bool:
         """Whether the server accepts pushes."""
@@ -180,7 +181,7 @@ class Installation:
     def get(self, path: str) -> tuple[int, str]:
         """Return status and text of a page."""
         try:
-            with urllib.request.urlopen(f"{self.url}{path}", timeout=60) as response:
+            with urllib.request.urlopen(f"{self.url}{path}", timeout=HANG_SECONDS) as response:
                 return response.status, response.read().decode("utf-8", "replace")
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode("utf-8", "replace")
@@ -197,7 +198,7 @@ class Installation:
 
     def wait_for_function(self, service: str, name: str) -> None:
         """Wait until a function is in the flame graph."""
-        wait_for(lambda: name in self.functions(service), 60, f"{name} is in the graph of {service}")
+        wait_for(lambda: name in self.functions(service), f"{name} is in the graph of {service}")
 
 
 def _top_level(larger_than: int) -> set[str]:

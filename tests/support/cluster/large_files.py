@@ -14,6 +14,7 @@ import psutil
 
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import marked_profile
+from tests.support.waiting import HANG_SECONDS
 
 _PUSHERS, _PAUSE_SECONDS = 8, 0.05
 
@@ -54,7 +55,7 @@ def upload(cluster: Cluster, file: bytes, number: int) -> int:
 
 
 def _push(port: int, pusher: int, impact: UploadImpact, stop: threading.Event) -> None:
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=HANG_SECONDS)
     number = 0
     while not stop.wait(_PAUSE_SECONDS):
         number += 1

@@ -1,13 +1,12 @@
 """Runs ``python`` in a process with preloaded code. This is the client of :mod:`tests.support.cluster.preloader`.
 
 Imports take most of the time of starting a cluster, and nearly all the time of other commands. A test run has about a
-hundred of each, and all pytest-xdist workers share one preloader.
+hundred of each. Each pytest-xdist worker has its own preloader, so that it is charged the CPU time of its clusters.
 """
 
 from __future__ import annotations
 
 import atexit
-import errno
 import json
 import os
 import select
@@ -21,12 +20,12 @@ from functools import cache
 from pathlib import Path
 from typing import IO
 
+from tests.support.waiting import HANG_SECONDS
+
 ROOT = Path(__file__).resolve().parents[3]
-#: The profiler's tests also run on a Python that is too old for the server.
-SERVER_PYTHON = sys.executable if sys.version_info >= (3, 15) else str(ROOT / ".venv" / "bin" / "python")
+#: Identifies the test file that has started a process; see :mod:`tests.ci.leftovers`.
+OWNER_VARIABLE = "OWNING_TESTS"
 _PRINT_VARIABLES = "import json; from phlareweb.server.up import forks; print(json.dumps(forks.WHILE_LOADING))"
-#: The first launch waits for the imports, possibly on a busy machine.
-_PATIENCE_SECONDS = 240.0
 #: The developer's own settings, and the variables that identify a pytest-xdist worker.
 _OF_THE_RUN = ("PHLARE_", "DJANGO_", "PYTEST_XDIST_")
 
@@ -44,7 +43,7 @@ class LaunchedProcess:
         """``report`` delivers a line with the process id, and later a line with the exit code."""
         self._report = report
         self.returncode: int | None = None
-        self.pid = self._next_number(_PATIENCE_SECONDS)
+        self.pid = self._next_number(HANG_SECONDS)
 
     def poll(self) -> int | None:
         """Return the exit code, the negated signal number if the process was killed, or None while it runs."""
@@ -52,7 +51,7 @@ class LaunchedProcess:
             self.wait()
         return self.returncode
 
-    def wait(self, timeout: float = _PATIENCE_SECONDS) -> int:
+    def wait(self, timeout: float = HANG_SECONDS) -> int:
         """Wait for the process to exit, and return the exit code."""
         if self.returncode is None:
             self.returncode = self._next_number(timeout)
@@ -72,6 +71,9 @@ class LaunchedProcess:
         if not select.select([self._report], [], [], timeout)[0]:
             raise subprocess.TimeoutExpired("manage.py", timeout)
         return int(self._report.readline())
+
+
+_launched: list[LaunchedProcess] = []
 
 
 def manage(arguments: Sequence[str], environment: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
@@ -102,36 +104,31 @@ def launch(
         socket.send_fds(_loaded(), [request], [output.fileno(), (errors or output).fileno(), writer])
     finally:
         os.close(writer)
-    return LaunchedProcess(open(reader, "rb", buffering=0))
+    process = LaunchedProcess(os.fdopen(reader, "rb", buffering=0))
+    _launched.append(process)
+    return process
+
+
+def running_processes() -> list[LaunchedProcess]:
+    """Return the launched processes that have not exited."""
+    _launched[:] = [process for process in _launched if process.poll() is None]
+    return _launched.copy()
 
 
 @cache
 def _loaded() -> socket.socket:
     """Return a connection to the preloader. Programs started through the connection end when this process ends."""
-    run = os.getppid() if "PYTEST_XDIST_WORKER" in os.environ else os.getpid()
-    address = f"\0phlareweb-tests-{run}"
-    connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    while connection.connect_ex(address) == errno.ECONNREFUSED:
-        _load(address, run)
-    atexit.register(connection.close)
-    return connection
-
-
-def _load(address: str, run: int) -> None:
-    """Start the preloader, unless another worker just has. The preloader exits when process ``run`` exits."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
-        try:
-            listener.bind(address)
-        except OSError:
-            return
-        listener.listen()
-        listener.set_inheritable(True)
-        # Not a Popen, which must be waited for: the preloader outlives the worker that starts it.
-        while_loading = json.loads(subprocess.check_output([SERVER_PYTHON, "-c", _PRINT_VARIABLES], cwd=ROOT))
-        preloader = [SERVER_PYTHON, "-m", "tests.support.cluster.preloader", str(listener.fileno()), str(run)]
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    atexit.register(ours.close)
+    with theirs:
+        theirs.set_inheritable(True)
+        while_loading = json.loads(subprocess.check_output([sys.executable, "-c", _PRINT_VARIABLES], cwd=ROOT))
+        preloader = [sys.executable, "-m", "tests.support.cluster.preloader", str(theirs.fileno())]
+        # Not a Popen, which must be waited for: the preloader ends only after this process.
         os.posix_spawnp(
             "env",
-            ["env", f"--chdir={ROOT}", *preloader],
+            ["env", f"--chdir={ROOT}", f"--unset={OWNER_VARIABLE}", *preloader],
             {**clean_environment(), **while_loading},
             file_actions=[(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)],
         )
+    return ours

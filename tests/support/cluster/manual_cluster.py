@@ -13,12 +13,13 @@ from typing import Any
 
 import psutil
 
-from tests.support.cluster.cluster import START_SECONDS, Cluster, suspend, wait_for
+from tests.support.cluster.cluster import Cluster, suspend
 from tests.support.cluster.launcher import LaunchedProcess, clean_environment, launch
 from tests.support.cluster.marked_profiles import counted_marks
 from tests.support.cluster.marked_samples import counted_samples
 from tests.support.cluster.prepared import prepare
 from tests.support.cluster.pushers import PushLedger
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 _WORKER = ("-m", "phlareweb.celery_main", "worker", "--without-gossip", "--without-mingle", "--without-heartbeat")
 _ADMIN_TOKEN = "the-token-of-the-operator"
@@ -48,7 +49,7 @@ class ManualCluster:
         prepare(self.folder, clean_environment())
         self.start("web", "worker", *ingesters)
         self.wait_for_state("ACTIVE", *ingesters)
-        wait_for(lambda: self.request("GET", "/ready")[0] == 200, START_SECONDS, "the web process is ready")
+        wait_for(lambda: self.request("GET", "/ready")[0] == 200, "the web process is ready")
 
     def close(self) -> None:
         self.stop(*self.running, how=signal.SIGKILL)
@@ -76,7 +77,7 @@ class ManualCluster:
                 children = psutil.Process(process.pid).children(recursive=True) if is_killed else []
                 for victim in (process, *children):
                     victim.send_signal(how)
-        return [self.running.pop(name).wait(START_SECONDS) for name in names]
+        return [self.running.pop(name).wait(HANG_SECONDS) for name in names]
 
     @contextmanager
     def paused(self, name: str) -> Iterator[None]:
@@ -102,7 +103,7 @@ class ManualCluster:
                 return all(states.get(name) == state for name in names)
             return False
 
-        wait_for(has_state, START_SECONDS, f"{names} are {state} (see {self.folder})")
+        wait_for(has_state, f"{names} are {state} (see {self.folder})")
 
     def _launch(self, name: str, command: Sequence[str], environment: Mapping[str, str]) -> LaunchedProcess:
         with (self.folder / f"{name}.log").open("ab") as log:

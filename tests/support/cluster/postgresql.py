@@ -18,7 +18,8 @@ from urllib.parse import urlsplit
 
 import psycopg
 
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 #: The connection limit of each server.
 MAX_CONNECTIONS = 40
@@ -140,7 +141,7 @@ def pooler(url: str) -> Iterator[str]:
         command = [*_as_postgres(), str(shutil.which("pgbouncer", path=_PATH)), settings.name]
         with subprocess.Popen(command, cwd="/", stderr=subprocess.DEVNULL) as process:
             try:
-                wait_for(partial(_responds, f"postgresql://{USER}@127.0.0.1:{port}/postgres"), 60, "PgBouncer responds")
+                wait_for(partial(_responds, f"postgresql://{USER}@127.0.0.1:{port}/postgres"), "PgBouncer responds")
                 yield f"127.0.0.1:{port}"
             finally:
                 process.kill()
@@ -172,14 +173,14 @@ def running() -> Iterator[Databases]:
                 started.append(subprocess.Popen([*_as_postgres(), *command], cwd=folder, stdout=log, stderr=log))
         server, pooled = (f"postgresql://{USER}@127.0.0.1:{one}" for one in (port, pooled_port))
         for url in (server, pooled):
-            wait_for(partial(_responds, f"{url}/postgres"), 60, f"{url} answers (see {folder / 'log'})")
+            wait_for(partial(_responds, f"{url}/postgres"), f"{url} answers (see {folder / 'log'})")
         with psycopg.connect(f"{server}/postgres", autocommit=True) as connection:
             connection.execute("CREATE DATABASE phlare")
         yield Databases(f"{server}/phlare", f"{pooled}/phlare", f"{pooled}/pgbouncer")
     finally:
         for process in reversed(started):
             process.send_signal(signal.SIGINT)  # a fast shutdown
-            process.wait(30)
+            process.wait(HANG_SECONDS)
         shutil.rmtree(folder)
 
 

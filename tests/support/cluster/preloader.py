@@ -7,12 +7,10 @@ different settings, so the fork server is forked before ``up`` reads its setting
 
 from __future__ import annotations
 
-import ctypes
 import gc
 import json
 import os
 import runpy
-import select
 import signal
 import socket
 import sys
@@ -34,13 +32,10 @@ from phlareweb.server.up.supervision import supervise
 
 #: Maximum size of a request, which is mostly the environment.
 _MAX_BYTES = 128 * 1024
-#: The same on x86-64 and AArch64. conda's Pythons have no ``os.pidfd_open``.
-_SYS_PIDFD_OPEN = 434
 
 
-def main(listener: socket.socket, run: int) -> None:
-    """Serve each connection in its own process until process ``run`` exits."""
-    ended = ctypes.CDLL(None).syscall(_SYS_PIDFD_OPEN, run, 0)
+def main(requests: socket.socket) -> None:
+    """Run a program for each request until the client disconnects."""
     fork_server.load()
     if not kernel_cache.missing(kernel_cache.core_kernel_modules()):
         warm_up_core_once()
@@ -48,21 +43,6 @@ def main(listener: socket.socket, run: int) -> None:
     gc.freeze()
     # a terminal signals the whole group; each started program handles the signal itself
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    while ended not in select.select([listener, ended], [], [])[0]:
-        requests, _ = listener.accept()
-        parent = os.getpid()
-        if os.fork() == 0:
-            die_with_parent(parent)
-            listener.close()
-            os.close(ended)
-            _serve(requests)
-            return
-        requests.close()
-        bury_strangers(())
-
-
-def _serve(requests: socket.socket) -> None:
-    """Run a program for each request until the client disconnects."""
     while True:
         message, descriptors, _, _ = socket.recv_fds(requests, _MAX_BYTES, 3)
         if not message:
@@ -208,4 +188,4 @@ class PreloadedForkClient(Forks):
 
 
 if __name__ == "__main__":
-    run_and_end(partial(main, socket.socket(fileno=int(sys.argv[1])), int(sys.argv[2])))
+    run_and_end(partial(main, socket.socket(fileno=int(sys.argv[1]))))

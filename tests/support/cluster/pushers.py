@@ -10,9 +10,10 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.cluster.marked_samples import counted_samples, marked_sample
+from tests.support.waiting import wait_for
 
 _RETRY_SECONDS = 0.05
 #: Pause between two pushes of one pusher. It gives enough load for a fault test, and leaves CPU for the cluster.
@@ -36,7 +37,7 @@ class Pushers:
     """Threads that push marked profiles and samples until they are stopped. A ``with`` block starts and stops them."""
 
     def __init__(
-        self, cluster: Cluster, book: PushLedger, name: str, pushers: int = 16, timeout_seconds: float = 15
+        self, cluster: Cluster, book: PushLedger, name: str, pushers: int = 16, timeout_seconds: float = 60
     ) -> None:
         self._timeout_seconds = timeout_seconds
         self._cluster = cluster
@@ -56,10 +57,10 @@ class Pushers:
         for thread in self._threads:
             thread.join()
 
-    def wait_for_more(self, pushes: int, timeout_seconds: float) -> None:
+    def wait_for_more(self, pushes: int) -> None:
         """Wait until the given number of further pushes is acknowledged."""
         goal = len(self._book.acknowledged) + pushes
-        wait_for(lambda: len(self._book.acknowledged) >= goal, timeout_seconds, "pushes are acknowledged")
+        wait_for(lambda: len(self._book.acknowledged) >= goal, "pushes are acknowledged")
 
     def _run(self, number: int) -> None:
         sequence = 0
@@ -119,7 +120,7 @@ def _soon_ms() -> int:
     return time.time_ns() // 1_000_000 + 60_000
 
 
-def audit(cluster: Cluster, book: PushLedger, started_ms: int, timeout_seconds: float = 120.0) -> Audit:
+def audit(cluster: Cluster, book: PushLedger, started_ms: int) -> Audit:
     """Query until the result is complete, then compare the result with the ledger."""
     found: dict[str, int] = {}
 
@@ -135,7 +136,7 @@ def audit(cluster: Cluster, book: PushLedger, started_ms: int, timeout_seconds: 
             found.update(marks)
         return all(is_complete for _, is_complete in results)
 
-    wait_for(is_complete, timeout_seconds, "a query returns a complete result")
+    wait_for(is_complete, "a query returns a complete result")
     return Audit(
         lost=tuple(sorted(book.acknowledged - found.keys())),
         doubled=tuple(sorted(mark for mark, count in found.items() if count != 1)),

@@ -10,7 +10,8 @@ from contextlib import contextmanager
 import redis
 
 from tests.support.cluster.cluster import free_port
-from tests.support.ring.real_redis import eventually, server_binary
+from tests.support.ring.real_redis import server_binary
+from tests.support.waiting import wait_for
 
 PASSWORD = "nobody-may-see-this"
 
@@ -39,7 +40,7 @@ class QueueRedis:
         """Start an empty server and wait until it responds."""
         options = ["--bind", "127.0.0.1", "--port", str(self._port), "--save", "", "--requirepass", PASSWORD]
         self._process = subprocess.Popen([str(server_binary()), *options], stdout=subprocess.DEVNULL)
-        eventually(self._responds, "Redis answers", 90)
+        wait_for(self._responds, "Redis answers")
 
     def kill(self) -> None:
         """Kill the server with SIGKILL."""

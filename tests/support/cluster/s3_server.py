@@ -19,7 +19,8 @@ from pathlib import Path
 
 import boto3
 
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
+from tests.support.waiting import wait_for
 
 BUCKET = "profiles"
 KEY_ID, SECRET = "test-key", "test-secret"
@@ -111,7 +112,7 @@ class S3Server:
             command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(self._port)]
             environment = {**os.environ, "MOTO_S3_DEFAULT_MAX_KEYS": str(PAGE_KEYS)}
             self._process = subprocess.Popen(command, env=environment, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
-        wait_for(self._responds, 60, "the S3 server responds")
+        wait_for(self._responds, "the S3 server responds")
         self.gate.open()
         self.client.create_bucket(Bucket=BUCKET)
 

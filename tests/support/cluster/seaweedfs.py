@@ -15,9 +15,10 @@ import psycopg
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.support.clients.toolchains import conda_program
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.s3_server import BUCKET, KEY_ID, SECRET, S3Server
 from tests.support.profiles.pprof_model import number
+from tests.support.waiting import HANG_SECONDS, wait_for
 from tests.support.writing.remote_write import field
 
 #: A key with the secret SECRET that may only list.
@@ -59,16 +60,16 @@ class SeaweedFs(S3Server):
             command += [f"-{name}.port={port}", f"-{name}.port.grpc={free_port()}"]
         with self._log.open("wb") as log:
             self._process = subprocess.Popen(command, cwd=self._folder, stdout=log, stderr=log)
-        wait_for(self._responds, 120, "SeaweedFS responds")
+        wait_for(self._responds, "SeaweedFS responds")
         self.gate.open()
-        wait_for(self._has_bucket, 120, "SeaweedFS has the bucket")
+        wait_for(self._has_bucket, "SeaweedFS has the bucket")
 
     def stop(self) -> None:
         """Stop the server. With a database, it stops in order, so that a later start finds its objects."""
         if self._process is not None and self._database_url:
             self._process.terminate()
             with suppress(subprocess.TimeoutExpired):
-                self._process.wait(60)
+                self._process.wait(HANG_SECONDS)
         super().stop()
 
     def _configure_database(self) -> None:

@@ -21,9 +21,10 @@ from urllib.request import urlopen
 
 import psycopg
 
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
 from tests.support.cluster.nginx import NGINX
 from tests.support.drill.scenarios import PROGRAMS, SCENARIOS
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 #: The service, the path and the requests per minute.
 _TRAFFIC = (
@@ -108,7 +109,7 @@ class Shop(ExitStack):
             self._serve("receipts", "mailer", "--threads=4")
             self._profile("mailer", "1.0", "celery", "-A", "mailer.celery", "worker", "--concurrency=1")
         for name in self._ports:
-            wait_for(partial(self._request, name, ""), 180, f"{name} responds (see {self._folder})")
+            wait_for(partial(self._request, name, ""), f"{name} responds (see {self._folder})")
 
     def open(self) -> None:
         """Let the visitors in."""
@@ -172,7 +173,10 @@ class Shop(ExitStack):
     def _request(self, service: str, path: str) -> bool:
         """Return whether there was a response, with any status."""
         try:
-            with suppress(HTTPError), urlopen(f"http://127.0.0.1:{self._ports[service]}/{path}", timeout=90) as reply:
+            with (
+                suppress(HTTPError),
+                urlopen(f"http://127.0.0.1:{self._ports[service]}/{path}", timeout=HANG_SECONDS) as reply,
+            ):
                 reply.read()
         except (OSError, HTTPException):
             return False

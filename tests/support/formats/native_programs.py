@@ -9,6 +9,7 @@ from functools import cache
 from pathlib import Path
 
 from tests.support.clients.toolchains import cached_build, require, run
+from tests.support.waiting import HANG_SECONDS
 
 PROGRAMS = Path(__file__).resolve().parents[2] / "recordings" / "programs"
 _COMPILERS = {
@@ -66,4 +67,4 @@ def _inlined(path: Path) -> tuple[int, tuple[int, ...]]:
 
 
 def _output(*command: str) -> str:
-    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
+    return subprocess.run(command, capture_output=True, text=True, check=True, timeout=HANG_SECONDS).stdout

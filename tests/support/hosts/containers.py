@@ -19,8 +19,8 @@ from pathlib import Path
 
 import psutil
 
-from tests.support.cluster.cluster import wait_for
 from tests.support.hosts.images import Image, chrooted, isolated
+from tests.support.waiting import wait_for
 
 _SUBNET = "10.77.0"
 _CLIENT = """
@@ -135,7 +135,7 @@ class Engine:
             )
         container = Container(image, folder, environment, process)
         self._stack.callback(_remove, container)
-        wait_for(lambda: (folder / "mounted").exists() or process.poll() is not None, 60, f"{name} starts")
+        wait_for(lambda: (folder / "mounted").exists() or process.poll() is not None, f"{name} starts")
         return container
 
     def port(self, name: str, number: int) -> Port:

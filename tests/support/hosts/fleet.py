@@ -36,11 +36,12 @@ from phlareweb.common.text.units import parse_duration
 from phlareweb.server.up.redis_server import find_server
 from ring.core.states import InstanceState
 from ring.redis_store import RedisRingStore
-from tests.support.cluster.cluster import ROOT, clean_environment, wait_for
+from tests.support.cluster.cluster import ROOT, clean_environment
 from tests.support.cluster.s3_server import BUCKET, KEY_ID, SECRET
 from tests.support.hosts import network
 from tests.support.hosts.network import Network
 from tests.support.hosts.units import environment_file, read_unit
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 INGESTERS = ("ingester-0", "ingester-1", "ingester-2")
 ZONES = dict(zip(INGESTERS, ("zone-a", "zone-b", "zone-c"), strict=True))
@@ -49,7 +50,6 @@ HOSTS = ("redis", "data", "web", *INGESTERS, "clients")
 _DISK = "/mnt"
 _KERNELS = ROOT / "ingest" / "jit" / "__pycache__" / "kernels"
 _REDIS_PORT, _POSTGRESQL_PORT, _S3_PORT, _WEB_PORT = 6379, 5432, 9000, 4040
-START_SECONDS = 240.0
 
 #: A host's mounts: its own disk and the kernel cache are writable, and other disks are hidden. $1 is its disk, $2 the
 #: folder of all disks, $3 the kernel cache.
@@ -107,15 +107,15 @@ class Fleet:
         """End everything and remove the hosts."""
         self.network.destroy()
         for process in self._processes.values():
-            process.wait(30)
+            process.wait(HANG_SECONDS)
 
     def wait_until_ready(self) -> None:
         """Wait until the web server reports ready. Fails immediately if a process has exited."""
-        wait_for(self._takes_pushes, START_SECONDS, f"/ready is 200 (see {self.folder})")
+        wait_for(self._takes_pushes, f"/ready is 200 (see {self.folder})")
 
-    def wait_until_whole(self, timeout_seconds: float = START_SECONDS) -> None:
+    def wait_until_whole(self) -> None:
         """Wait until every ingester serves, has a fresh heartbeat and has drained its queue."""
-        wait_for(lambda: all(map(self.is_caught_up, INGESTERS)), timeout_seconds, "every ingester has caught up")
+        wait_for(lambda: all(map(self.is_caught_up, INGESTERS)), "every ingester has caught up")
 
     # ------------------------------------------------------------------------------------------- single processes
 
@@ -127,7 +127,7 @@ class Fleet:
                    "--appendonly", "no", "--maxmemory", "268435456", "--maxmemory-policy", "noeviction",
                    "--dir", _DISK, "--loglevel", "warning"]  # fmt: skip
         self._start("redis", "redis", [str(program), *options], {})
-        wait_for(self._redis_responds, 90, "Redis responds")
+        wait_for(self._redis_responds, "Redis responds")
 
     def start_ingester(self, ingester: str, environment: Mapping[str, str] | None = None) -> None:
         """Start an ingester on its host."""
@@ -143,11 +143,11 @@ class Fleet:
         self._start(name, host, unit.command, {**self._environment(host), **unit.environment, **self._moved(),
                                                **(environment or {})})  # fmt: skip
 
-    def stop(self, name: str, timeout_seconds: float = 120.0) -> int:
+    def stop(self, name: str) -> int:
         """Stop a process as a service manager does, and wait; returns its exit code."""
         process = self._processes[name]
         process.send_signal(signal.SIGTERM)
-        return process.wait(timeout_seconds)
+        return process.wait(HANG_SECONDS)
 
     def power_off(self, host: str) -> None:
         """Simulate a power cut. The host is unplugged first, so that peers do not see its connections close."""
@@ -287,7 +287,7 @@ class Fleet:
             env={**clean_environment(), "TMPDIR": f"{_DISK}/tmp", **environment},
             capture_output=True,
             text=True,
-            timeout=START_SECONDS,
+            timeout=HANG_SECONDS,
         )
         assert done.returncode == 0, f"{command}: {done.stdout[-2000:]}{done.stderr[-4000:]}"
 
@@ -314,11 +314,11 @@ class Fleet:
             rules.write(host_rule)
         self._start("postgresql", "data", [str(programs / "postgres"), "-D", cluster, *options], {}, "postgres")
         create = [str(programs / "createdb"), "-h", f"{_DISK}/postgresql", "-U", "phlare", "phlare"]
-        wait_for(lambda: "ready to accept connections" in self.log("postgresql"), 60, "PostgreSQL is ready")
+        wait_for(lambda: "ready to accept connections" in self.log("postgresql"), "PostgreSQL is ready")
         self._run("data", create, {}, "postgres")
         command = [sys.executable, "-m", "moto.server", "-H", "0.0.0.0", "-p", str(_S3_PORT)]
         self._start("s3", "data", command, {})
-        wait_for(self._s3_responds, 60, "the S3 server responds")
+        wait_for(self._s3_responds, "the S3 server responds")
         with self.network.seen_from("clients"):
             client = boto3.client(
                 "s3",
@@ -354,10 +354,10 @@ class Fleet:
             return False
 
 
-def seconds_until(condition: Callable[[], bool], timeout_seconds: float, what: str) -> float:
+def seconds_until(condition: Callable[[], bool], what: str) -> float:
     """Wait until ``condition`` holds; returns how long that took."""
     started = time.monotonic()
-    wait_for(condition, timeout_seconds, what)
+    wait_for(condition, what)
     return time.monotonic() - started
 
 

@@ -22,7 +22,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 _PREFIX = "phlare"
 _NAMESPACES = Path("/run/netns")
@@ -211,7 +211,7 @@ def _kill_all(namespace: str) -> None:
                 os.kill(pid, signal.SIGKILL)
         return not any(map(_is_running, victims()))
 
-    wait_for(are_gone, 90, f"nothing runs in {namespace}")
+    wait_for(are_gone, f"nothing runs in {namespace}")
 
 
 def _is_running(pid: int) -> bool:

@@ -12,18 +12,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from urllib.parse import urlencode
 
-from tests.support.cluster.cluster import wait_for
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile
 from tests.support.hosts.durations import IS_LONG
 from tests.support.hosts.fleet import INGESTERS, Fleet, seconds_until
+from tests.support.waiting import wait_for
 
 PUSHERS = 6
 #: Pause between two pushes of one pusher. Two cores run seven hosts, and the scenarios need duration, not volume.
 _PAUSE_SECONDS = 0.15 if IS_LONG else 0.5
 _RETRY_SECONDS = 0.2
-#: A dead connection is dropped after 20 s, and its worker retries after up to 30 s. The remainder allows for a machine
-#: that runs seven hosts.
-RECOVERY_SECONDS = 120.0
 #: Longer than any push may wait for its response, under any fault.
 _RESPONSE_SECONDS = 20.0
 
@@ -68,10 +65,10 @@ class Traffic:
             for thread in threads:
                 thread.join()
 
-    def wait_for_more(self, profiles: int, timeout_seconds: float = 60.0) -> None:
+    def wait_for_more(self, profiles: int) -> None:
         """Wait until the given number of further profiles is acknowledged."""
         wanted = len(self.acknowledged) + profiles
-        wait_for(lambda: len(self.acknowledged) >= wanted, timeout_seconds, f"{profiles} more pushes are acknowledged")
+        wait_for(lambda: len(self.acknowledged) >= wanted, f"{profiles} more pushes are acknowledged")
 
     def goes_on(self, seconds: float) -> None:
         """Sleep, and assert that more pushes were acknowledged meanwhile than were already in flight."""
@@ -94,7 +91,7 @@ class Traffic:
             found.update(marks)
             return complete
 
-        wait_for(is_complete, 120, "a query returns a complete result")
+        wait_for(is_complete, "a query returns a complete result")
         return TrafficAudit(
             acknowledged=len(self.acknowledged),
             refused=len(self.rejections),
@@ -166,9 +163,7 @@ def assert_pushes_unaffected(fleet: Fleet, trouble: Callable[[Fleet, Traffic], N
     with traffic.flowing():
         traffic.wait_for_more(10)
         trouble(fleet, traffic)
-        recovered = seconds_until(
-            lambda: all(map(fleet.is_caught_up, INGESTERS)), RECOVERY_SECONDS, "every ingester has caught up"
-        )
+        recovered = seconds_until(lambda: all(map(fleet.is_caught_up, INGESTERS)), "every ingester has caught up")
         traffic.wait_for_more(10)
     verdict = traffic.verdict()
     verdict.report(trouble.__name__, recovered_seconds=recovered)

@@ -21,7 +21,8 @@ import yaml
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Summary, start_http_server
 from prometheus_client.registry import Collector
 
-from tests.support.cluster.cluster import free_port, wait_for
+from tests.support.cluster.cluster import free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 #: Rounds before the first scrape. Prometheus versions extrapolate differently if a counter was recently near zero.
 _DAYS_BEFORE = 50
@@ -37,7 +38,9 @@ class Api:
     def ask(self, address: str, parameters: Mapping[str, object]) -> tuple[int, dict[str, Any]]:
         """Return the status and body of the response."""
         try:
-            with urlopen(f"{self.url}/api/v1/{address}?{urlencode(parameters, doseq=True)}", timeout=30) as body:
+            with urlopen(
+                f"{self.url}/api/v1/{address}?{urlencode(parameters, doseq=True)}", timeout=HANG_SECONDS
+            ) as body:
                 return body.status, json.load(body)
         except HTTPError as error:
             return error.code, json.load(error)
@@ -180,11 +183,11 @@ def _running(folder: Path, document: Mapping[str, object], port: int, *options: 
         )
     api = Api(f"http://127.0.0.1:{port}")
     try:
-        wait_for(lambda: is_ready(api.url), 60, f"Prometheus is ready (see {folder / 'prometheus.log'})")
+        wait_for(lambda: is_ready(api.url), f"Prometheus is ready (see {folder / 'prometheus.log'})")
         yield api
     finally:
         process.terminate()
-        process.wait(30)
+        process.wait(HANG_SECONDS)
 
 
 def is_ready(url: str) -> bool:

@@ -8,12 +8,13 @@ from ring.client import RingClient
 from ring.config import RingConfig
 from ring.core.states import InstanceState
 from ring.lifecycler import Lifecycler
-from tests.support.ring.real_redis import Server, eventually
+from tests.support.ring.real_redis import Server
+from tests.support.waiting import wait_for
 
 
-def wait_until_active(member: Lifecycler, timeout_seconds: float) -> None:
+def wait_until_active(member: Lifecycler) -> None:
     """Wait until an instance is ACTIVE."""
-    eventually(lambda: member.state is InstanceState.ACTIVE, "it is active", timeout_seconds)
+    wait_for(lambda: member.state is InstanceState.ACTIVE, "it is active")
 
 
 class Cluster:
@@ -53,7 +54,7 @@ class Cluster:
         """Return active lifecyclers."""
         members = [self.member(instance_id) for instance_id in instance_ids]
         for member in members:
-            wait_until_active(member, 10)
+            wait_until_active(member)
         return members
 
     def reader(

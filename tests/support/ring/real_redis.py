@@ -6,21 +6,13 @@ import importlib.util
 import signal
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import redis
 
-
-def eventually(condition: Callable[[], bool], what: str, timeout_seconds: float = 15.0) -> None:
-    """Wait until ``condition`` is true. On timeout, fail with the description ``what``."""
-    deadline = time.monotonic() + timeout_seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            pytest.fail(f"not in {timeout_seconds} s: {what}")
-        time.sleep(0.01)
+from tests.support.waiting import wait_for
 
 
 def server_binary() -> Path:
@@ -53,7 +45,7 @@ class Server:
             except redis.RedisError:
                 return False
 
-        eventually(responds, "the server answers")
+        wait_for(responds, "the server answers")
         probe.close()
 
     def kill(self) -> None:

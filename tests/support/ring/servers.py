@@ -12,7 +12,8 @@ from urllib.parse import quote
 import redis
 
 from tests.support.cluster.cluster import free_port
-from tests.support.ring.real_redis import eventually, server_binary
+from tests.support.ring.real_redis import server_binary
+from tests.support.waiting import wait_for
 
 #: The password of all servers here. In a URL its slash has to be quoted.
 PASSWORD = "s/cret"
@@ -44,13 +45,13 @@ class Replicated:
         command += ["--appendonly", "no", "--repl-diskless-sync-delay", "0", "--unixsocket", str(self._socket(number))]
         command += ["--requirepass", PASSWORD, "--masterauth", PASSWORD]
         self._processes[number] = subprocess.Popen([*command, "--dir", str(self._folder)], stdout=subprocess.DEVNULL)
-        eventually(lambda: self._responds(number), "the server answers")
+        wait_for(lambda: self._responds(number), "the server answers")
 
     def _start_replica(self) -> None:
         replica = 1 - self._primary
         self._start_server(replica)
         self.client(replica).replicaof("127.0.0.1", str(self._ports[self._primary]))
-        eventually(lambda: self._is_copy(replica), "the replica has everything")
+        wait_for(lambda: self._is_copy(replica), "the replica has everything")
 
     def client(self, number: int) -> redis.Redis:
         """Return a client of one server."""

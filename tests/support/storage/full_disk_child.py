@@ -23,6 +23,7 @@ from ingest.query_executor.messages import ReadOp, ReadReply, ReadRequest
 from ingest.storage.block.shipper import Meta
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.pushes import Group, push, samples
+from tests.support.waiting import HANG_SECONDS
 
 MIB = 1 << 20
 TENANT = "team-a"
@@ -87,7 +88,7 @@ def main(directory: Path) -> None:
             lambda: True,
             lambda: "",
         )
-        assert arrived.wait(30)
+        assert arrived.wait(HANG_SECONDS)
         assert isinstance(replies[0], ReadReply), replies[0]
         return len(replies[0].series)
 

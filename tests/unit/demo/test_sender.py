@@ -7,6 +7,7 @@ from ingest.demo.client import DemoPushResult
 from ingest.demo.library import load_recordings
 from ingest.demo.schedule import Push
 from ingest.demo.sender import BATCH_SIZE, PushTally, send_all
+from tests.support.waiting import HANG_SECONDS
 
 THREADS = 4
 RECORDING = load_recordings()[0]
@@ -32,7 +33,7 @@ def test_each_push_is_made_and_counted_once() -> None:
 
 def test_concurrent_pushes_never_exceed_the_thread_count() -> None:
     lock = threading.Lock()
-    meeting = threading.Barrier(THREADS, timeout=30)
+    meeting = threading.Barrier(THREADS, timeout=HANG_SECONDS)
     under_way, most = 0, 0
 
     def push(batch: Sequence[Push]) -> list[DemoPushResult]:

@@ -12,6 +12,7 @@ from ingest.distributor.batcher import MAX_LINGER_SECONDS, MAX_SENDING_SECONDS, 
 from ingest.distributor.ports import Batch, ReplicaSet
 from ingest.profiles.record.acks import Ack, AckCode
 from ring.core.quorum import QuorumOutcome
+from tests.support.waiting import HANG_SECONDS
 
 STORED, FAILED = bytes([AckCode.STORED]), bytes([AckCode.LOG_FAILED])
 THREE = ReplicaSet(("a", "b", "c"), 1)
@@ -270,7 +271,7 @@ class StuckWire(Wire):
     def publish(self, batch: Batch) -> Mapping[str, AckCode]:
         self.batches.append(batch)
         self.reached.set()
-        assert self.may_end.wait(30)
+        assert self.may_end.wait(HANG_SECONDS)
         self._clock.now += 2 * MAX_SENDING_SECONDS
         return dict.fromkeys(batch.messages, AckCode.UNREACHABLE)
 
@@ -281,11 +282,11 @@ def test_while_redis_does_not_respond_one_push_waits_for_it_and_the_others_keep_
     first, second = one_write(), one_write()
     sending = threading.Thread(target=batcher.submit, args=([first],))
     sending.start()
-    assert wire.reached.wait(30)
+    assert wire.reached.wait(HANG_SECONDS)
     assert batcher.submit([second])
     assert not batcher.wait(second.wait, 0.05)
     wire.may_end.set()
-    sending.join(30)
+    sending.join(HANG_SECONDS)
     assert first.verdict is QuorumOutcome.FAILED_SERVER
     assert len(wire.batches) == 1, "who has waited for so long does not go on with what others brought"
     assert batcher.wait(second.wait, 30)

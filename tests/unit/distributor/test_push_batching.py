@@ -4,7 +4,7 @@ import gzip
 import random
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 
@@ -21,6 +21,7 @@ from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.pprof.gunzip import gunzip_bounded
 from ingest.profiles.reasons import Reason
 from ingest.profiles.record.acks import AckCode
+from tests.support.waiting import wait_for
 from tests.support.writing.buckets import Clock, MemoryRegistry
 from tests.support.writing.remote_write import field
 from tests.support.writing.scripted_ingesters import NOW_NS, THREE, ScriptedIngesters, always, one_series
@@ -54,15 +55,6 @@ def outcomes(results: list[Future[PushResult]]) -> set[Outcome]:
     return {item.outcome for result in results for item in result.result(WAIT).items}
 
 
-def eventually(condition: Callable[[], bool]) -> None:
-    pause = threading.Event()
-    for _ in range(WAIT * 1000):
-        if condition():
-            return
-        pause.wait(0.001)
-    raise AssertionError("it never came to that")
-
-
 def test_pushes_that_arrive_during_preparation_are_batched_by_the_preparing_thread(
     threads: ThreadPoolExecutor,
 ) -> None:
@@ -79,7 +71,7 @@ def test_pushes_that_arrive_during_preparation_are_batched_by_the_preparing_thre
     results = [pushed(threads, distributor, 0)]
     assert gate.reached.wait(WAIT)
     results += [pushed(threads, distributor, number) for number in range(1, 9)]
-    eventually(lambda: len(distributor._jobs) == 8)
+    wait_for(lambda: len(distributor._jobs) == 8, "the pushes are queued")
     gate.open.set()
     assert outcomes(results) == {Outcome.STORED}
     assert len(preparing) == 9
@@ -102,7 +94,7 @@ def test_under_load_pushes_wait_for_each_other_and_share_one_batch(
     ingesters = ScriptedIngesters(always(STORED, STORED, STORED))
     distributor = under_load(ingesters, 5, WAIT)
     results = [pushed(threads, distributor, number) for number in range(4)]
-    eventually(lambda: len(distributor._jobs) == 4)
+    wait_for(lambda: len(distributor._jobs) == 4, "the pushes are queued")
     assert outcomes([*results, pushed(threads, distributor, 4)]) == {Outcome.STORED}
     assert len(ingesters.batches) == 1
 
@@ -224,9 +216,9 @@ def test_new_series_profile_read_but_unsent_at_the_deadline_is_reported_as_faile
     first = pushed(threads, distributor, 0)
     assert gates[0].reached.wait(WAIT)
     second = pushed(threads, distributor, 1)
-    eventually(lambda: len(distributor._jobs) == 1)
+    wait_for(lambda: len(distributor._jobs) == 1, "the pushes are queued")
     third = pushed(threads, distributor, 2)
-    eventually(lambda: len(distributor._jobs) == 2)
+    wait_for(lambda: len(distributor._jobs) == 2, "the pushes are queued")
     gates[0].open.set()
     assert outcomes([second]) == {Outcome.FAILED}
     gates[2].open.set()

@@ -14,6 +14,7 @@ from ingest.ingester.block_work import (
     batches,
 )
 from ingest.storage.files.errors import StorageError
+from tests.support.waiting import HANG_SECONDS
 
 
 class Clock:
@@ -46,7 +47,7 @@ def test_each_large_block_is_a_batch_of_its_own_and_comes_first() -> None:
 
 
 def test_small_blocks_are_processed_concurrently(each: BlockThreadPool) -> None:
-    together = threading.Barrier(THREADS, timeout=60)
+    together = threading.Barrier(THREADS, timeout=HANG_SECONDS)
     each(lambda _: together.wait() and None, range(3 * THREADS))
     assert not together.broken
 

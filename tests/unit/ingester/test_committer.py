@@ -10,6 +10,7 @@ from ingest.ingester.committer import AddressedAck, Committer, WriteMessage
 from ingest.profiles.record.acks import Ack, AckCode
 from tests.support.storage.faulty_files import FaultyFiles
 from tests.support.storage.stores import STORED, Ingesters, held, once, payload
+from tests.support.waiting import HANG_SECONDS
 
 
 class SlowDisk(FaultyFiles):
@@ -22,7 +23,7 @@ class SlowDisk(FaultyFiles):
 
     def sync_data(self, fd: int) -> None:
         self.entered.set()
-        assert self.may_end.wait(30)
+        assert self.may_end.wait(HANG_SECONDS)
         super().sync_data(fd)
 
 
@@ -66,13 +67,13 @@ def test_no_ack_is_sent_and_nothing_is_written_during_a_flush(tmp_path: Path) ->
         threading.Thread(target=committer.run, args=(lambda: called.append("it"),)),
     ]
     threads[0].start()
-    assert disk.entered.wait(30)
+    assert disk.entered.wait(HANG_SECONDS)
     threads[1].start()
     threads[1].join(0.05)
     assert (acks, called) == ([], [])
     disk.may_end.set()
     for thread in threads:
-        thread.join(30)
+        thread.join(HANG_SECONDS)
     assert (acks, called) == ([("me", Ack("batch", "a", {"payload": STORED}))], ["it"])
     assert held(ingesters.open()) == once(1), "what was answered is found by the next start"
 

@@ -9,9 +9,9 @@ import pytest
 from ingest.ingester.block_work import THREADS
 from ingest.ingester.maintenance import MAX_TRANSIENT_FAILURES
 from ingest.query_executor.messages import PartSelection, ReadOp, ReadRequest
-from tests.support.cluster.cluster import wait_for
 from tests.support.storage.ingester import Scene
 from tests.support.storage.stores import TENANT
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 
 @pytest.fixture
@@ -95,11 +95,11 @@ def test_a_flush_makes_one_block_however_often_its_upload_is_tried(scene: Scene)
     maintenance = scene.ingester.maintenance
     maintenance.wake(flush=True)
     maintenance.start()
-    wait_for(lambda: maintenance.is_upload_failing, 30, "the upload fails")
+    wait_for(lambda: maintenance.is_upload_failing, "the upload fails")
     scene.write(2)
     scene.catalogue.is_down = False
     maintenance.wake()
-    wait_for(lambda: not maintenance.is_upload_failing, 30, "the upload goes through")
+    wait_for(lambda: not maintenance.is_upload_failing, "the upload goes through")
     assert scene.catalogue.tenants == [TENANT]
 
 
@@ -141,5 +141,5 @@ def test_a_block_that_is_evicted_during_a_read_is_gone_and_not_damaged(scene, mo
     monkeypatch.setattr(block, "select_series", without_files)
     request = ReadRequest(ReadOp.MERGE, TENANT, "[]", 0, 2**62, parts=[PartSelection(block.part_id)])
     scene.ingester.read(request, lambda reply, _cpu_seconds: replies.put(reply), lambda: True, lambda: "")
-    reply = replies.get(timeout=30)
+    reply = replies.get(timeout=HANG_SECONDS)
     assert (reply.gone, len(reply.damaged)) == (([block.part_id], 0) if is_evicted else ([], 1))

@@ -20,6 +20,7 @@ from ingest.storage.wal.format import SEGMENT_HEADER_BYTES
 from tests.soak.replay import MIB, Run, measure
 from tests.support.storage.pushes import ALWAYS, Group, Sample, plain, push, read_names
 from tests.support.storage.stores import DUPLICATE, STORED, TENANT, Ingesters, held, once, payload
+from tests.support.waiting import HANG_SECONDS
 
 
 @pytest.fixture
@@ -320,7 +321,7 @@ def test_read_sees_all_earlier_acknowledged_profiles_exactly_once(ingesters: Ing
             store.truncate_log()
     done.set()
     for reader in readers:
-        reader.join(60)
+        reader.join(HANG_SECONDS)
     assert wrong == []
     assert reads["all"] >= 1
     assert held(store) == Counter(dict.fromkeys(range(1, ROUNDS + 1), 1))
@@ -328,7 +329,6 @@ def test_read_sees_all_earlier_acknowledged_profiles_exactly_once(ingesters: Ing
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 def test_32_mib_of_wal_replay_within_the_memory_used_to_write_them(tmp_path: Path) -> None:
     found = measure(Run(32 * MIB, head_max_bytes=MIB, heads_max_bytes=4 * MIB, segment_bytes=2 * MIB), tmp_path)
     print(found)

@@ -16,6 +16,7 @@ from ingest.profiles.record.acks import AckCode
 from ingest.profiles.record.record import encode_record
 from tests.support.storage.faulty_files import FaultyFiles
 from tests.support.storage.pushes import Group, push, read_rows, samples
+from tests.support.waiting import HANG_SECONDS
 
 TENANT = "team-a"
 MIB = 1 << 20
@@ -229,7 +230,7 @@ def test_process_with_a_zero_file_size_limit_still_serves_reads(tmp_path: Path) 
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=100,
+        timeout=HANG_SECONDS,
     )
     assert done.returncode == 9, done.stderr
     said = json.loads(done.stdout.splitlines()[-1])

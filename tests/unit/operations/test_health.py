@@ -6,6 +6,7 @@ import time
 import pytest
 
 from ingest.operations.health import SLOW_SECONDS, ComponentCheck, Health, HealthChecks, worst
+from tests.support.waiting import HANG_SECONDS
 
 
 def fine() -> str:
@@ -73,7 +74,7 @@ def test_hanging_component_is_down_and_occupies_only_one_thread() -> None:
 
     def hang() -> str:
         calls.append(threading.current_thread())
-        assert released.wait(60)
+        assert released.wait(HANG_SECONDS)
         return "back"
 
     checks = HealthChecks(
@@ -85,7 +86,7 @@ def test_hanging_component_is_down_and_occupies_only_one_thread() -> None:
         assert other.health is Health.OK
     assert len(calls) == 1
     released.set()
-    calls[0].join(60)
+    calls[0].join(HANG_SECONDS)
     assert checks.components()[0].detail == "back"
 
 

@@ -3,6 +3,7 @@
 import threading
 
 from ingest.operations.job_lane import JobKey, JobLane
+from tests.support.waiting import HANG_SECONDS
 
 
 def test_a_job_that_hangs_is_passed_and_not_started_twice() -> None:
@@ -11,7 +12,7 @@ def test_a_job_that_hangs_is_passed_and_not_started_twice() -> None:
     lane.run(JobKey("shop", "slow"), repeated.set)
     lane.run(JobKey("shop", "quick"), passed.set)
 
-    assert passed.wait(60)
+    assert passed.wait(HANG_SECONDS)
     assert not repeated.is_set()
     assert (lane.end_round(600), lane.end_round(0)) == (True, False)
     release.set()
@@ -32,6 +33,6 @@ def test_a_tenant_whose_jobs_hang_does_not_stop_another_tenant() -> None:
     jobs = [lane.run(JobKey("analytics", f"check-{number}"), release.wait) for number in range(30)]
     lane.run(JobKey("shop", "check"), has_run.set)
 
-    assert has_run.wait(60)
+    assert has_run.wait(HANG_SECONDS)
     assert sum(not job.done() for job in jobs) == 8
     release.set()

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 import pytest
 
 from ingest.operations.periodic import CoalescingRunner, OverloadThrottle, PeriodicRunner
+from tests.support.waiting import HANG_SECONDS
 
 
 class Clock:
@@ -49,11 +50,11 @@ def test_one_caller_waits_for_the_active_run_and_the_others_are_skipped() -> Non
 
     def work() -> None:
         has_begun.set()
-        assert may_end.wait(30)
+        assert may_end.wait(HANG_SECONDS)
 
     with ThreadPoolExecutor(4) as threads:
         first = threads.submit(runner.run, work)
-        assert has_begun.wait(30)
+        assert has_begun.wait(HANG_SECONDS)
         later = as_completed([threads.submit(runner.run, work) for _ in range(3)], 30)
         assert [next(later).result(), next(later).result()] == [False, False]
         may_end.set()

@@ -8,6 +8,7 @@ from structlog.testing import capture_logs
 from ingest.operations.facts import HealthFacts, IngesterReport, Service
 from ingest.operations.watch import HealthWatch
 from tests.support.site.health import FixedHealth
+from tests.support.waiting import HANG_SECONDS
 
 WELL = FixedHealth().facts
 YOUNG = FixedHealth(away={Service.REDIS: 1}, is_young=True).facts
@@ -60,7 +61,7 @@ def test_watcher_polls_by_itself_and_survives_a_failed_check() -> None:
     watch = HealthWatch(collect, YOUNG, period_seconds=0.01)
     assert watch.verdict.state == "starting"
     watch.start()
-    assert is_done.wait(60)
+    assert is_done.wait(HANG_SECONDS)
     watch.close()
 
 

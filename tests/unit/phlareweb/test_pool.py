@@ -6,6 +6,7 @@ import time
 import pytest
 
 from phlareweb.server.postgresql.pool import TTL_SECONDS, ConnectionPool, PoolTimeoutError
+from tests.support.waiting import HANG_SECONDS
 
 
 class Connection:
@@ -77,8 +78,8 @@ def test_longest_waiter_is_served_before_the_thread_that_just_returned_a_connect
     waiter = threading.Thread(target=wait_for_a_turn)
     waiter.start()
     # The waiter reads the clock when it arrives, and again once it is in the wait queue.
-    assert looks.acquire(timeout=10)
-    assert looks.acquire(timeout=10)
+    assert looks.acquire(timeout=HANG_SECONDS)
+    assert looks.acquire(timeout=HANG_SECONDS)
     for _ in range(20):
         places.give(held, is_reusable=True)
         held = places.acquire(Connection, lambda one: True)

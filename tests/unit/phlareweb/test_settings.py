@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster import launcher
+from tests.support.waiting import HANG_SECONDS
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -58,7 +59,7 @@ def test_unusable_data_directory_is_a_system_check_error(tmp_path):
     (tmp_path / "file").write_text("")
     environment = {**launcher.clean_environment(), "PHLARE_DATA_DIR": str(tmp_path / "file")}
     command = [sys.executable, "manage.py", "check", "--tag", "phlare"]
-    ended = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=60)
+    ended = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=HANG_SECONDS)
     assert "phlare.E010" in ended.stderr
     assert "Traceback" not in ended.stderr
 

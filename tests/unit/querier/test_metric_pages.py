@@ -26,6 +26,7 @@ from ingest.storage.metrics import block as blocks
 from ingest.storage.metrics.block import SampleBlock, write_samples
 from ingest.storage.metrics.head import SampleHead
 from ingest.storage.metrics.record import SampleRecord
+from tests.support.waiting import HANG_SECONDS
 from tests.support.writing.remote_write import named
 
 MINUTE_MS, DAY_MS = 60_000, 6_000_000  # a day of a hundred minutes
@@ -138,7 +139,7 @@ def test_two_pages_are_read_ahead_and_no_more(parts):
 
     next(pages)
 
-    assert all(replied.acquire(timeout=10) for _ in ("weights", "the page", "the next", "the one after"))
+    assert all(replied.acquire(timeout=HANG_SECONDS) for _ in ("weights", "the page", "the next", "the one after"))
     pages.close()
     assert len(sources.sent) == 4
 
@@ -150,7 +151,7 @@ def test_pages_that_arrive_after_their_query_has_failed_leave_no_memory_reserved
     class Late(Sources):
         def samples(self, selection, op, names, page):
             if page.series_range.after:  # not the first page
-                assert has_failed.wait(60)
+                assert has_failed.wait(HANG_SECONDS)
                 reserve_memory(1 << 29)
                 replied.release()
             return super().samples(selection, op, names, page)
@@ -159,7 +160,7 @@ def test_pages_that_arrive_after_their_query_has_failed_leave_no_memory_reserved
     with pytest.raises(QueryError) as raised, QueryAccount("", pool):
         result(StoredSamples(lambda: sources, ("a",)), "x_total", EVERY_MINUTE, Settings(max_values=1))
     has_failed.set()
-    assert replied.acquire(timeout=60)
+    assert replied.acquire(timeout=HANG_SECONDS)
     del raised  # its traceback has kept the reading threads alive
 
     with QueryAccount("", pool), reading_while(lambda: False):  # raises instead of waiting

@@ -15,6 +15,7 @@ from ring.replica import OLD_SETTINGS_SECONDS, STALE_VIEW_SECONDS, SYNC_ERRORS, 
 from tests.support.ring.rings import instance
 from tests.support.ring.simulation.storage import Archive, Disk
 from tests.support.ring.simulation.store import MemoryRingStore, SimulatedRedis
+from tests.support.waiting import HANG_SECONDS
 
 CONFIGURED, OTHER = Replication(3, False), Replication(2, False)
 DEADLINE_SECONDS = 5
@@ -277,7 +278,7 @@ def test_a_peer_without_heartbeats_starts_one_upload(factor: int, is_redis_lost:
 
 
 def test_the_own_silence_starts_no_upload(site: Site) -> None:
-    site.wait(20)
+    site.wait(HANG_SECONDS)
     site.operator.heartbeat("b")
     site.note_silence(site.config.silence_ms)
     site.a.replica.sync()
@@ -368,5 +369,5 @@ def test_the_record_of_a_first_write_wakes_the_archiving_thread() -> None:
     archiver = threading.Thread(target=replica.wait_for_change, args=[3600], daemon=True)
     archiver.start()
     assert replica.admit(None, needs_lease=True)
-    archiver.join(30)
+    archiver.join(HANG_SECONDS)
     assert not archiver.is_alive()

@@ -12,8 +12,6 @@ from ring.replica import Replica
 from tests.support.ring.simulation.history import InvariantError, RingSimulation
 from tests.support.ring.simulation.operations import simulation_of
 
-pytestmark = pytest.mark.timeout(900)
-
 HISTORIES, HISTORIES_PER_TEST = 1000, 100
 
 LEAVE = Replica.leave

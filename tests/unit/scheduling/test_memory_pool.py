@@ -11,6 +11,7 @@ from ingest.scheduling.account import QueryAccount, reserve_memory
 from ingest.scheduling.cancellation import reading_while
 from ingest.scheduling.errors import QueryCancelledError
 from ingest.scheduling.memory_pool import UNRESERVED_BYTES, MemoryPool
+from tests.support.waiting import HANG_SECONDS
 
 MIB = 1 << 20
 CAPACITY_BYTES = 100 * MIB
@@ -58,9 +59,9 @@ def test_a_waiting_query_continues_when_another_ends() -> None:
         with QueryAccount("", pool):
             reserve_memory(CAPACITY_BYTES)
             second = threads.submit(second_query)
-            assert is_waiting.wait(60)
+            assert is_waiting.wait(HANG_SECONDS)
             assert not second.done()
-        second.result(60)
+        second.result(HANG_SECONDS)
 
 
 def test_a_small_query_never_waits() -> None:

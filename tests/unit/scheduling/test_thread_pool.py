@@ -5,13 +5,14 @@ from functools import partial
 from queue import SimpleQueue
 
 from ingest.scheduling.thread_pool import ThreadPool
+from tests.support.waiting import HANG_SECONDS
 
 
 def test_one_daemon_thread_serves_consecutive_functions_even_after_a_failure() -> None:
     pool, threads = ThreadPool(4, "test"), set()
     for _ in range(50):
-        pool.submit(lambda: threads.add(threading.current_thread())).result(10)
-        assert isinstance(pool.submit(lambda: 1 / 0).exception(10), ZeroDivisionError)
+        pool.submit(lambda: threads.add(threading.current_thread())).result(HANG_SECONDS)
+        assert isinstance(pool.submit(lambda: 1 / 0).exception(HANG_SECONDS), ZeroDivisionError)
     assert [thread.daemon for thread in threads] == [True]
 
 
@@ -20,10 +21,10 @@ def test_functions_run_concurrently_up_to_the_limit() -> None:
 
     def meet() -> None:
         threads.add(threading.current_thread())
-        barrier.wait(10)
+        barrier.wait(HANG_SECONDS)
 
     for done in [pool.submit(meet) for _ in range(9)]:
-        done.result(10)
+        done.result(HANG_SECONDS)
     assert len(threads) == 3
 
 
@@ -32,15 +33,15 @@ def test_a_pool_runs_tasks_in_order_and_its_idle_thread_exits() -> None:
     done: SimpleQueue[tuple[int, threading.Thread]] = SimpleQueue()
 
     def task(number: int) -> None:
-        gate.wait(30)
+        gate.wait(HANG_SECONDS)
         done.put((number, threading.current_thread()))
 
     for number in range(20):
         pool.start(partial(task, number))
     gate.set()
-    numbers, threads = zip(*(done.get(timeout=30) for _ in range(20)), strict=True)
-    threads[0].join(30)
+    numbers, threads = zip(*(done.get(timeout=HANG_SECONDS) for _ in range(20)), strict=True)
+    threads[0].join(HANG_SECONDS)
     assert (numbers, len(set(threads)), threads[0].is_alive()) == (tuple(range(20)), 1, False)
 
     pool.start(partial(task, 20))
-    assert done.get(timeout=30)[0] == 20
+    assert done.get(timeout=HANG_SECONDS)[0] == 20

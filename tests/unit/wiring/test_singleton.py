@@ -8,13 +8,14 @@ import pytest
 from ingest.wiring import processes
 from ingest.wiring.singleton import Singleton
 from tests.support.singletons import override
+from tests.support.waiting import HANG_SECONDS
 
 
 def test_threads_that_arrive_together_get_the_same_object() -> None:
     arrived, getter = threading.Barrier(8), Singleton(object)
 
     def get(_number):
-        arrived.wait(30)
+        arrived.wait(HANG_SECONDS)
         return getter()
 
     with ThreadPoolExecutor(8) as threads:

@@ -110,8 +110,8 @@ async def computes():
 
 async def everything():
     await computes()
-    # Inside a handler, the import would block the loop before the other handlers' child tasks have a stack.
-    importlib.import_module("anyio")
+    # Inside a handler, the imports would block the loop before the other handlers' child tasks have a stack.
+    await importlib.import_module("anyio.to_thread").run_sync(int)  # which loads its backend
     await asyncio.gather(*map(serve, WAITING + WITH_ANYIO))
 
 

@@ -1,7 +1,8 @@
 """Serves calls of uneven duration, and prints their nanoseconds by a clock around the application: ``timed.py NAME``.
 
-Each call waits in a middleware or hook, in its handler, in a thread pool and, over HTTP, in its streamed body.
-Of the calls of ``/pay``, two raise, one responds with 503 and one with 404.
+It also prints the total of their waits in the pool. Each call waits in a middleware or hook, in its handler, in a
+thread pool and, over HTTP, in its streamed body. Of the calls of ``/pay``, two raise, one responds with 503 and one
+with 404.
 """
 
 import asyncio
@@ -19,11 +20,13 @@ from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
 REPORTS, PAYMENTS, STEP_SECONDS = 100, (0, 0, 503, 404, 200), 0.015
 MILLISECONDS = [round(15 * 1.02**number) for number in random.Random(1).sample(range(REPORTS), REPORTS)]
-pool, durations = ThreadPoolExecutor(8), []
+pool, durations, in_pool_durations = ThreadPoolExecutor(8), [], []
 
 
 def in_pool(milliseconds):
+    start_ns = time.monotonic_ns()
     time.sleep(int(milliseconds) / 1000)
+    in_pool_durations.append(time.monotonic_ns() - start_ns)
 
 
 def in_hook():
@@ -233,4 +236,4 @@ def celery():
 if __name__ == "__main__":
     logging.disable()
     globals()[sys.argv[1]]()
-    print(json.dumps(durations))
+    print(json.dumps([sorted(durations), sum(in_pool_durations)]))

@@ -20,9 +20,10 @@ import pytest
 from tests.integration.clients.newest.desk import HERE, Desk
 from tests.support.clients.profiled_program import Program
 from tests.support.clients.toolchains import require
-from tests.support.cluster.cluster import ROOT, Cluster, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 PAGE = ROOT / "docs" / "reference" / "versions.md"
 #: Only prefixes of profile types, because the period part differs between profilers.
@@ -188,7 +189,7 @@ def test_the_server_shows_the_work_of_the_program(
     try:
         profiler.run(desk)
         program = Program(shared_cluster, desk.service, start_ms, time.time_ns() // 1_000_000 + 60_000)
-        wait_for(lambda: program.label_values("service_name"), 60, "a profile has arrived")
+        wait_for(lambda: program.label_values("service_name"), "a profile has arrived")
         types = program.label_values("__profile_type__")
         wanted = [one for one in types if one.startswith(profiler.profile_type)]
         assert len(wanted) == 1, types

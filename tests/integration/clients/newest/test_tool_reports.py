@@ -25,7 +25,7 @@ from tests.integration.clients.newest.desk import HERE, Desk
 from tests.support.clients.toolchains import require
 from tests.support.cluster.cluster import Cluster
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.integration
 
 TOP, TOLERANCE = 20, 0.01
 WALL, CPU = "wall:wall:nanoseconds:", "process_cpu:cpu:nanoseconds:"

@@ -9,11 +9,12 @@ import pytest
 from ingest.adapters.alerting.egress_proxy import EgressProxy
 from ingest.text.networks import parse_blocklist
 from tests.support.clients.scripted_server import ScriptedResponse, serving
+from tests.support.waiting import HANG_SECONDS
 
 
 def post(proxy: EgressProxy, url: str, is_tunnel: bool, authorization: bytes) -> int:
     headers, target = {"Proxy-Authorization": authorization.decode()}, urlsplit(url)
-    with closing(HTTPConnection("127.0.0.1", proxy.server_address[1], timeout=10)) as connection:
+    with closing(HTTPConnection("127.0.0.1", proxy.server_address[1], timeout=HANG_SECONDS)) as connection:
         if is_tunnel:
             connection.set_tunnel(target.netloc, headers=headers)
         try:

@@ -15,6 +15,7 @@ from ingest.text.networks import parse_blocklist
 from phlareweb.common.text.urls import parse_address
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import free_port
+from tests.support.waiting import HANG_SECONDS
 
 
 @pytest.mark.parametrize(
@@ -90,7 +91,7 @@ def test_a_trickling_receiver_is_disconnected_at_the_deadline(
         slow.settimeout(20)
         trickling = pool.submit(trickle, slow)
         result = post(parse_address(f"{scheme}://127.0.0.1:{slow.getsockname()[1]}"), "", {}, {})
-        trickling.result(30)
+        trickling.result(HANG_SECONDS)
     assert result.problem == "The receiver did not respond in time."
 
 

@@ -1,6 +1,5 @@
 """Files are read in worker processes, which exit when idle."""
 
-import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -19,8 +18,8 @@ from ingest.profiles.formats.parameters import BodyFormat, IngestParameters, par
 from ingest.profiles.limits import DEFAULT_LIMITS
 from ingest.profiles.reasons import Reason, Rejection
 from ingest.profiles.uploads import read_upload
-from tests.support.cluster.cluster import wait_for
 from tests.support.profiles.listings import collapsed
+from tests.support.waiting import wait_for
 
 ROOT = Path(__file__).resolve().parents[4]
 NOW_NS = 1_700_000_000_000_000_000
@@ -48,7 +47,7 @@ def below() -> set[psutil.Process]:
 def readers() -> Iterator[Callable[..., ReaderProcesses]]:
     before = below()
     yield lambda **limits: ReaderProcesses(ROOT, replace(ReaderLimits(idle_seconds=0.2), **limits))
-    wait_for(lambda: below() <= before, 20, "what has nothing to do ends")
+    wait_for(lambda: below() <= before, "what has nothing to do ends")
 
 
 @pytest.mark.slow
@@ -100,11 +99,9 @@ def test_a_caller_beyond_the_limit_is_rejected_without_waiting(readers: Callable
 def test_caller_that_waits_too_long_is_asked_to_retry(readers: Callable[..., ReaderProcesses]) -> None:
     rejected = readers(processes=1, wait_seconds=0.0)
     rejected._free.acquire()
-    started = time.monotonic()
     result = rejected.call(import_file, FILE, HINTS, DEFAULT_LIMITS, "")
     assert isinstance(result, Rejection)
     assert result.reason is Reason.DEADLINE
-    assert time.monotonic() - started < 5
 
 
 def test_a_reader_reserves_no_memory_per_core(

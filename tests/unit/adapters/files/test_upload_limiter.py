@@ -3,7 +3,7 @@
 import threading
 
 from ingest.adapters.files.upload_limiter import InflightUploadLimiter
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 
 def test_upload_waits_for_free_capacity() -> None:
@@ -18,7 +18,7 @@ def test_upload_waits_for_free_capacity() -> None:
         assert first
         waiting = threading.Thread(target=receive)
         waiting.start()
-        wait_for(lambda: room._requests == 2, 10, "the second waits")
+        wait_for(lambda: room._requests == 2, "the second waits")
         with room.reserve(40) as small:
             assert small, "what fits does not wait for what does not"
         assert received == []

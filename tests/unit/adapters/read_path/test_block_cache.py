@@ -20,6 +20,7 @@ from ingest.storage.files.errors import BucketError, ObjectNotFoundError
 from ingest.storage.head.head import Head
 from tests.support.storage.memory_bucket import MemoryBucket
 from tests.support.storage.pushes import Group, push, samples
+from tests.support.waiting import HANG_SECONDS
 
 HOLDER = """
 import sys, pathlib
@@ -144,7 +145,7 @@ def test_a_download_does_not_delay_the_reads_of_cached_blocks(tmp_path: Path, mo
     download, meanwhile = bucket.download, set()
 
     def slow_download(*arguments):
-        meanwhile.update(other_thread.submit(readable, cache.each([cached], [])).result(timeout=10))
+        meanwhile.update(other_thread.submit(readable, cache.each([cached], [])).result(timeout=HANG_SECONDS))
         download(*arguments)
 
     monkeypatch.setattr(bucket, "download", slow_download)
@@ -188,7 +189,7 @@ def test_the_files_that_one_sum_block_needed_are_downloaded_concurrently_for_the
         if operation == "download":
             downloads.append(key)
             if refs[0].part_id not in key:
-                all_others.wait(30)
+                all_others.wait(HANG_SECONDS)
 
     bucket = MemoryBucket(before)
     refs = [uploaded_sums(tmp_path / "written", bucket, number) for number in range(4)]

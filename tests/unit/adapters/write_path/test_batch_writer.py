@@ -13,6 +13,7 @@ from ingest.adapters.write_path.batch_writer import BatchWriter, parse_push_mess
 from ingest.ingester.committer import WriteMessage
 from ingest.profiles.record.acks import Ack
 from tests.support.cluster.tasks import task_message
+from tests.support.waiting import HANG_SECONDS
 
 
 def message(batch_id: str, *names: str) -> bytes:
@@ -137,10 +138,10 @@ def test_a_drain_waits_for_a_message_that_has_left_the_queue_but_is_not_stored()
     ingester = FakeIngester([], {"a": b"A"})
     drain = threading.Thread(target=ingester.writer.drain, args=(60,))
     drain.start()
-    assert ingester.has_published.wait(30)
+    assert ingester.has_published.wait(HANG_SECONDS)
     ingester.writer.store(parse_push_message(message("1", "a")))
     assert drain.is_alive()
     [(_, arguments)] = map(parse_task_message, ingester.messages)
     ingester.writer.pass_barrier(*arguments)
-    drain.join(30)
+    drain.join(HANG_SECONDS)
     assert not drain.is_alive()

@@ -21,7 +21,7 @@ from ingest.alerting.rules.notifier import (
     shut_down,
 )
 from ingest.alerting.rules.silences import Silence, matchers_of
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 MINUTE_MS = 60_000
 ABOUT = AlertOrigin("https://shop.example", "", MINUTE_MS)
@@ -203,7 +203,7 @@ def test_an_attempt_that_sends_nothing_does_not_end_a_stall(attempts: str, stall
         chat.error = "Busy" if attempt == "rejected" else ""
         store = StateRecorder(is_newest=attempt != "claimed")
         notifier.enqueue("group", PendingNotifications(ABOUT, {"rule": RuleState(alerts=(FIRING,))}, 0, store))
-        wait_for(lambda: not notifier._is_busy, TIMEOUT_SECONDS, "the attempt has ended")
+        wait_for(lambda: not notifier._is_busy, "the attempt has ended")
         seconds += 60
     shut_down([notifier], TIMEOUT_SECONDS)
     assert notifier.stall_seconds() == stall_seconds

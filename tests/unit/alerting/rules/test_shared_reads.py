@@ -15,6 +15,7 @@ from ingest.promql.series import IndexedHistograms, Series, TooManySamplesError
 from ingest.scheduling.account import QueryAccount, reserve_memory
 from ingest.scheduling.cancellation import reading_while
 from ingest.scheduling.memory_pool import MemoryPool
+from tests.support.waiting import HANG_SECONDS
 
 LABELS = [
     (("__name__", name), ("job", f"j{number % 4}"), *((("pod", f"p{number}"),) if number else ()))
@@ -169,9 +170,9 @@ def test_a_rule_that_waits_for_memory_does_not_block_the_rule_that_has_it() -> N
             with QueryAccount("", pool):
                 reserve_memory(pool_bytes)
                 second = threads.submit(second_rule)
-                assert is_waiting.wait(60)
-                threads.submit(check, reads, "a").result(60)  # on a thread, so that a deadlock fails the test
-            second.result(60)
+                assert is_waiting.wait(HANG_SECONDS)
+                threads.submit(check, reads, "a").result(HANG_SECONDS)  # on a thread, so that a deadlock fails the test
+            second.result(HANG_SECONDS)
         finally:
             gives_up.set()
     assert len(source.queried) == 1

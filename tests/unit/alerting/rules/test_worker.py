@@ -18,7 +18,7 @@ from ingest.alerting.rules.notifier import AlertOrigin, PendingNotifications, Re
 from ingest.alerting.rules.worker import LANES, Claims, RuleWorker, StoredRuleGroup
 from ingest.promql.evaluate import Range, Value
 from ingest.promql.series import QueryError
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import HANG_SECONDS, wait_for
 
 NOW_MS = 1_800_000_000_000
 MINUTE_MS = 60_000
@@ -185,7 +185,7 @@ class SlowScene(Scene):
 
     def ask(self, tenant: str, expr: str, when: Range) -> Value:
         self.started.put(tenant)
-        assert expr != "vector(2)" or self.release.wait(60)
+        assert expr != "vector(2)" or self.release.wait(HANG_SECONDS)
         return super().ask(tenant, expr, when)
 
     @contextmanager
@@ -199,7 +199,7 @@ class SlowScene(Scene):
             cycle.result()
 
     def next_started(self, count: int) -> list[str]:
-        return sorted(self.started.get(timeout=60) for _ in range(count))
+        return sorted(self.started.get(timeout=HANG_SECONDS) for _ in range(count))
 
 
 def test_groups_are_evaluated_concurrently_and_fairly_across_tenants() -> None:
@@ -240,7 +240,7 @@ def test_the_delay_is_that_of_the_oldest_group_that_is_running_or_waiting(
     running = [replace(group(f"slow{number}", "vector(2)"), waited_ms=running_ms) for number in range(LANES.slots)]
     scene = SlowScene(Records([*running, replace(group("next"), waited_ms=waiting_ms)]))
     with scene.running():
-        wait_for(lambda: bool(scene.delays), 60, "the delay is reported")
+        wait_for(lambda: bool(scene.delays), "the delay is reported")
     assert (scene.delays[0], scene.delays[-1]) == (delay_seconds, 0)
 
 

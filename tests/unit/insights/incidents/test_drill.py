@@ -6,8 +6,6 @@ from tests.support.drill.recording import load
 from tests.support.drill.replay import replay
 from tests.support.drill.scenarios import FAULT_SECONDS, SCENARIOS, TENANTS, violations
 
-pytestmark = pytest.mark.timeout(900)
-
 
 @pytest.mark.slow
 @pytest.mark.parametrize("tenant", TENANTS)

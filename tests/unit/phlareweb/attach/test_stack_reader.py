@@ -9,7 +9,7 @@ from pathlib import Path
 
 from phlareweb.attach.ptrace import paused
 from phlareweb.attach.stack_reader import open_stack_reader
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 PROGRAM = """
 import json, os, sys, traceback
@@ -30,7 +30,7 @@ def test_the_stack_equals_the_programs_own_traceback() -> None:
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with subprocess.Popen([sys.executable, "-c", PROGRAM], **pipes) as process:
         expected = [tuple(frame) for frame in json.loads(process.stdout.readline())]
-        wait_for(lambda: "State:\tS" in Path(f"/proc/{process.pid}/status").read_text(), 30, "the program waits")
+        wait_for(lambda: "State:\tS" in Path(f"/proc/{process.pid}/status").read_text(), "the program waits")
         reader = open_stack_reader(process.pid, {})
         with paused(process.pid):
             frames = reader.raw_frames(reader.thread_states()[process.pid])

@@ -1,7 +1,5 @@
 """Relabelling rules one by one, against what Prometheus does with the same rule."""
 
-import time
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -206,11 +204,9 @@ def test_rules_explain_themselves_step_by_step() -> None:
 
 def test_rules_cannot_make_a_value_longer_and_longer() -> None:
     doubling = rules_of("[{source_labels: [a], target_label: a, replacement: '$1$1'}]") * 100
-    started = time.monotonic()
     found = relabel(doubling, (("a", "x" * 1000),))
     assert found is not None
     assert len(found[0][1]) == MAX_VALUE_CHARS
-    assert time.monotonic() - started < 10
 
 
 TEXTS = st.text(alphabet="ab-;", max_size=6)

@@ -29,7 +29,7 @@ from phlareweb.agent.delivery.push_client import (
 from phlareweb.agent.delivery.spool import Spool
 from phlareweb.agent.delivery.upload_queue import MAX_BYTES, MAX_REQUESTS, UploadQueue
 from tests.support.clients.scripted_server import ScriptedResponse, serving
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 ACKNOWLEDGED = ScriptedResponse(200, headers=(("Phlare-Push-Id", "1"),))
 
@@ -210,5 +210,5 @@ def test_a_request_that_always_fails_does_not_block_later_ones() -> None:
     queue.put(b"bad")
     queue.put(b"good")
 
-    wait_for(lambda: queue.flush(0) is None, 30, "the queue is empty")
+    wait_for(lambda: queue.flush(0) is None, "the queue is empty")
     assert stored == [b"good"]

@@ -18,7 +18,7 @@ from phlareweb.agent.delivery.procfs import program_start_ns
 from phlareweb.agent.delivery.profiles import ProcessProfile, Stack
 from phlareweb.agent.delivery.source_files import MAX_FILE_BYTES, Excerpt, SourceFile, SourceRequest, read_source
 from phlareweb.agent.delivery.source_text import MAX_TEXT_BYTES, SourceReader, system_names
-from tests.support.cluster.cluster import wait_for
+from tests.support.waiting import wait_for
 
 SHOP = b"""\
 SECRET = "hunter2"
@@ -146,7 +146,7 @@ def start_process(folder: Path) -> SourceRequest:
         clock.touch()
         return clock.stat().st_ctime_ns > started_ns
 
-    wait_for(has_ticked, 5, "the file system's clock advances")
+    wait_for(has_ticked, "the file system's clock advances")
     return own_request(started_ns)
 
 
@@ -203,7 +203,7 @@ def test_a_blocked_file_system_does_not_hold_up_uploads() -> None:
         assert reader.system_names([(profile, own_request(0))]) == [{}]
         assert paths == [], "nothing is read unless a process asks for it"
         assert [reader.system_names([(profile, own_request(1))]) for _ in range(2)] == [[{}], [{}]]
-        wait_for(lambda: paths == ["/a.py"], 30, "only one thread has started to read")
+        wait_for(lambda: paths == ["/a.py"], "only one thread has started to read")
     finally:
         released.set()
 

@@ -20,6 +20,7 @@ from phlareweb.agent.delivery.spool import MAX_AGE_NS, MAX_BYTES, Spool
 from phlareweb.agent.delivery.spool_sender import SpoolSender
 from phlareweb.agent.delivery.upload_queue import MAX_REQUESTS, UploadQueue
 from tests.support.cluster.cluster import ROOT
+from tests.support.waiting import HANG_SECONDS
 
 SHOP = Destination("http://ann:hunter2@profiles:4040", "phl_secret", "shop", 10)
 
@@ -167,7 +168,7 @@ def test_a_request_expires_only_if_two_clocks_agree(
     new_spool(tmp_path, SHOP).store(b"", time.time_ns()).release()
     sender = SpoolSender(Server().push, new_spool(tmp_path, SHOP), print, lambda: server_ns)
     sender.resume()
-    sender.wait(60)
+    sender.wait(HANG_SECONDS)
 
     is_expired = local_days == server_days == 8
     assert (len(other.waiting()), lost_runs(EXPIRED)["job"]) == (1 - is_expired, is_expired)
@@ -181,7 +182,7 @@ def test_an_outage_beyond_the_queues_memory_loses_nothing(tmp_path: Path) -> Non
     server.error = None
 
     assert queue.flush(60) is None
-    queue.spool_sender.wait(60)
+    queue.spool_sender.wait(HANG_SECONDS)
     assert (sorted(server.stored), list(tmp_path.iterdir())) == (sorted(bodies), [])
 
 
@@ -191,7 +192,7 @@ def test_the_next_queue_sends_what_is_left_and_says_how_long_it_waited(tmp_path:
     queue.put(b"today")
 
     assert queue.flush(60) is None
-    queue.spool_sender.wait(60)
+    queue.spool_sender.wait(HANG_SECONDS)
     assert server.stored == [b"today", b"yesterday"]
     assert server.waited_seconds == [pytest.approx(0, abs=60), pytest.approx(86_400, abs=60)]
 
@@ -205,7 +206,7 @@ def test_only_a_rejection_deletes_an_undelivered_request(tmp_path: Path, error: 
     sender = SpoolSender(Server(error).push, spool, rejections.append, lambda: None)
 
     sender.resume()
-    sender.wait(60)
+    sender.wait(HANG_SECONDS)
 
     assert (len(spool.waiting()), len(rejections)) == (remaining, 1 - remaining)
     assert lost_runs(REJECTED)["job"] == 1 - remaining
@@ -222,7 +223,7 @@ def test_requests_that_never_get_through_do_not_hold_up_a_newer_one(tmp_path: Pa
 
     sender = SpoolSender(push, spool, print, lambda: None)
     sender.resume()
-    sender.wait(60)
+    sender.wait(HANG_SECONDS)
 
     assert attempts == [b"large", b"good"]
 

@@ -9,6 +9,7 @@ import threading
 import pytest
 
 from phlareweb.server.up import probes
+from tests.support.waiting import HANG_SECONDS
 
 
 @pytest.fixture
@@ -77,7 +78,7 @@ def test_slow_probe_does_not_block_and_its_result_counts_once():
     go, results = threading.Event(), iter([True, False])
 
     def slow() -> bool:
-        assert go.wait(10)
+        assert go.wait(HANG_SECONDS)
         return next(results)
 
     probe = probes.Background(slow)
@@ -86,7 +87,7 @@ def test_slow_probe_does_not_block_and_its_result_counts_once():
         """Wait for the probe under way and return what the next call says."""
         thread = probe._thread
         assert thread is not None
-        thread.join(10)
+        thread.join(HANG_SECONDS)
         return probe()
 
     assert probe() is False

@@ -10,9 +10,10 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.integration.agent.workloads import CPU, MANY_SAMPLES, PROGRAMS, PYTHON, Profiled, below_phlare_run
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 PROGRAM = PROGRAMS / "line_costs.py"
 SECONDS = 2.0
@@ -30,7 +31,7 @@ def run(profiled: Profiled, program: Path, *arguments: str) -> list[dict[str, An
     """Run a program, and return the lines of its function ``checkout``."""
     # Several uploads, because on a crowded machine the first may not wait for the text.
     profiled.run(PYTHON, str(program), *arguments, **MANY_SAMPLES, PHLARE_AGENT_UPLOAD_SECONDS="1")
-    wait_for(lambda: bool(listed_lines(profiled, "checkout")), 60, "a profile is stored")
+    wait_for(lambda: bool(listed_lines(profiled, "checkout")), "a profile is stored")
     return listed_lines(profiled, "checkout")
 
 

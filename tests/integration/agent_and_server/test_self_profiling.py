@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 def test_self_profiling_reports_each_role_as_a_separate_service(tmp_path: Path) -> None:
@@ -27,7 +28,7 @@ def test_self_profiling_reports_each_role_as_a_separate_service(tmp_path: Path) 
             return set(json.loads(body)["names"])
 
         wanted = {f"phlareweb-{role}" for role in ("web", "ingester", "worker", "beat")}
-        wait_for(lambda: services() >= wanted, 60, f"profiles of {wanted}")
+        wait_for(lambda: services() >= wanted, f"profiles of {wanted}")
         assert cluster.stop() == 0
     finally:
         cluster.kill_everything()

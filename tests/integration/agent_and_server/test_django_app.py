@@ -20,11 +20,12 @@ from urllib.parse import urlencode
 import pytest
 
 from phlareweb.host.data_dir import redis_socket
-from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port
+from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
-PROJECT = Path(__file__).parent / "project"
+PROJECT = Path(__file__).parents[1] / "agent" / "project"
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 #: The CPU time of a request. Long enough that the sampler catches some of it, however busy the machine is.
 BURN_MS = 400
@@ -58,21 +59,21 @@ def running(command: list[str], environment: dict[str, str], log: Path) -> Itera
     try:
         yield process
         process.terminate()
-        process.wait(60)
+        process.wait(HANG_SECONDS)
     finally:
         process.kill()
-        process.wait(30)
+        process.wait(HANG_SECONDS)
 
 
 def fetch(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=30) as response:
+    with urllib.request.urlopen(url, timeout=HANG_SECONDS) as response:
         return str(response.read().decode())
 
 
 def is_up(url: str) -> bool:
     try:
         fetch(url)
-    except (urllib.error.URLError, OSError):
+    except urllib.error.URLError, OSError:
         return False
     return True
 
@@ -119,14 +120,14 @@ def test_requests_are_labelled_with_view_and_route(cluster: Cluster, tmp_path: P
     service, port = f"shop-{list(SERVERS).index(server)}", free_port()
     address = f"http://127.0.0.1:{port}"
     with running(SERVERS[server](port), environment(cluster, service), tmp_path / "server.log"):
-        wait_for(lambda: is_up(f"{address}/cart/1"), 60, f"{server} answers (see {tmp_path})")
+        wait_for(lambda: is_up(f"{address}/cart/1"), f"{server} answers (see {tmp_path})")
         selector = f'{{service_name="{service}", route="/cart/<int:milliseconds>", view="cart"}}'
 
         def is_seen() -> bool:
             fetch(f"{address}/cart/{BURN_MS}")
             return totals(cluster, selector).get("burn", 0) > 0
 
-        wait_for(is_seen, 60, "the view is in the flame graph")
+        wait_for(is_seen, "the view is in the flame graph")
     assert label_values(cluster, "release", f'{{service_name="{service}"}}') == {"1.2.3"}
     assert label_values(cluster, "environment", f'{{service_name="{service}"}}') == {"test"}
     assert "delivery" not in totals(cluster, selector)
@@ -138,14 +139,14 @@ def test_source_lines_link_to_the_repository_at_the_running_revision(cluster: Cl
     source = {"PHLARE_AGENT_REPOSITORY": "https://github.com/acme/shop", "PHLARE_AGENT_REVISION": "3f2a9c1"}
     parameters = urlencode({"profile_type": CPU, "query": '{service_name="shop-source"}', "function": "burn"})
     with running(gunicorn(port), environment(cluster, "shop-source", **source), tmp_path / "server.log"):
-        wait_for(lambda: is_up(f"{address}/cart/1"), 60, f"the server answers (see {tmp_path})")
+        wait_for(lambda: is_up(f"{address}/cart/1"), f"the server answers (see {tmp_path})")
 
         def addresses() -> set[str]:
             fetch(f"{address}/cart/{BURN_MS}")
             _, body, _ = cluster.request("GET", f"/api/v1/function?{parameters}")
             return {line["url"] for line in json.loads(body)["lines"]}
 
-        wait_for(addresses, 60, "the function has lines")
+        wait_for(addresses, "the function has lines")
         found = addresses()
     lines = (PROJECT / "shop" / "urls.py").read_text("utf-8").splitlines()
     first = lines.index(next(line for line in lines if line.startswith("def burn"))) + 1
@@ -158,10 +159,10 @@ def test_pending_samples_are_uploaded_when_the_process_stops(cluster: Cluster, t
     service, port = "shop-last", free_port()
     variables = environment(cluster, service, PHLARE_AGENT_UPLOAD_SECONDS="300")
     with running(gunicorn(port), variables, tmp_path / "server.log"):
-        wait_for(lambda: is_up(f"http://127.0.0.1:{port}/cart/1"), 60, "gunicorn answers")
+        wait_for(lambda: is_up(f"http://127.0.0.1:{port}/cart/1"), "gunicorn answers")
         for _ in range(5):
             fetch(f"http://127.0.0.1:{port}/cart/{BURN_MS}")
-    wait_for(lambda: totals(cluster, f'{{service_name="{service}"}}').get("burn", 0) > 0, 90, "what it did is there")
+    wait_for(lambda: totals(cluster, f'{{service_name="{service}"}}').get("burn", 0) > 0, "what it did is there")
 
 
 def test_wall_clock_profiles_include_waiting_time(cluster: Cluster, tmp_path: Path) -> None:
@@ -169,13 +170,13 @@ def test_wall_clock_profiles_include_waiting_time(cluster: Cluster, tmp_path: Pa
     variables = environment(cluster, service, PHLARE_AGENT_CLOCK="wall")
     selector = f'{{service_name="{service}", __clock__="wall", route="/delivery/<int:milliseconds>"}}'
     with running(gunicorn(port), variables, tmp_path / "server.log"):
-        wait_for(lambda: is_up(f"http://127.0.0.1:{port}/cart/1"), 60, "gunicorn answers")
+        wait_for(lambda: is_up(f"http://127.0.0.1:{port}/cart/1"), "gunicorn answers")
 
         def is_seen() -> bool:
             fetch(f"http://127.0.0.1:{port}/delivery/{BURN_MS}")
             return totals(cluster, selector).get("wait", 0) > 0
 
-        wait_for(is_seen, 60, "waiting is in the flame graph")
+        wait_for(is_seen, "waiting is in the flame graph")
 
 
 def test_tasks_of_a_prefork_pool_are_labelled_with_name_and_queue(cluster: Cluster, tmp_path: Path) -> None:
@@ -201,11 +202,11 @@ def test_tasks_of_a_prefork_pool_are_labelled_with_name_and_queue(cluster: Clust
     with running(command, variables, tmp_path / "worker.log"):
 
         def is_seen() -> bool:
-            subprocess.run([sys.executable, "-c", send], cwd=PROJECT, env=variables, check=True, timeout=60)
+            subprocess.run([sys.executable, "-c", send], cwd=PROJECT, env=variables, check=True, timeout=HANG_SECONDS)
             time.sleep(BURN_MS / 1000)
             return totals(cluster, selector).get("pay", 0) > 0
 
-        wait_for(is_seen, 90, f"the task is in the flame graph (see {tmp_path})")
+        wait_for(is_seen, f"the task is in the flame graph (see {tmp_path})")
 
 
 def test_the_agent_is_disabled_when_phlare_agent_url_is_empty(tmp_path: Path, cluster: Cluster) -> None:
@@ -213,6 +214,6 @@ def test_the_agent_is_disabled_when_phlare_agent_url_is_empty(tmp_path: Path, cl
     output = subprocess.run(
         [sys.executable, "-c", "import sys, shop.wsgi; from django.conf import settings; "
          "print(settings.MIDDLEWARE, 'phlareweb.agent._native' in sys.modules)"],
-        cwd=PROJECT, env=variables, capture_output=True, text=True, timeout=60, check=True,
+        cwd=PROJECT, env=variables, capture_output=True, text=True, timeout=HANG_SECONDS, check=True,
     )  # fmt: skip
     assert output.stdout.strip() == "['django.middleware.common.CommonMiddleware'] False"

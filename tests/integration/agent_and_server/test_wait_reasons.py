@@ -9,9 +9,10 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.integration.agent.receiver import run
-from tests.support.cluster.cluster import Cluster, wait_for
+from tests.support.cluster.cluster import Cluster
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 REASONS = {
     "sleep": "sleeping",
@@ -35,7 +36,7 @@ def test_each_kind_of_waiting_has_its_reason(shared_cluster: Cluster) -> None:
     phlare_run = [sys.executable, "-m", "phlareweb.cli", "run", "--url", url, "--service", "wait-reasons"]
     done = run([*phlare_run, "--", sys.executable, "wait_reasons.py"])
     assert done.returncode == 0, done.stderr
-    wait_for(lambda: bool(waits("core")), 60, "the last call arrives")
+    wait_for(lambda: bool(waits("core")), "the last call arrives")
 
     for task, reason in REASONS.items():
         seconds = waits(task)

@@ -9,9 +9,10 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.integration.agent.workloads import CPU, PYTHON, below_phlare_run
-from tests.support.cluster.cluster import ROOT, Cluster, wait_for
+from tests.support.cluster.cluster import ROOT, Cluster
+from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 FILES = {
     "shop/wsgi.py": "import shop_tools\ndef prepare(): shop_tools.burn()\nprepare()\napplication = print",
@@ -39,7 +40,7 @@ def test_my_code_has_the_installed_application(
 
     profiled.run(PYTHON, "-m", *command.split(), PYTHONPATH=f"{tmp_path}/site-packages:{ROOT}", **variables)
 
-    wait_for(lambda: profiled.seen() > 0, 60, "a profile is stored")
+    wait_for(lambda: profiled.seen() > 0, "a profile is stored")
     query = {"profile_type": CPU, "query": f'{{service_name="{profiled.service}"}}', "from": "now-30m", "code": "own"}
     graph = json.loads(shared_cluster.request("GET", f"/api/v1/flamegraph?{urlencode(query)}")[1])
     assert {"prepare", "burn"}.intersection(graph["names"]) == own

@@ -1,13 +1,8 @@
-"""Every file names the same Python for the server, and leftover processes are noticed."""
-
-import shutil
-import subprocess
-from pathlib import Path
+"""Every file names the same Python for the server."""
 
 import pytest
 
-from tests.ci.newcomer import processes_from
-from tests.ci.stages import ROOT
+from tests.support.cluster.launcher import ROOT
 
 
 @pytest.mark.parametrize(
@@ -27,10 +22,3 @@ from tests.ci.stages import ROOT
 def test_a_file_names_the_python_of_the_server(file: str, text: str) -> None:
     major, minor = (ROOT / ".python-version").read_text("ascii").strip().split(".")
     assert text.format(major=major, minor=minor) in (ROOT / file).read_text("utf-8")
-
-
-def test_a_program_of_the_folder_is_found_while_it_runs(tmp_path: Path) -> None:
-    shell = shutil.copy("/bin/sh", tmp_path)
-    with subprocess.Popen([shell], stdin=subprocess.PIPE) as process:
-        assert list(processes_from(tmp_path.resolve())) == [process.pid]
-    assert processes_from(tmp_path.resolve()) == {}

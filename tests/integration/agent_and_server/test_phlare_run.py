@@ -20,8 +20,9 @@ from tests.integration.agent.workloads import (
 )
 from tests.support.clients.toolchains import require
 from tests.support.cluster.cluster import ROOT, Cluster
+from tests.support.waiting import HANG_SECONDS
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +34,9 @@ def functions(cluster: Cluster, selector: str, profile_type: str) -> dict[str, i
     """Return each function's self value from `phlare top`, largest first."""
     command = [PYTHON, "-m", "phlareweb.cli", "top", selector, "--type", profile_type, "--json"]
     url = f"http://127.0.0.1:{cluster.port}"
-    output = subprocess.run([*command, "--url", url], cwd=ROOT, capture_output=True, text=True, timeout=60, check=True)
+    output = subprocess.run(
+        [*command, "--url", url], cwd=ROOT, capture_output=True, text=True, timeout=HANG_SECONDS, check=True
+    )
     return {one["name"]: one["self"] for one in json.loads(output.stdout)["functions"]}
 
 
