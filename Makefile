@@ -74,7 +74,7 @@ test-slow: kernels  ## Run the unit and Django tests that make test leaves out
 test-processes: kernels pythons  ## Run the tests of real servers, programs and pages, e.g. ARGS=tests/integration/cluster
 	$(AS_ROOT) $(PART)=processes $(ARGS)
 
-test-oldest: ARGS = $(PROFILER_TESTS) $(if $(RELEASE),,-m 'not release and (oldest or not integration)')
+test-oldest: ARGS = $(PROFILER_TESTS) -m 'not release$(if $(RELEASE),, and (oldest or not integration))'
 test-oldest: test-profiler  ## Run a part of the profiler's tests on Python 3.11
 
 test-alone: JOBS = 4
@@ -86,8 +86,8 @@ OLDEST := $(VENV)/oldest
 PROFILER_TESTS := $(addprefix tests/integration/,agent hooks) \
 	$(addprefix tests/unit/phlareweb/,agent attach cli/run_summary host pytest_budget)
 test-profiler: pythons $(VENV)/oldest.stamp $(VENV)/native.stamp  ## Run the profiler's tests, without the server's packages; needs micromamba
-	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) -o DJANGO_SETTINGS_MODULE= -m 'not release' \
-		$(or $(ARGS),$(PROFILER_TESTS))
+	$(AS_ROOT) $(OLDEST)/bin/python -m pytest $(SIDE_BY_SIDE) -o DJANGO_SETTINGS_MODULE= \
+		$(if $(RELEASE),,-m 'not release') $(or $(ARGS),$(PROFILER_TESTS))
 
 # The extension is that of native.stamp, so this installation builds none.
 $(VENV)/oldest.stamp: tests/requirements-oldest.txt $(VENV)/pythons/3.11/bin/python

@@ -1,4 +1,4 @@
-# Runs each stage of .ci/run in a job of its own.
+# Runs .ci/run for each change, and .ci/run release for each tag and every night.
 name: CI
 
 on:
@@ -18,32 +18,15 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  plan:
+  tests:
     runs-on: ubuntu-24.04
-    outputs:
-      stages: ${{ steps.list.outputs.stages }}
-    steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-python@v6
-      - id: list
-        shell: bash
-        run: .ci/run --list all | jq --raw-input --raw-output '"stages=\(split(" "))"' >>"$GITHUB_OUTPUT"
-
-  stage:
-    needs: plan
-    name: ${{ matrix.stage }}
-    strategy:
-      fail-fast: false
-      matrix:
-        stage: ${{ fromJSON(needs.plan.outputs.stages) }}
-        exclude:
-          - stage: newcomer
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 180
     container:
       image: python:3.15-trixie
       # Tests create network namespaces and memory cgroups, and mount file systems.
       options: --privileged --init --cgroupns=host
+    env:
+      SELECTION: ${{ (github.ref_type == 'tag' || github.event_name == 'schedule') && 'release' || '' }}
     steps:
       - name: Install what the actions need
         run: |
@@ -52,34 +35,21 @@ jobs:
       - uses: actions/checkout@v5
         with:
           # The test of a rolling upgrade runs the preceding release from the history.
-          fetch-depth: ${{ matrix.stage == 'integration' && '0' || '1' }}
+          fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
           node-version: "26"
       - uses: actions/setup-go@v6
-        if: matrix.stage == 'external' || matrix.stage == 'clients'
         with:
           go-version: "1.27"
           cache: false
       - uses: mamba-org/setup-micromamba@v2
-        if: startsWith(matrix.stage, 'profiler') || matrix.stage == 'clients' || matrix.stage == 'deployment'
         with:
           init-shell: none
       - uses: actions/cache@v5
         with:
-          # Compiled kernels and built clients. Each entry is keyed by its content.
+          # Compiled kernels and built clients. Each entry is keyed by its content, and none is a test's result.
           path: ~/.cache/phlareweb-tests
-          key: ${{ matrix.stage }}-${{ github.sha }}
-          restore-keys: ${{ matrix.stage }}-
-      - run: .ci/run ${{ matrix.stage }}
-
-  newcomer:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v5
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - uses: actions/setup-python@v6
-      - run: make newcomer
+          key: tests-${{ github.sha }}
+          restore-keys: tests-
+      - run: .ci/run $SELECTION

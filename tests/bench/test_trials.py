@@ -15,6 +15,7 @@ import pytest
 
 from ingest.jit import kernel_cache
 from tests.bench.bench_end_to_end import running
+from tests.support.cases import all_for_release_but
 from tests.support.cluster.cluster import ROOT
 from tests.support.promql.prometheus_servers import storing_prometheus
 
@@ -40,7 +41,13 @@ def arguments(name: str, request: pytest.FixtureRequest, tmp_path: Path) -> Iter
             yield []
 
 
-@pytest.mark.parametrize("name", [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in BENCHMARKS])
+def test_every_benchmark_can_be_imported() -> None:
+    code = "".join(f"import tests.bench.bench_{name}\n" for name in BENCHMARKS)
+
+    subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)
+
+
+@pytest.mark.parametrize("name", all_for_release_but(BENCHMARKS, "end_to_end", "ring", "wal"))
 def test_a_benchmark_prints_figures(name: str, arguments: list[str]) -> None:
     command = [sys.executable, "-m", "tests.bench", name, *arguments]
     environment = {**os.environ, "BENCH_TRIAL": "1"}

@@ -5,6 +5,7 @@ exempt. A process is recognised by a variable that it inherits, so it is found e
 """
 
 import os
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import suppress
@@ -15,6 +16,16 @@ import pytest
 
 from tests.support.cluster import launcher
 from tests.support.waiting import wait_for
+
+#: A thread in one of these functions sleeps until its pool, which lasts as long as the process, has work for it.
+_IDLE_FUNCTIONS = {
+    "_worker",  # concurrent.futures
+    "ThreadPool._next_task",
+    "Watchdog._sleep_until_request",
+    "TMonitor.run",  # tqdm
+}
+#: What the standard library and gRPC start once, and end only with the process.
+_PERMANENT = ("multiprocessing.resource_tracker", "(_poll_wrapper)")
 
 _of_the_session: set[threading.Thread | launcher.LaunchedProcess] = set()
 
@@ -32,6 +43,22 @@ def _heirs_of(owner: str) -> list[psutil.Process]:
             if entry in Path(f"/proc/{pid}/environ").read_bytes():
                 found.append(psutil.Process(pid))
     return found
+
+
+def _is_idle(thread: threading.Thread) -> bool:
+    frame = sys._current_frames().get(thread.ident)
+    while frame is not None and frame.f_globals["__name__"] == "threading":
+        frame = frame.f_back
+    return frame is not None and frame.f_code.co_qualname in _IDLE_FUNCTIONS
+
+
+def _describe(started: threading.Thread | launcher.LaunchedProcess | psutil.Process) -> str:
+    """Return an empty string for an idle thread, and for a process that has exited."""
+    if isinstance(started, threading.Thread):
+        return "" if _is_idle(started) else f"the thread {started.name}"
+    with suppress(psutil.NoSuchProcess):
+        return f"the process {started.pid} ({' '.join(psutil.Process(started.pid).cmdline()):.200})"
+    return ""
 
 
 @pytest.hookimpl(wrapper=True)
@@ -54,19 +81,15 @@ def nothing_is_left() -> Iterator[None]:
         patch.setenv(launcher.OWNER_VARIABLE, owner)
         yield
 
-    def leftovers() -> list[threading.Thread | launcher.LaunchedProcess | psutil.Process]:
-        return [*(_started() - before - _of_the_session), *_heirs_of(owner)]
+    def leftovers() -> dict[str, object]:
+        found = {_describe(one): one for one in (*(_started() - before - _of_the_session), *_heirs_of(owner))}
+        return {text: one for text, one in found.items() if text and not any(name in text for name in _PERMANENT)}
 
     with suppress(AssertionError):
         wait_for(lambda: not leftovers(), "the threads and processes end", float(os.environ.get("GRACE", 300)))
     left = leftovers()
-    descriptions = []
-    for one in left:
-        if isinstance(one, threading.Thread):
-            descriptions.append(f"the thread {one.name}")
-            continue
-        with suppress(psutil.NoSuchProcess):
-            process = psutil.Process(one.pid)
-            descriptions.append(f"the process {' '.join(process.cmdline()):.200}")
-            process.kill()
-    assert not descriptions, f"this file has left behind: {', '.join(descriptions)}"
+    for one in left.values():
+        if not isinstance(one, threading.Thread):
+            with suppress(psutil.NoSuchProcess):
+                one.kill()
+    assert not left, f"this file has left behind: {', '.join(left)}"

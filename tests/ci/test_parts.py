@@ -59,6 +59,7 @@ def test_seeds(seed): pass
     ],
 )
 @pytest.mark.parametrize("scope", ["function", "module"])
+@pytest.mark.slow
 def test_a_file_that_leaves_something_behind_fails(tmp_path: Path, start: str, left: str, scope: str) -> None:
     source = f"@pytest.fixture(scope={scope!r})\ndef started(): {start}\ndef test_it(started): pass"
 

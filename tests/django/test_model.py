@@ -40,6 +40,7 @@ READERS = (
 @pytest.mark.slow
 @pytest.mark.django_db
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.generated
 def test_every_reader_equals_the_model_after_each_operation(tmp_path: Path, seed: int, monkeypatch) -> None:
     monkeypatch.setattr(builder, "MIN_STEP_ROWS", 1)
     monkeypatch.setattr(sum_periods, "PERIOD_DAYS", (2, 1))

@@ -78,6 +78,7 @@ class UploadQueue:
         self._error: PushError | None = None  #: of the latest attempt
         self._pacer = UploadPacer()
         self._flushes = 0  #: callers that are waiting in ``flush``
+        self._is_closed = False
         self.dropped = 0  #: requests that were rejected or evicted
         threading.Thread(target=self._run, daemon=True).start()
 
@@ -130,6 +131,12 @@ class UploadQueue:
             self._spool_requests()
             return (self._error or PushError(f"no response within {seconds:g} s")) if self._requests else None
 
+    def close(self) -> None:
+        """End the sender thread after its current attempt. Queued requests are not sent."""
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify_all()
+
     def _is_settled(self) -> bool:
         has_response = self._error is None or isinstance(self._error, ServerBusyError | PushRejectedError)
         return not self._requests or (self._attempt_start is None and not has_response)
@@ -162,7 +169,9 @@ class UploadQueue:
     def _run(self) -> None:
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._requests)
+                self._changed.wait_for(lambda: self._requests or self._is_closed)
+                if self._is_closed:
+                    return
                 request = min(self._requests, key=lambda queued: max(queued.failures, _QUIET_ATTEMPTS - 1))
                 self._attempt_start = started = time.monotonic()
                 self._pacer.start_attempt()
@@ -192,5 +201,5 @@ class UploadQueue:
                 # An exiting program waits for a flush, which therefore is not paced.
                 response_seconds = 0.0 if self._flushes else time.monotonic() - started
                 pause_seconds = self._pacer.end_attempt(not is_final, response_seconds)
-                if pause_seconds and self._requests:
+                if pause_seconds and self._requests and not self._is_closed:
                     self._changed.wait(pause_seconds)

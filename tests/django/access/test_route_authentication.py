@@ -15,6 +15,7 @@ def verdict(response: HttpResponse) -> str:
 
 
 @pytest.mark.parametrize("kind", Kind)
+@pytest.mark.slow
 def test_each_caller_gets_the_outcome_in_the_table(site: Site, kind: Kind) -> None:
     """One site serves all routes of a kind, because they have the same audience."""
     wanted = expected(kind)

@@ -219,6 +219,7 @@ OTHERS = [row for row in ROWS if row not in WRITING]
 
 
 @pytest.mark.parametrize("row", WRITING, ids=lambda row: f"{row.method} {row.route}")
+@pytest.mark.slow
 def test_a_write_reaches_only_the_named_tenant(world: World, row: Row) -> None:
     call = call_of(row, world)
     before = world.of_theirs()

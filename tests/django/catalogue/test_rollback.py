@@ -94,6 +94,7 @@ def test_a_deletion_during_a_job_is_applied_although_the_clock_was_set_back(ledg
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
+@pytest.mark.generated
 def test_every_profile_counts_once_in_a_history_of_rollbacks_and_clock_steps(ledger: Ledger, seed: int) -> None:
     rng, deployment = random.Random(seed), ledger.deployment
 

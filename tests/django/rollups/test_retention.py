@@ -25,6 +25,7 @@ def ulids(records: type[BlockRecord | RollupRecord], *states: BlockState) -> set
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.slow
 def test_a_rollup_is_visible_with_its_block_or_within_its_own_period(scene: Scene, seed: int, monkeypatch) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(retention_preview, "database_now_ns", lambda: scene.now_ns)

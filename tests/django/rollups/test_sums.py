@@ -161,6 +161,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 @pytest.mark.slow
 @pytest.mark.usefixtures("step_blocks", "daily_periods")
 @pytest.mark.parametrize(("seed", "share"), [(1, 0.5), (2, 0.05)])
+@pytest.mark.generated
 def test_sums_agree_with_profiles_before_and_after_each_update(tmp_path: Path, seed: int, share: float) -> None:
     with in_process(tmp_path, START_MS) as deployment:
         site = Site(deployment, seed, share)

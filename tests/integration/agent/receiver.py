@@ -17,6 +17,8 @@ from tests.support.cluster.cluster import ROOT, clean_environment
 from tests.support.waiting import HANG_SECONDS, wait_for
 
 PROGRAMS = Path(__file__).parent / "programs"
+#: What the command ``phlare`` runs. ``python -m phlareweb.cli`` would import every subcommand.
+PHLARE = [sys.executable, "-c", "from phlareweb.entry import phlare; phlare()"]
 #: The profile that a sample type refers to by default, where several profiles have it.
 _MAIN_PROFILES = {"calls": "calls", "cpu": "process_cpu", "queries": "sql", "wall": "wall"}
 
@@ -46,7 +48,7 @@ class ProfileReceiver(ThreadingHTTPServer):
 
     def phlare_run(self, *options: str) -> list[str]:
         """Return the ``phlare run`` arguments to put before a command to profile it."""
-        return [sys.executable, "-m", "phlareweb.cli", "run", "--url", self.url, *options, "--"]
+        return [*PHLARE, "run", "--url", self.url, *options, "--"]
 
     def profile(self, command: Sequence[str], *options: str, **variables: str) -> subprocess.CompletedProcess[str]:
         """Run a command under ``phlare run``, and wait until it has succeeded and a profile has arrived."""

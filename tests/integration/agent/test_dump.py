@@ -18,6 +18,7 @@ import pytest
 from phlareweb.agent.delivery.dumps import decode_dump, dump_address, profiled_pids
 from phlareweb.attach.processes import family_of
 from phlareweb.cli.dump_view.collection import collect_dumps
+from tests.integration.agent.receiver import PHLARE
 from tests.integration.agent.workloads import PROGRAMS
 from tests.support.agent.interpreters import interpreter
 from tests.support.cluster.cluster import ROOT, clean_environment, free_port
@@ -25,7 +26,6 @@ from tests.support.waiting import HANG_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
 
-PHLARE = [sys.executable, "-c", "from phlareweb.entry import phlare; phlare()"]
 RUN, STUCK = [*PHLARE, "run", "--"], str(PROGRAMS / "stuck.py")
 NOBODY = 65534
 DEADLOCK = (

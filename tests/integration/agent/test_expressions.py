@@ -9,12 +9,10 @@ import sys
 
 import pytest
 
-from tests.integration.agent.receiver import run
+from tests.integration.agent.receiver import PHLARE, run
 from tests.integration.agent.workloads import MANY_SAMPLES
 
 pytestmark = pytest.mark.integration
-
-PHLARE = [sys.executable, "-c", "from phlareweb.entry import phlare; phlare()"]
 
 
 def test_the_shares_of_two_expressions_in_a_line_are_right(receiver, tmp_path):

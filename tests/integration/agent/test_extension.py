@@ -85,6 +85,7 @@ def test_a_plan_thins_only_ordinary_calls_and_their_weights_add_up(profile: Prof
 
 
 @pytest.mark.default_pace
+@pytest.mark.release
 def test_thinned_samples_give_each_function_its_true_time(receiver: ProfileReceiver) -> None:
     report = json.loads(receiver.profile([sys.executable, "thinned.py"]).stdout)
 

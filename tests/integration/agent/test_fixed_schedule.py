@@ -103,6 +103,7 @@ def test_random_requests_are_rarely_taken_for_a_schedule(count_positives, burst_
     ("kind", "seconds", "idle"), [("fixed_schedule", "2.5", "1"), ("fixed_schedule_between_ticks", "1.5", "5")]
 )
 @pytest.mark.default_pace
+@pytest.mark.release
 def test_work_on_a_fixed_schedule_is_attributed_to_its_function(
     receiver: ProfileReceiver, kind: str, seconds: str, idle: str
 ) -> None:
@@ -114,6 +115,7 @@ def test_work_on_a_fixed_schedule_is_attributed_to_its_function(
 
 
 @pytest.mark.default_pace
+@pytest.mark.release
 def test_a_fixed_schedule_on_one_core_is_right_or_has_a_notice(receiver: ProfileReceiver) -> None:
     confined = ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0)))]
     done = receiver.profile([*confined, sys.executable, "known_costs.py", "fixed_schedule", "2.5"])

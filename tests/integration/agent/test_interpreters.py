@@ -17,6 +17,7 @@ from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.agent.hook_contract import check_contract
 from tests.support.agent.interpreters import interpreter
 from tests.support.agent.stack_links import assert_linked
+from tests.support.cases import for_release
 from tests.support.cluster.cluster import ROOT
 from tests.support.waiting import wait_for
 
@@ -69,7 +70,7 @@ def profile(receiver: ProfileReceiver, request: pytest.FixtureRequest) -> Profil
 
 
 @pytest.mark.parametrize("kind", ["threads", "asyncio"])
-@pytest.mark.parametrize("python", ["default", "3.12", "3.14", "3.15", *FALLBACKS])
+@pytest.mark.parametrize("python", ["no-compiler", *for_release("default", "3.12", "3.14", "3.14t")])
 def test_cpu_time_has_the_right_function_and_label(
     receiver: ProfileReceiver, profile: Profile, python: str, kind: str
 ) -> None:
@@ -83,7 +84,7 @@ def test_cpu_time_has_the_right_function_and_label(
     assert receiver.total("wall", "serve_async" if kind == "asyncio" else "wait", step="parse") > 0
 
 
-@pytest.mark.parametrize("python", ["default", "3.12", "3.14", "3.15", *FALLBACKS])
+@pytest.mark.parametrize("python", ["default", "3.12", *FALLBACKS, *for_release("3.14")])
 def test_a_task_leaves_the_wall_time_to_the_task_that_it_awaits(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
@@ -94,7 +95,7 @@ def test_a_task_leaves_the_wall_time_to_the_task_that_it_awaits(
         assert receiver.total("wall", work.__name__, task=name) > 0.8 * receiver.total("wall", task=name), name
 
 
-@pytest.mark.parametrize("python", ["3.12", "3.15", *FALLBACKS])
+@pytest.mark.parametrize("python", ["3.12", *FALLBACKS])
 def test_a_wait_in_a_child_task_or_a_pool_has_the_line_that_started_it(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
@@ -199,6 +200,7 @@ def test_an_unsupported_child_is_reported_once_and_not_in_its_own_output(receive
     assert ("Python 3.10" in line, done.returncode) == (True, 0)
 
 
+@pytest.mark.release
 def test_an_extension_that_the_newest_python_built_profiles_an_older_one(
     receiver: ProfileReceiver, tmp_path: Path
 ) -> None:
@@ -211,6 +213,7 @@ def test_an_extension_that_the_newest_python_built_profiles_an_older_one(
     wait_for(lambda: receiver.cpu_seconds("parse", step="parse") > 0, "the CPU time arrives")
 
 
+@pytest.mark.release
 def test_each_package_of_the_server_has_a_wheel_for_the_newest_python() -> None:
     options = ["--quiet", "--dry-run", "--only-binary=:all:", "--requirement", ROOT / "requirements.txt"]
 
@@ -219,7 +222,7 @@ def test_each_package_of_the_server_has_a_wheel_for_the_newest_python() -> None:
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.parametrize("python", ["3.12", "3.13", "3.14", "3.14t", "3.15"])
+@pytest.mark.parametrize("python", ["3.14t", *for_release("3.12", "3.13", "3.14")])
 def test_every_hook_keeps_the_contract(python: str, tmp_path: Path) -> None:
     """Only libraries in pure Python can be imported from this environment."""
     packages = "anyio asgiref celery django flask httpcore2 jinja2 redis sqlalchemy starlette urllib3 uvicorn werkzeug"

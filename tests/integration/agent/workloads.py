@@ -17,6 +17,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from phlareweb.host.data_dir import redis_socket
+from tests.integration.agent.receiver import PHLARE
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port
 from tests.support.waiting import HANG_SECONDS, wait_for
 
@@ -72,9 +73,7 @@ class Profiled:
 def below_phlare_run(cluster: Cluster, service: str, *options: str) -> Profiled:
     """Return a ``Profiled`` that starts commands under `phlare run`."""
     url = f"http://127.0.0.1:{cluster.port}"
-    return Profiled(
-        cluster, service, (PYTHON, "-m", "phlareweb.cli", "run", "--url", url, "--service", service, *options, "--")
-    )
+    return Profiled(cluster, service, (*PHLARE, "run", "--url", url, "--service", service, *options, "--"))
 
 
 @dataclass(frozen=True)

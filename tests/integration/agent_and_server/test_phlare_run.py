@@ -18,6 +18,7 @@ from tests.integration.agent.workloads import (
     Script,
     below_phlare_run,
 )
+from tests.support.cases import all_for_release_but
 from tests.support.clients.toolchains import require
 from tests.support.cluster.cluster import ROOT, Cluster
 from tests.support.waiting import HANG_SECONDS
@@ -40,7 +41,7 @@ def functions(cluster: Cluster, selector: str, profile_type: str) -> dict[str, i
     return {one["name"]: one["self"] for one in json.loads(output.stdout)["functions"]}
 
 
-@pytest.mark.parametrize("name", WORKLOADS)
+@pytest.mark.parametrize("name", all_for_release_but(WORKLOADS, "script", "spawned-pool", "gunicorn", "celery"))
 def test_each_workload_is_recorded_under_its_labels_within_ten_percent(cluster: Cluster, name: str) -> None:
     workload, profiled = WORKLOADS[name], below_phlare_run(cluster, f"run-{name}")
 

@@ -24,7 +24,7 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.formats.datadog import ALLOCATED, ALLOCATIONS, CPU, DELAY, EXCEPTIONS, IN_USE, OBJECTS, TYPES, WALL
 from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 HERE = Path(__file__).parent / "datadog"
 #: In a shorter run, loading the profilers would take most of the CPU time.

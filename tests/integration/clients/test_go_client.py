@@ -20,7 +20,7 @@ from tests.support.clients.toolchains import go_program
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import HANG_SECONDS
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 HERE = Path(__file__).parent
 RECORDING = HERE.parents[2] / "ingest" / "demo" / "recordings" / "go_cpu_1.pb.gz"

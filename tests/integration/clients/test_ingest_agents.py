@@ -10,7 +10,7 @@ from tests.support.clients.profiled_program import CPU, Program, run_program
 from tests.support.clients.toolchains import go_program, node_project, python_with, require
 from tests.support.cluster.cluster import Cluster
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 HERE = Path(__file__).parent
 WALL = "wall:wall:nanoseconds:wall:nanoseconds"

@@ -12,7 +12,7 @@ from tests.support.clients.toolchains import require, run
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 #: In this mode the agent sends neither its application's name nor its labels, and logs a warning.
 SERVICE = "unknown_service"

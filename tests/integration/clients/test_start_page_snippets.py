@@ -267,11 +267,13 @@ PROGRAMS: dict[str, tuple[Callable[[Desk], None], str, str]] = {
     "curl": (curl, "wall:wall:nanoseconds::", "inner"),
     "otlp": (otlp, CPU, "checkout"),
 }
+#: These download and build their agents.
+BUILT = ("go", "node", "java", "otlp")
 
 
 @pytest.mark.parametrize(
     ("desk", "name"),
-    [pytest.param(name, name, id=name, marks=[pytest.mark.release] if name == "otlp" else []) for name in PROGRAMS],
+    [pytest.param(name, name, id=name, marks=[pytest.mark.release] * (name in BUILT)) for name in PROGRAMS],
     indirect=["desk"],
 )
 def test_a_program_with_the_snippet_is_in_the_flame_graphs(desk: Desk, name: str) -> None:

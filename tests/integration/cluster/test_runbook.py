@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from ingest.operations.disk_forecast import BUCKET_DISK
+from tests.support.cases import all_for_release_but
 from tests.support.clients.scripted_server import Script, ScriptedResponse, serving
 from tests.support.cluster.alerts import RULES, commands_of, reading, run_shell_line, would_fire
 from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
@@ -346,7 +347,9 @@ def test_every_alert_has_a_scenario() -> None:
 
 @pytest.mark.slow
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
-@pytest.mark.parametrize("name", STORIES)
+@pytest.mark.parametrize(
+    "name", all_for_release_but(STORIES, "PhlareIngesterAway", "PhlareUploadsStopped", "PhlareProfilesRejected")
+)
 def test_an_alert_fires_on_its_fault_and_resolves_by_its_runbook(scene: Scene, name: str) -> None:
     scene.cluster.wait_until_whole(3)
     wait_for(

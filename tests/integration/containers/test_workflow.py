@@ -12,8 +12,8 @@ from tests.support.hosts.images import build, run_step
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
 
-JOB = yaml.safe_load((ROOT / ".github" / "workflows" / "ci.yml").read_text())["jobs"]["stage"]
-PREPARATION, STAGE = (step["run"] for step in JOB["steps"] if "run" in step)
+JOB = yaml.safe_load((ROOT / ".github" / "workflows" / "ci.yml").read_text())["jobs"]["tests"]
+PREPARATION, RUN = (step["run"] for step in JOB["steps"] if "run" in step)
 
 
 @pytest.fixture(scope="module")
@@ -21,20 +21,16 @@ def container(tmp_path_factory):
     dockerfile = f"FROM {JOB['container']['image']}\nENV HOME=/root GITHUB_WORKSPACE=/checkout\nWORKDIR /checkout"
     image = build(dockerfile, ROOT, tmp_path_factory.mktemp("workflow") / "root")
     run_step(image, PREPARATION)
-    # In place of the actions "checkout" and "cache".
+    # In place of the action "checkout".
     subprocess.run(["git", "clone", "--depth=1", ROOT.as_uri(), image.root / "checkout"], check=True)
-    shutil.copytree(kernel_cache.root(), image.root / "root/.cache/phlareweb-tests/kernels")
     yield image
     shutil.rmtree(image.root)
 
 
-@pytest.mark.parametrize("stage", ["docs", "unit", "lint"])
-def test_the_first_stages_need_nothing_else(container, stage, capfd):
-    run_step(container, STAGE.replace("${{ matrix.stage }}", stage))
-    assert f"== {stage} took" in capfd.readouterr().out
-
-
-def test_the_distributions_old_node_is_rejected_before_any_test(container, capfd):
+def test_what_the_actions_install_is_named_before_any_test_if_it_is_missing(container, capfd):
     with pytest.raises(subprocess.CalledProcessError, match="status 2"):
-        run_step(container, ".ci/run pages")
-    assert "Node 20 or later" in capfd.readouterr().err
+        run_step(container, RUN)
+
+    errors = capfd.readouterr().err
+    assert [name for name in ("micromamba", "Go 1.27", "Node 26") if f"CI needs {name}" not in errors] == []
+    assert "CI needs python" not in errors

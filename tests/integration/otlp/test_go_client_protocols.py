@@ -16,7 +16,7 @@ from tests.support.clients.toolchains import go_program
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 SOURCE = Path(__file__).parent / "connect_go"
 PUSH, TYPES = "push.v1.PusherService/Push", "querier.v1.QuerierService/ProfileTypes"

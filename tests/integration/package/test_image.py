@@ -26,7 +26,7 @@ from tests.support.cluster.marked_profiles import counted_marks, marked_profile,
 from tests.support.hosts.images import CERTIFICATES, HOST_CERTIFICATES, bootstrap
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(3600), pytest.mark.release]
 
 BASE = "python:3.15-slim-bookworm"
 

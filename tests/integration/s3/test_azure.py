@@ -13,7 +13,7 @@ from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.cluster.marked_profiles import counted_marks, marked_profile, push
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 DAY_NS = 86_400 * 10**9
 SINGLE = ("--ingesters=1", "--zones=1")

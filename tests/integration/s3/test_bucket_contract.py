@@ -32,8 +32,8 @@ from tests.support.storage.permissions import unreadable
 pytestmark = pytest.mark.integration
 
 #: Each is installed and started once, by one worker.
-SEAWEEDFS = pytest.param("seaweedfs", marks=[pytest.mark.external, pytest.mark.xdist_group("seaweedfs")])
-AZURITE = pytest.param("azurite", marks=[pytest.mark.external, pytest.mark.xdist_group("azurite")])
+SEAWEEDFS = pytest.param("seaweedfs", marks=[pytest.mark.release, pytest.mark.xdist_group("seaweedfs")])
+AZURITE = pytest.param("azurite", marks=[pytest.mark.release, pytest.mark.xdist_group("azurite")])
 WITH_PERMISSIONS = ("folder", "django folder", "fake", "depth-first fake", SEAWEEDFS, AZURITE)
 #: These list ``a/`` before ``a-b/``.
 DEPTH_FIRST = ("depth-first fake", "seaweedfs")

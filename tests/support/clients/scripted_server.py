@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -38,12 +39,13 @@ class Script:
 @contextmanager
 def serving(*responses: ScriptedResponse) -> Iterator[Script]:
     """Serve the responses in order on a free port."""
-    script = Script(list(responses))
+    script, connections = Script(list(responses)), list[socket.socket]()
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def handle(self) -> None:
+            connections.append(self.connection)
             with suppress(ConnectionResetError):  # a client may close its connection without reading a response
                 super().handle()
 
@@ -74,3 +76,6 @@ def serving(*responses: ScriptedResponse) -> Iterator[Script]:
         server.shutdown()
         thread.join()
         server.server_close()
+        for connection in connections:  # a client's pool may keep one open, and with it a thread of the server
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RD)

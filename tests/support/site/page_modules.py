@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import json
+import os
 import shutil
 import subprocess
 from functools import cache
@@ -11,6 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+
+from tests.support.cluster.launcher import OWNER_VARIABLE
 
 ROOT = Path(__file__).resolve().parents[3]
 NODE = shutil.which("node")
@@ -38,6 +41,7 @@ def in_node(module: str, expression: str, data: object = None) -> Any:
 def _engine(node: str) -> subprocess.Popen[str]:
     """Start one process for all tests, because starting Node.js takes longer than any of the tests."""
     program = Path(__file__).with_name("script_engine.mjs")
-    engine = subprocess.Popen([node, program], text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    variables = {name: value for name, value in os.environ.items() if name != OWNER_VARIABLE}
+    engine = subprocess.Popen([node, program], env=variables, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     atexit.register(engine.communicate)
     return engine

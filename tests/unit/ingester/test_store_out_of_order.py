@@ -205,6 +205,7 @@ def test_out_of_order_heads_count_towards_memory_limits_and_are_sealed_with_the_
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.generated
 def test_in_order_blocks_never_overlap_and_contain_every_acknowledged_profile(ingesters: Ingesters, seed: int) -> None:
     rng = random.Random(seed)
     store = ingesters.open()

@@ -30,6 +30,7 @@ def shown(run, expression: str, **variables: str) -> str:
     return ended.stdout.strip()
 
 
+@pytest.mark.slow
 def test_all_invalid_settings_are_reported_at_once_without_a_traceback(run):
     ended = run(
         "manage.py",

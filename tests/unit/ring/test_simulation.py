@@ -79,6 +79,7 @@ def play(seeds: range) -> Counter[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first_seed", range(0, HISTORIES, HISTORIES_PER_TEST))
+@pytest.mark.generated
 def test_the_invariants_hold_and_most_queries_succeed(first_seed: int) -> None:
     counts = play(range(first_seed, first_seed + HISTORIES_PER_TEST))
     assert counts["complete queries"] > counts["failed queries"] > 0

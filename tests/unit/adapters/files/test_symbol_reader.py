@@ -88,6 +88,7 @@ def test_a_function_that_the_compiler_split_keeps_its_name(tmp_path: Path, debug
     assert {frames[-1].system_name for frames in found} == {"_Z5totalPKli"}
 
 
+@pytest.mark.release
 def test_go_function_name_may_look_like_a_split_suffix(tmp_path: Path) -> None:
     source = "package main\n//go:noinline\nfunc cold(n int) int { return n * n }\nfunc main() { println(cold(10)) }\n"
     (tmp_path / "main.go").write_text(source)

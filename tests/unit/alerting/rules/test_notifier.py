@@ -21,7 +21,10 @@ from ingest.alerting.rules.notifier import (
     shut_down,
 )
 from ingest.alerting.rules.silences import Silence, matchers_of
+from tests.support.closing import closes_every
 from tests.support.waiting import wait_for
+
+closed_notifiers = closes_every(Notifier)
 
 MINUTE_MS = 60_000
 ABOUT = AlertOrigin("https://shop.example", "", MINUTE_MS)

@@ -2,13 +2,14 @@
 
 import pytest
 
+from tests.support.cases import all_for_release_but
 from tests.support.drill.recording import load
 from tests.support.drill.replay import replay
 from tests.support.drill.scenarios import FAULT_SECONDS, SCENARIOS, TENANTS, violations
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("tenant", TENANTS)
+@pytest.mark.parametrize("tenant", all_for_release_but(TENANTS, "south"))
 def test_each_outage_is_announced_once_with_its_line_and_its_victims(tenant: str) -> None:
     ticks = list(replay(load(tenant)))
 

@@ -40,6 +40,7 @@ def history_of(seed: int, minutes: int, *events: Event, hosts: str = "abc") -> H
 @pytest.mark.slow
 @pytest.mark.parametrize("gap", ["network_cut", "overload"])
 @pytest.mark.parametrize(("seed", "hosts", "delay"), [(0, "abc", 2), (1, "aaa", -3), (2, "aab", -9)])
+@pytest.mark.generated
 def test_lost_uploads_are_no_outage_and_hide_none(gap: str, seed: int, hosts: str, delay: int) -> None:
     """The service ``search`` is killed ``delay`` minutes after the end of the gap."""
     random = Random(seed)

@@ -71,6 +71,7 @@ def fails_for_a_frequent_route(document: dict[str, Any]) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(14))
+@pytest.mark.generated
 def test_neither_rare_routes_nor_a_larger_size_let_a_clear_regression_pass(seed: int) -> None:
     regression = Regression(seed)
     wider = {"routes": regression.more_routes}

@@ -48,6 +48,7 @@ def cpu_seconds(folder: Path, query: str) -> float:
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_large_profiles_cost_no_more_per_sample(tmp_path: Path) -> None:
     store(tmp_path / "small", 20)
     store(tmp_path / "large", 1000)

@@ -62,6 +62,7 @@ def test_the_range_cuts_inside_of_blocks(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("chosen", [slice(-1), slice(None), slice(-1, None)], ids=["whole", "mixed", "empty"])
 @pytest.mark.parametrize("service", ["cart", "checkout", "mail"])
+@pytest.mark.generated
 def test_a_service_in_a_shared_block_has_its_part_of_the_tree(
     service: str, chosen: slice, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -15,6 +15,7 @@ import pytest
 
 from phlareweb.pytest_budget import function_time
 from phlareweb.pytest_budget.function_time import measured
+from collections import Counter
 
 #: Close to the recursion limit, leaving room for pytest's own frames.
 DEPTH = sys.getrecursionlimit() - 200
@@ -24,16 +25,16 @@ class WorkClock:
     """A CPU clock that advances only when a function of this file spends a second."""
 
     def __init__(self) -> None:
-        self._spenders: list[int] = []  # appending is thread-safe
+        self._by_thread: Counter[int] = Counter()  # each thread changes only its own item
 
     def spend(self) -> None:
-        self._spenders.append(threading.get_ident())
+        self._by_thread[threading.get_ident()] += 1
 
     def process_time(self) -> float:
-        return len(self._spenders)
+        return sum(self._by_thread.values())
 
     def thread_time(self) -> float:
-        return self._spenders.count(threading.get_ident())
+        return self._by_thread[threading.get_ident()]
 
 
 CLOCK = WorkClock()

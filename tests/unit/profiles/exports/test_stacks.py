@@ -199,6 +199,7 @@ def with_repeated_name(name_chars: int, depth: int) -> StackProfile:
         (ExportFormat.SVG, lambda: with_repeated_name(5000, 200)),
     ],
 )
+@pytest.mark.generated
 def test_an_export_that_outgrows_its_tree_reserves_its_memory(chosen, make_profile) -> None:
     encode, profile = EXPORTERS[chosen].encode, make_profile()
     encode(build_profile(STACKS), CAPTION, 0)  # loads the kernels

@@ -29,7 +29,10 @@ from phlareweb.agent.delivery.push_client import (
 from phlareweb.agent.delivery.spool import Spool
 from phlareweb.agent.delivery.upload_queue import MAX_BYTES, MAX_REQUESTS, UploadQueue
 from tests.support.clients.scripted_server import ScriptedResponse, serving
+from tests.support.closing import closes_every
 from tests.support.waiting import wait_for
+
+closed_queues = closes_every(UploadQueue)
 
 ACKNOWLEDGED = ScriptedResponse(200, headers=(("Phlare-Push-Id", "1"),))
 

@@ -19,8 +19,11 @@ from phlareweb.agent.delivery.push_client import NoOwnServerError, PushError, Pu
 from phlareweb.agent.delivery.spool import MAX_AGE_NS, MAX_BYTES, Spool
 from phlareweb.agent.delivery.spool_sender import SpoolSender
 from phlareweb.agent.delivery.upload_queue import MAX_REQUESTS, UploadQueue
+from tests.support.closing import closes_every
 from tests.support.cluster.cluster import ROOT
 from tests.support.waiting import HANG_SECONDS
+
+closed_queues = closes_every(UploadQueue)
 
 SHOP = Destination("http://ann:hunter2@profiles:4040", "phl_secret", "shop", 10)
 

@@ -93,6 +93,7 @@ def run_entry_point(command: str, folder: Path) -> tuple[dict[str, Any], str]:
         "celery -A phlareweb worker --help",
     ],
 )
+@pytest.mark.generated
 def test_an_entry_point_ignores_foreign_variables_and_logs_them_once(command: str, tmp_path: Path) -> None:
     seen, log = run_entry_point(command, tmp_path)
     assert seen["is_our_broker"]
