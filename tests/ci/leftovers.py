@@ -1,7 +1,7 @@
 """A pytest plugin that fails a file's last test if the file has left a thread or a process behind.
 
-Such a thread would allocate, log and take the GIL during later tests. What a fixture of the whole session starts is
-exempt. A process is recognised by a variable that it inherits, so it is found even if its parent has exited.
+Such a thread would allocate, log and take the GIL during later tests. What a fixture of a session or a package starts
+is exempt. A process is recognised by a variable that it inherits, so it is found even if its parent has exited.
 """
 
 import os
@@ -63,7 +63,7 @@ def _describe(started: threading.Thread | launcher.LaunchedProcess | psutil.Proc
 
 @pytest.hookimpl(wrapper=True)
 def pytest_fixture_setup(fixturedef: pytest.FixtureDef[object]) -> Iterator[None]:
-    if fixturedef.scope != "session":
+    if fixturedef.scope not in ("session", "package"):
         return (yield)
     before = _started()
     with pytest.MonkeyPatch.context() as patch:

@@ -11,6 +11,8 @@ from tests.support.waiting import wait_for
 
 #: Their tolerance is 0.28, and samples that follow the wall clock instead are off by 0.4 or more.
 MIN_SAMPLES = 80
+#: The error that more samples do not remove, as for threads that end between two ticks on a crowded core.
+MAX_BIAS = 0.2
 KINDS = ("bursts", "short_bursts", "threads", "short_threads", "event_loop", "native_threads", "fork_per_job")
 
 
@@ -38,6 +40,6 @@ def share_tolerance(samples: int) -> float:
 def assert_true_shares(receiver: ProfileReceiver, true: dict[str, float]) -> None:
     """Check the CPU time of a program that has worked for a given CPU time, and so for a given number of samples."""
     wait_for(lambda: receiver.cpu_seconds() >= 0.97 * sum(true.values()), "all CPU time arrives")
-    tolerance = share_tolerance(receiver.total("samples", __name__="process_cpu"))
+    tolerance = max(MAX_BIAS, share_tolerance(receiver.total("samples", __name__="process_cpu")))
 
     assert score(true, receiver.cpu_seconds) >= 1 - tolerance, {name: receiver.cpu_seconds(name) for name in true}

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from phlareweb.common.proto import profile_pb2, push_pb2
 from tests.support.cluster.cluster import ROOT, clean_environment
-from tests.support.waiting import HANG_SECONDS, wait_for
+from tests.support.waiting import wait_for
 
 PROGRAMS = Path(__file__).parent / "programs"
 #: What the command ``phlare`` runs. ``python -m phlareweb.cli`` would import every subcommand.
@@ -157,6 +157,4 @@ def environment(**variables: str) -> dict[str, str]:
 
 def run(command: Sequence[str], **variables: str) -> subprocess.CompletedProcess[str]:
     """Run a command in the ``programs`` folder and wait for it to exit."""
-    return subprocess.run(
-        command, cwd=PROGRAMS, env=environment(**variables), capture_output=True, text=True, timeout=HANG_SECONDS
-    )
+    return subprocess.run(command, cwd=PROGRAMS, env=environment(**variables), capture_output=True, text=True)

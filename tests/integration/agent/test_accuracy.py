@@ -12,7 +12,7 @@ import pytest
 from tests.integration.agent.accuracy import KINDS, assert_true_shares, score, true_costs
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, run
 from tests.integration.agent.services import shown_shares
-from tests.support.cases import cases
+from tests.support.cases import all_for_release_but, for_release
 from tests.support.cluster.cluster import ROOT
 from tests.support.waiting import wait_for
 
@@ -28,11 +28,12 @@ def scenario(receiver: ProfileReceiver, name: str, *options: str, **variables: s
 
 
 @pytest.mark.default_pace
-@pytest.mark.parametrize("kind", cases([*KINDS, "system_calls"], oldest=["threads"]))
+@pytest.mark.parametrize("kind", all_for_release_but([*KINDS, "system_calls"], "threads", "event_loop", "fork_per_job"))
 def test_cpu_time_is_attributed_to_the_function_that_used_it(receiver: ProfileReceiver, kind: str) -> None:
     idle = "0.1" if kind == "bursts" else "0.4"
+    seconds = "2" if kind == "system_calls" else "1"  # a long system call gets one sample
 
-    done = receiver.profile([sys.executable, "known_costs.py", kind, "1", idle])
+    done = receiver.profile([sys.executable, "known_costs.py", kind, seconds, idle])
 
     assert_true_shares(receiver, true_costs(done.stdout))
 
@@ -70,6 +71,7 @@ def test_without_the_native_extension_the_main_thread_is_accurate_and_missing_fe
     assert "locks, exceptions, allocations" in done.stderr
 
 
+@pytest.mark.release
 def test_a_running_generator_has_its_callers_when_another_thread_samples_it(receiver: ProfileReceiver) -> None:
     program = """if True:
         import time
@@ -85,7 +87,7 @@ def test_a_running_generator_has_its_callers_when_another_thread_samples_it(rece
     assert sum(sample.value for sample in without_callers) < 0.06 * sum(sample.value for sample in samples)
 
 
-@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("loop", ["asyncio", *for_release("uvloop")])
 def test_a_coroutine_has_its_callers_and_an_idle_task_only_wall_time(receiver: ProfileReceiver, loop: str) -> None:
     scenario(receiver, f"{loop}_tasks")
     wait_for(lambda: receiver.total("wall", "idle", task="idle-_") > 0, "the idle task has wall time")
@@ -103,6 +105,7 @@ def test_garbage_collection_has_its_own_frame(receiver: ProfileReceiver) -> None
     assert receiver.cpu_seconds("[garbage collection]") == pytest.approx(seconds, rel=0.35)
 
 
+@pytest.mark.release
 def test_a_python_thread_that_exits_is_not_mistaken_for_a_native_thread(receiver: ProfileReceiver) -> None:
     scenario(receiver, "exiting_threads")
     wait_for(lambda: receiver.cpu_seconds("digest") > 0, "the CPU time arrives")

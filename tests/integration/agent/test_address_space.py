@@ -4,6 +4,7 @@ import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.agent.interpreters import interpreter
+from tests.support.cases import for_release
 
 pytestmark = pytest.mark.integration
 
@@ -18,7 +19,7 @@ print(re.search(r"VmPeak:\\s*(\\d+)", open("/proc/self/status").read())[1])
 
 @pytest.mark.parametrize(
     ("python", "options", "max_mib"),
-    [("default", (), 45), ("default", ("--memory",), 70), ("3.12", (), 45), ("3.15", (), 45)],
+    [("default", ("--memory",), 70), *for_release(("default", (), 45), ("3.12", (), 45), ("3.15", (), 45))],
 )
 def test_the_documented_address_space_suffices(
     receiver: ProfileReceiver, python: str, options: tuple, max_mib: int

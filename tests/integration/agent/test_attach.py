@@ -20,6 +20,7 @@ from phlareweb.attach.sampler import Sampler, find_program
 from phlareweb.attach.windows import Window, windows
 from tests.integration.agent.accuracy import score, true_costs
 from tests.integration.agent.receiver import PROGRAMS
+from tests.support.cases import all_for_release_but
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.integration
@@ -49,7 +50,9 @@ def seconds_by_function(profiles: Iterable[Window]) -> Counter[str]:
     return seconds
 
 
-@pytest.mark.parametrize("kind", ["bursts", "short_bursts", "threads", "native_threads", "fork_per_job"])
+@pytest.mark.parametrize(
+    "kind", all_for_release_but(["bursts", "short_bursts", "threads", "native_threads", "fork_per_job"], "threads")
+)
 def test_cpu_time_is_attributed_to_the_function_that_used_it(kind: str) -> None:
     # The program starts its work after the sampler has attached.
     code = (

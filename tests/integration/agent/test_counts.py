@@ -55,6 +55,7 @@ def test_concurrent_and_failing_requests_are_counted_with_the_lines_of_their_que
 
 
 @pytest.mark.parametrize(("program", "thread"), [("flask", "MainThread"), ("fastapi", "AnyIO worker thread")])
+@pytest.mark.release
 def test_requests_shorter_than_a_tick_have_the_cpu_time_that_they_measured(
     receiver: ProfileReceiver, program: str, thread: str
 ) -> None:
@@ -78,6 +79,7 @@ def test_a_sample_is_labelled_if_and_only_if_it_is_metered(receiver: ProfileRece
     assert json.loads(done.stdout).keys() == {"labelled=True metered=True", "labelled=False metered=False"}
 
 
+@pytest.mark.release
 def test_a_frequent_route_has_the_cpu_time_that_it_measured(receiver: ProfileReceiver) -> None:
     calls, seconds = json.loads(receiver.profile([sys.executable, "frequent_requests.py"]).stdout)
     wait_for(lambda: receiver.total("calls") == calls, "all calls arrive")

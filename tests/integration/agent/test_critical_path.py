@@ -64,19 +64,20 @@ def test_middleware_keep_alives_and_forgotten_work_change_no_line(seed: int) -> 
     ("stack", "loop"),
     [
         ("starlette_middleware", "uvloop"),
+        ("fastapi_events", "asyncio"),
+        ("sse_starlette", "uvloop"),
+        ("anyio_pipeline", "asyncio"),
         ("django_asgi", "asyncio"),
-        *for_release(
-            ("fastapi_events", "asyncio"),
-            ("sse_starlette", "uvloop"),
-            ("anyio_pipeline", "asyncio"),
-            ("aiohttp_server", "uvloop"),
-            ("litestar_events", "asyncio"),
-            ("openai_stream", "uvloop"),
-        ),
-        pytest.param("asyncpg_pool", "uvloop", marks=[needs_postgresql, pytest.mark.release]),
+        ("aiohttp_server", "uvloop"),
+        pytest.param("asyncpg_pool", "uvloop", marks=needs_postgresql),
+        ("litestar_events", "asyncio"),
+        ("openai_stream", "uvloop"),
     ],
 )
+@pytest.mark.release
+@pytest.mark.alone
 def test_each_line_of_a_real_stack_has_its_share(stack: str, loop: str) -> None:
+    """On a crowded machine, a third of a request is spent running its libraries, which the reference leaves out."""
     lines = measure_stack(stack, loop)
 
     assert lines.error < TOLERANCE, lines
@@ -113,7 +114,7 @@ def test_a_run_has_the_waits_of_its_jobs_and_workers(receiver: ProfileReceiver, 
     assert seconds("") <= 1.1 * receiver.total("duration", __name__="runs") / 1e9
 
 
-@pytest.mark.parametrize("kind", ["run", "call"])
+@pytest.mark.parametrize("kind", ["call", *for_release("run")])
 @pytest.mark.parametrize("name", blocked_loop.CASES)
 def test_code_that_blocks_the_loop_has_the_time_by_which_it_delays_a_task(
     receiver: ProfileReceiver, name: str, kind: str

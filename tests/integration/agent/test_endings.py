@@ -13,6 +13,7 @@ import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.agent.containers import CONTAINER
+from tests.support.cases import for_release
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.integration
@@ -192,7 +193,7 @@ ROLES = {
 WAITING = "def wait_for_uploads(): agent.flush(); time.sleep(2.5); agent.flush()\n"
 
 
-@pytest.mark.parametrize(("end", "frame"), [("{}[1]", "KeyError"), ("os.abort()", "signal SIGABRT")])
+@pytest.mark.parametrize(("end", "frame"), [("{}[1]", "KeyError"), *for_release(("os.abort()", "signal SIGABRT"))])
 @pytest.mark.parametrize("role", ROLES)
 def test_every_crash_is_a_failed_run_or_a_death(receiver: ProfileReceiver, role: str, end: str, frame: str) -> None:
     run([*receiver.phlare_run(), *python(WAITING + ROLES[role].replace("END", end))])
@@ -346,7 +347,7 @@ WITH_PORTS = {
 }
 
 
-@pytest.mark.parametrize(("handler", "status"), [("signal.SIG_DFL", 143), ("lambda *_: sys.exit()", 0)])
+@pytest.mark.parametrize(("handler", "status"), [("signal.SIG_DFL", 143), *for_release(("lambda *_: sys.exit()", 0))])
 @pytest.mark.parametrize("program", WITH_PORTS)
 def test_a_program_is_a_server_if_its_main_thread_waits_for_connections(
     receiver: ProfileReceiver, program: str, handler: str, status: int

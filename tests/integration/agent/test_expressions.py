@@ -12,7 +12,7 @@ import pytest
 from tests.integration.agent.receiver import PHLARE, run
 from tests.integration.agent.workloads import MANY_SAMPLES
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 
 def test_the_shares_of_two_expressions_in_a_line_are_right(receiver, tmp_path):

@@ -17,6 +17,7 @@ from tests.integration.agent.programs import linked_stacks, nested_loops, planne
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
 from tests.support.agent.interpreters import interpreter
 from tests.support.agent.stack_links import assert_linked
+from tests.support.cases import for_release
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("sanitizers")]
@@ -40,7 +41,7 @@ def profile(receiver: ProfileReceiver, sanitized: list[str]) -> Profile:
     return run_program
 
 
-@pytest.mark.parametrize("python", ["", "3.14"])
+@pytest.mark.parametrize("python", ["", *for_release("3.14")])
 def test_counts_are_exact_despite_forks_thread_churn_generated_code_and_exits(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
@@ -58,7 +59,7 @@ def test_the_encoder_agrees_with_python(profile: Profile) -> None:
     assert "sanitized" in profile("-c", code)
 
 
-@pytest.mark.parametrize("style", ["sync", "asyncio"])
+@pytest.mark.parametrize("style", ["asyncio", *for_release("sync")])
 @pytest.mark.default_pace
 def test_a_steady_service_has_exact_totals_and_the_stacks_of_a_slow_call(
     receiver: ProfileReceiver, profile: Profile, style: str
@@ -75,6 +76,7 @@ def test_a_steady_service_has_exact_totals_and_the_stacks_of_a_slow_call(
 
 
 @pytest.mark.default_pace
+@pytest.mark.release
 def test_a_plan_thins_only_ordinary_calls_and_their_weights_add_up(profile: Profile) -> None:
     weights = json.loads(profile("planned.py"))
 
@@ -112,7 +114,7 @@ def test_a_cut_stack_has_a_marker_and_its_root(receiver: ProfileReceiver, profil
         assert (one.functions.count("[truncated]"), len(one.functions)) == (1, MAX_FRAMES)
 
 
-@pytest.mark.parametrize("python", ["", "3.12", "3.14"])
+@pytest.mark.parametrize("python", ["", *for_release("3.12", "3.14")])
 def test_tasks_have_their_latest_name_and_the_wall_time_for_which_their_call_awaits_them(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
@@ -130,7 +132,7 @@ def test_tasks_have_their_latest_name_and_the_wall_time_for_which_their_call_awa
 
 
 @pytest.mark.parametrize(
-    ("program", "python"), [("job", ""), ("job", "3.14"), ("django wsgi", ""), ("django asgi", "")]
+    ("program", "python"), [("job", ""), *for_release(("job", "3.14"), ("django wsgi", ""), ("django asgi", ""))]
 )
 def test_a_thread_that_waits_for_a_coroutine_leaves_the_wall_time_to_it(
     receiver: ProfileReceiver, profile: Profile, program: str, python: str
@@ -162,6 +164,7 @@ def test_a_suspended_greenlet_has_wall_time(receiver: ProfileReceiver) -> None:
     assert receiver.total("wall", "pause", task="poll-_") > 0.5e9 * WAIT_SECONDS
 
 
+@pytest.mark.release
 def test_work_in_the_greenlets_of_sqlalchemy_has_the_coroutine_that_awaits_it(receiver: ProfileReceiver) -> None:
     seconds = json.loads(receiver.profile([sys.executable, "recorded.py", "orm_greenlets"]).stdout)
     wait_for(lambda: receiver.total("queries") == 20, "the last upload arrives")
@@ -183,7 +186,7 @@ def test_a_growing_string_counts_once_and_rapid_allocations_are_estimated(receiv
     assert max(one.value for one in receiver.select("inuse_space", "append")) == pytest.approx(TEXT_BYTES, rel=0.25)
 
 
-@pytest.mark.parametrize("python", ["", "3.14"])
+@pytest.mark.parametrize("python", ["", *for_release("3.14")])
 def test_a_lock_is_named_after_the_line_that_uses_it(receiver: ProfileReceiver, profile: Profile, python: str) -> None:
     profile("recorded.py", "locks", python=python)
     wait_for(lambda: receiver.total("hold", "locks") >= 2 * 0.02e9, "both holds arrive")

@@ -18,6 +18,7 @@ from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, run
 from tests.support.agent.interpreters import interpreter
 from tests.support.agent.parked_waits import assert_exact_path
 from tests.support.agent.stack_links import assert_linked
+from tests.support.cases import for_release
 from tests.support.cluster.cluster import ROOT
 from tests.support.waiting import wait_for
 
@@ -46,11 +47,12 @@ def test_the_gil_stays_disabled(receiver: ProfileReceiver, site: Path) -> None:
     assert profile(receiver, site, "-c", code) == "1 False\n"
 
 
-@pytest.mark.parametrize("kind", ["threads", "short_threads", "event_loop"])
+@pytest.mark.parametrize("kind", ["threads", *for_release("short_threads", "event_loop")])
 def test_cpu_time_has_the_right_function(receiver: ProfileReceiver, site: Path, kind: str) -> None:
     assert_true_shares(receiver, true_costs(profile(receiver, site, "known_costs.py", kind, "1")))
 
 
+@pytest.mark.release
 def test_a_thread_with_its_own_copy_of_the_bytecode_has_the_right_lines(receiver: ProfileReceiver, site: Path) -> None:
     code = (
         "import sys, threading, line_costs; sys.stderr = sys.stdout; threading.Thread(target=line_costs.main).start()"

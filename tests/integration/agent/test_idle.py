@@ -124,6 +124,7 @@ def test_an_idle_event_loop_is_polled_rarely_but_its_stall_is_seen(receiver: Pro
 
 
 @pytest.mark.parametrize(("start", "function"), [("sleep()", "short_sleep"), ("asyncio.run(main())", "short_await")])
+@pytest.mark.release
 def test_a_short_wait_of_a_script_is_right_after_a_long_one(
     receiver: ProfileReceiver, start: str, function: str
 ) -> None:

@@ -19,6 +19,7 @@ import pytest
 
 from phlareweb.agent.delivery.cgroups import locate_cgroup
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, ReceivedSample, environment
+from tests.support.cases import all_for_release_but, for_release
 from tests.support.cluster.cluster import free_port
 from tests.support.cluster.queue_redis import QueueRedis
 from tests.support.waiting import HANG_SECONDS, wait_for
@@ -149,7 +150,7 @@ def serving(receiver: ProfileReceiver, command: str, folder: Path, before: Seque
             server.wait()
 
 
-@pytest.mark.parametrize("server", SERVERS)
+@pytest.mark.parametrize("server", all_for_release_but(SERVERS, "sync", "uvicorn", "celery"))
 def test_each_started_call_is_finished_failed_or_running(
     receiver: ProfileReceiver, tmp_path: Path, server: str
 ) -> None:
@@ -182,9 +183,11 @@ def test_each_started_call_is_finished_failed_or_running(
     ("command", "endings"),
     [
         (SERVERS["sync"].replace("--timeout 0", "--timeout 4"), {"SystemExit"}),
-        (SERVERS["uvicorn"].replace("--timeout 0", "--timeout 4"), {"timed out"}),
-        (SERVERS["uwsgi"] + " --harakiri 2", SIGKILL),
-        (SERVERS["celery"] + " --time-limit 2", {"timed out", "SystemExit"}),
+        *for_release(
+            (SERVERS["uvicorn"].replace("--timeout 0", "--timeout 4"), {"timed out"}),
+            (SERVERS["uwsgi"] + " --harakiri 2", SIGKILL),
+            (SERVERS["celery"] + " --time-limit 2", {"timed out", "SystemExit"}),
+        ),
     ],
     ids=["sync", "uvicorn", "uwsgi", "celery"],
 )

@@ -19,6 +19,7 @@ from phlareweb.common.profiles.durations import DurationBucket, DurationHistogra
 from tests.integration.agent.accuracy import share_tolerance
 from tests.integration.agent.programs.timed import PAYMENTS, REPORTS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver, environment, run
+from tests.support.cases import all_for_release_but, for_release
 from tests.support.cluster import postgresql
 from tests.support.cluster.cluster import ROOT, free_port
 from tests.support.waiting import HANG_SECONDS, wait_for
@@ -37,7 +38,10 @@ def wait_for_total(receiver: ProfileReceiver, sample_type: str, total: int, **la
     wait_for(lambda: receiver.total(sample_type, **labels) >= total, f"all {sample_type} arrive")
 
 
-@pytest.mark.parametrize("program", ["django", "django_asgi", "flask", "fastapi", "aiohttp", "celery"])
+@pytest.mark.parametrize(
+    "program",
+    all_for_release_but(["django", "django_asgi", "flask", "fastapi", "aiohttp", "celery"], "django_asgi", "flask"),
+)
 def test_calls_agree_with_a_clock_around_the_application(receiver: ProfileReceiver, program: str) -> None:
     number = "{n}" if program in ("fastapi", "aiohttp") else "<n>"
     report, pay = {"route": f"/v1/report/{number}", "method": "GET"}, {"route": f"/v1/pay/{number}", "method": "POST"}
@@ -74,13 +78,15 @@ def test_calls_agree_with_a_clock_around_the_application(receiver: ProfileReceiv
     "command",
     [
         "gunicorn integrated:plain_wsgi --bind 127.0.0.1:{}",
-        "gunicorn integrated:plain_wsgi --threads 2 --bind 127.0.0.1:{}",
-        "gunicorn integrated:plain_wsgi --worker-class gevent --bind 127.0.0.1:{}",
-        "gunicorn integrated:plain_asgi --worker-class asgi --asgi-lifespan off --bind 127.0.0.1:{}",
-        "integrated gevent_server {}",
         "granian integrated:plain_wsgi --interface wsgi --port {}",
-        "granian integrated:plain_asgi --interface asginl --port {}",
         "uvicorn integrated:plain_asgi --lifespan off --port {}",
+        *for_release(
+            "gunicorn integrated:plain_wsgi --threads 2 --bind 127.0.0.1:{}",
+            "gunicorn integrated:plain_wsgi --worker-class gevent --bind 127.0.0.1:{}",
+            "gunicorn integrated:plain_asgi --worker-class asgi --asgi-lifespan off --bind 127.0.0.1:{}",
+            "integrated gevent_server {}",
+            "granian integrated:plain_asgi --interface asginl --port {}",
+        ),
     ],
 )
 def test_an_application_without_a_framework_has_calls_by_method(receiver: ProfileReceiver, command: str) -> None:
@@ -191,6 +197,7 @@ def test_a_catch_all_route_is_split_by_page_type(receiver: ProfileReceiver, tmp_
     assert [receiver.total("calls", variant=page) for page in ("PostPage", "IndexPage")] == [2, 1]
 
 
+@pytest.mark.release
 def test_a_graphql_route_is_split_into_a_bounded_number_of_operations(receiver: ProfileReceiver) -> None:
     done = receiver.profile([sys.executable, "integrated.py", "operations", str(MAX_OPERATIONS)])
     wait_for_total(receiver, "calls", MAX_OPERATIONS + 5, route="/graphql")

@@ -17,7 +17,7 @@ from tests.integration.agent.receiver import ProfileReceiver, run
 from tests.support.agent.hook_contract import check_contract
 from tests.support.agent.interpreters import interpreter
 from tests.support.agent.stack_links import assert_linked
-from tests.support.cases import for_release
+from tests.support.cases import all_for_release_but, for_release
 from tests.support.cluster.cluster import ROOT
 from tests.support.waiting import wait_for
 
@@ -84,7 +84,7 @@ def test_cpu_time_has_the_right_function_and_label(
     assert receiver.total("wall", "serve_async" if kind == "asyncio" else "wait", step="parse") > 0
 
 
-@pytest.mark.parametrize("python", ["default", "3.12", *FALLBACKS, *for_release("3.14")])
+@pytest.mark.parametrize("python", ["default", "no-compiler", *for_release("3.12", "3.14", "3.14t")])
 def test_a_task_leaves_the_wall_time_to_the_task_that_it_awaits(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
@@ -95,7 +95,7 @@ def test_a_task_leaves_the_wall_time_to_the_task_that_it_awaits(
         assert receiver.total("wall", work.__name__, task=name) > 0.8 * receiver.total("wall", task=name), name
 
 
-@pytest.mark.parametrize("python", ["3.12", *FALLBACKS])
+@pytest.mark.parametrize("python", ["no-compiler", *for_release("3.12", "3.14t")])
 def test_a_wait_in_a_child_task_or_a_pool_has_the_line_that_started_it(
     receiver: ProfileReceiver, profile: Profile, python: str
 ) -> None:
@@ -106,7 +106,12 @@ def test_a_wait_in_a_child_task_or_a_pool_has_the_line_that_started_it(
 
 
 @pytest.mark.parametrize(
-    "command", ["3.14", "3.14 -X thread_inherit_context=1", "3.14t", "3.14t -X thread_inherit_context=0", "no-compiler"]
+    "command",
+    all_for_release_but(
+        ["3.14", "3.14 -X thread_inherit_context=1", "3.14t", "3.14t -X thread_inherit_context=0", "no-compiler"],
+        "3.14",
+        "no-compiler",
+    ),
 )
 def test_a_thread_counts_for_a_call_only_while_it_runs_a_job_during_that_call(
     receiver: ProfileReceiver, profile: Profile, command: str
@@ -142,6 +147,7 @@ def test_the_native_recorder_runs_no_finalizer_and_no_mock(profile: Profile) -> 
     assert profile("default", "undisturbed.py", "finalizers_and_mocks").stdout == ""
 
 
+@pytest.mark.release
 def test_threads_are_profiled_where_no_timer_can_be_created(receiver: ProfileReceiver) -> None:
     done = receiver.profile(["prlimit", "--sigpending=0", sys.executable, "three_workers.py", "threads"])
 
@@ -156,6 +162,7 @@ def test_the_fallback_does_not_blame_a_wait_for_short_work(receiver: ProfileRece
     assert receiver.cpu_seconds("wait") < 0.1
 
 
+@pytest.mark.release
 def test_the_fallback_does_not_give_short_work_to_long_work(receiver: ProfileReceiver, profile: Profile) -> None:
     used = json.loads(profile("no-compiler", "mixed_steps.py").stdout)
     wait_for(lambda: receiver.cpu_seconds() >= sum(used.values()), "all CPU time arrives")
@@ -163,6 +170,7 @@ def test_the_fallback_does_not_give_short_work_to_long_work(receiver: ProfileRec
     assert 0.5 * used["long_step"] < receiver.cpu_seconds("long_step") < 1.1 * used["long_step"]
 
 
+@pytest.mark.release
 def test_the_fallback_does_not_blame_a_return_without_a_gil(receiver: ProfileReceiver, profile: Profile) -> None:
     profile("3.14t", "-c", _SHORT_JOBS)
     wait_for(lambda: receiver.cpu_seconds("score") > 0.2, "the CPU time arrives")
@@ -171,7 +179,7 @@ def test_the_fallback_does_not_blame_a_return_without_a_gil(receiver: ProfileRec
     assert on_return == []
 
 
-@pytest.mark.parametrize("python", ["3.14", "3.15"])
+@pytest.mark.parametrize("python", ["3.15", *for_release("3.14")])
 def test_under_the_jit_no_line_has_the_time_of_another(receiver: ProfileReceiver, python: str) -> None:
     done = receiver.profile([interpreter(python), "-c", _CONCATENATION], PYTHON_JIT="1")
     wait_for(lambda: receiver.cpu_seconds("build") > 0.5, "the CPU time arrives")

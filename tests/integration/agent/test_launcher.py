@@ -20,6 +20,7 @@ from phlareweb.agent.delivery.run_profile import MAX_CACHED_FILES
 from phlareweb.common.proto import profile_pb2
 from tests.integration.agent.receiver import ProfileReceiver, environment, run
 from tests.support.agent.terminal import run_in_terminal
+from tests.support.cases import for_release
 from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import ROOT
 from tests.support.waiting import HANG_SECONDS, wait_for
@@ -176,7 +177,7 @@ def test_a_fork_per_job_reuses_its_process_number(receiver: ProfileReceiver) -> 
     assert series == {(f"jobs-{os.getpid()}", socket.gethostname(), "a,b", "eu", "1")}
 
 
-@pytest.mark.parametrize("is_launched", [True, False])
+@pytest.mark.parametrize("is_launched", [True, *for_release(False)])
 def test_concurrent_programs_have_different_process_numbers(receiver: ProfileReceiver, is_launched: bool) -> None:
     service = f"twins-{os.getpid()}-{is_launched}"
     start = "" if is_launched else f"from phlareweb import agent; agent.start({service!r}, {receiver.url!r})\n"
@@ -237,7 +238,7 @@ def test_a_fork_that_drops_its_privileges_is_still_profiled(receiver: ProfileRec
     wait_for(lambda: receiver.cpu_seconds("job") > 0.2, "the fork's work arrives")
 
 
-@pytest.mark.parametrize("wrapper", [[], ["timeout", "100"]])
+@pytest.mark.parametrize("wrapper", [[], *for_release(["timeout", "100"])])
 def test_a_terminal_shows_the_summary_and_the_link_to_the_run(receiver: ProfileReceiver, wrapper: list[str]) -> None:
     service = f"summary-{os.getpid()}-{len(wrapper)}"
 

@@ -12,12 +12,12 @@ import pytest
 from tests.integration.agent.leaks import GROWTHS, MIB, generate, last_snapshot, measure, sampled_lines
 from tests.integration.agent.receiver import ProfileReceiver
 from tests.support.agent.interpreters import PYTHONS, interpreter
-from tests.support.cases import cases, for_release
+from tests.support.cases import all_for_release_but, cases
 
 pytestmark = pytest.mark.integration
 
-#: Each way of leaking runs once, and for a release on two more Pythons.
-SEEDS = [*range(len(GROWTHS)), *for_release(*range(len(GROWTHS), 3 * len(GROWTHS)))]
+#: Each way of leaking runs on three Pythons.
+SEEDS = range(3 * len(GROWTHS))
 
 
 def sampling_error(true_bytes: int, allocated_bytes: int) -> float:
@@ -26,7 +26,7 @@ def sampling_error(true_bytes: int, allocated_bytes: int) -> float:
     return 3 * math.sqrt(true_bytes * largest_distance) + 3 * largest_distance
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", all_for_release_but(SEEDS, 0, 5, 10, 15))
 def test_each_line_holds_what_the_program_has_retained(receiver: ProfileReceiver, tmp_path: Path, seed: int) -> None:
     python, program = PYTHONS[seed % len(PYTHONS)], generate(seed)
     (path := tmp_path / "program.py").write_text(program.source, encoding="utf-8")

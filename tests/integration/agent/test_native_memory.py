@@ -14,6 +14,7 @@ from phlareweb.agent.schemas import NO_PYTHON_FRAME
 from tests.integration.agent.programs.native_heap import LARGE, WAYS
 from tests.integration.agent.receiver import PROGRAMS, ProfileReceiver
 from tests.support.agent.interpreters import interpreter
+from tests.support.cases import all_for_release_but
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("sanitizers")]
@@ -79,7 +80,15 @@ def play(receiver: ProfileReceiver, library: str, request: pytest.FixtureRequest
     return play_scenario
 
 
-@pytest.mark.parametrize("setup", ["loaded late", "loaded first", "jemalloc", "sanitizers", "Debian", "3.14"])
+@pytest.mark.parametrize(
+    "setup",
+    all_for_release_but(
+        ["loaded late", "loaded first", "jemalloc", "sanitizers", "Debian", "3.14"],
+        "loaded late",
+        "sanitizers",
+        "Debian",
+    ),
+)
 def test_each_block_counts_once_until_it_is_freed(receiver: ProfileReceiver, play: Play, setup: str) -> None:
     held = play("hold", setup)
 
@@ -99,7 +108,7 @@ def test_blocks_whose_free_is_not_seen_do_not_add_up_to_a_leak(receiver: Profile
     assert receiver.total("alloc_space", use="freed unseen") > LARGE
 
 
-@pytest.mark.parametrize("setup", ["loaded first", "jemalloc", "sanitizers"])
+@pytest.mark.parametrize("setup", all_for_release_but(["loaded first", "jemalloc", "sanitizers"], "sanitizers"))
 def test_no_block_is_lost_or_left_over_among_threads_and_forks(
     receiver: ProfileReceiver, play: Play, setup: str
 ) -> None:
@@ -110,7 +119,7 @@ def test_no_block_is_lost_or_left_over_among_threads_and_forks(
     assert held["state"] == pytest.approx(LARGE, abs=NOISE)  # only the forks have freed it
 
 
-@pytest.mark.parametrize("setup", ["loaded late", "sanitizers", "3.14"])
+@pytest.mark.parametrize("setup", all_for_release_but(["loaded late", "sanitizers", "3.14"], "sanitizers"))
 def test_threads_may_allocate_while_the_interpreter_exits(receiver: ProfileReceiver, play: Play, setup: str) -> None:
     play("exit_while_allocating", setup)
 

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver
+from tests.support.cases import all_for_release_but
 from tests.support.cluster.queue_redis import QueueRedis
 from tests.support.waiting import wait_for
 
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.integration
 ROUNDING_SECONDS = 0.002
 
 
-@pytest.mark.parametrize("program", ["celery", "dramatiq", "rq", "requests"])
+@pytest.mark.parametrize("program", all_for_release_but(["celery", "dramatiq", "rq", "requests"], "celery", "requests"))
 def test_waits_agree_with_the_programs_clock_and_exclude_a_countdown(receiver: ProfileReceiver, program: str) -> None:
     with QueueRedis() as broker:
         bounds = json.loads(receiver.profile([sys.executable, "queued.py", program, broker.url]).stdout)

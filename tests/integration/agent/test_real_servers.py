@@ -60,6 +60,7 @@ def attempts(
     return {sample.labels["task"]: sample.functions[0] for sample in of_calls}
 
 
+@pytest.mark.release
 def test_each_mysql_driver_tells_a_bad_statement_from_a_lost_server(receiver: ProfileReceiver, tmp_path: Path) -> None:
     port, python = free_port(), python_with(*MYSQL_DRIVERS)
     server = require("/usr/sbin/mariadbd"), "--no-defaults", "--skip-grant-tables", f"--user={getpass.getuser()}"
@@ -80,6 +81,7 @@ def test_each_mysql_driver_tells_a_bad_statement_from_a_lost_server(receiver: Pr
         assert status in ("ECONNREFUSED", "MySQL 2002", "MySQL 2003")
 
 
+@pytest.mark.release
 def test_no_mysql_driver_sends_a_part_of_an_unescaped_password(receiver: ProfileReceiver) -> None:
     receiver.profile([str(python_with(*MYSQL_DRIVERS)), "real_servers.py", "mysql_urls"], **NO_DNS)
     wait_for(lambda: receiver.total("outcomes", task="last"), "all calls arrive")
@@ -89,6 +91,7 @@ def test_no_mysql_driver_sends_a_part_of_an_unescaped_password(receiver: Profile
         assert any("[unnamed host]" in sample.functions[0] for sample in receiver.select("attempts", task=driver))
 
 
+@pytest.mark.release
 def test_of_several_postgresql_servers_each_has_only_its_own_statuses(receiver: ProfileReceiver) -> None:
     if reason := postgresql.skip_reason():
         pytest.skip(reason)

@@ -16,6 +16,7 @@ import pytest
 
 from tests.integration.agent.receiver import ProfileReceiver, environment
 from tests.support.agent.terminal import TerminalRun, run_in_terminal
+from tests.support.cases import for_release
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.integration
@@ -164,6 +165,7 @@ def launcher(tmp_path: Path) -> Iterator[Launcher]:
 
 @pytest.mark.alone
 @pytest.mark.parametrize("kind", PROGRAMS)
+@pytest.mark.release
 def test_the_waiting_line_and_the_busy_line_come_first(launcher: Launcher, kind: str) -> None:
     done = launcher.run(PRELUDE + PROGRAMS[kind], runner=("-m", "pytest", "-qs") if kind == "pytest" else ())
 
@@ -234,6 +236,7 @@ def test_last_is_no_older_run_if_the_previous_one_has_no_report(launcher: Launch
     assert "(was " not in done.stderr
 
 
+@pytest.mark.release
 def test_a_run_tells_waiting_for_a_core_from_other_waiting(launcher: Launcher) -> None:
     code = """
 import os, subprocess
@@ -286,7 +289,7 @@ server.serve_forever()
     assert rows_of(lines, "GET /slow/<number>: calls 3")[0].below[0] == "| time.sleep(0.3)"
 
 
-@pytest.mark.parametrize("options", [(), ("--source",)])
+@pytest.mark.parametrize("options", [(), *for_release(("--source",))])
 def test_a_notebook_shows_its_cells_and_uploads_their_text_only_on_request(
     launcher: Launcher, receiver: ProfileReceiver, options: tuple[str, ...]
 ) -> None:
@@ -333,6 +336,7 @@ subprocess.run("sleep 2; true", shell=True)
     assert "work (job.py:3)" not in meanwhile_of(rows["<module> (job.py:12)"])
 
 
+@pytest.mark.release
 def test_an_exit_that_shares_its_core_waits_for_the_core_and_not_by_itself(launcher: Launcher) -> None:
     code = """
 import os, subprocess
@@ -374,7 +378,7 @@ print(sum(os.times()[2:4]))
     assert rows["Subprocesses"].parts["CPU"] == pytest.approx(float(done.stdout), abs=0.1)
 
 
-@pytest.mark.parametrize("runner", [(), ("-m", "pytest", "-qs")])
+@pytest.mark.parametrize("runner", [(), *for_release(("-m", "pytest", "-qs"))])
 def test_a_program_with_a_test_client_shows_both_tables(
     launcher: Launcher, receiver: ProfileReceiver, runner: tuple[str, ...]
 ) -> None:
@@ -401,7 +405,7 @@ if __name__ == "__main__": test_page()
     assert not receiver.select("runs")
 
 
-@pytest.mark.parametrize("is_launched", [False, True])
+@pytest.mark.parametrize("is_launched", [False, *for_release(True)])
 def test_the_magic_prints_the_table_of_one_cell(launcher: Launcher, is_launched: bool) -> None:
     launched = launcher.command(f"CELLS = {MAGIC_CELLS!r}\n{MAGIC_NOTEBOOK}")
     command = launched if is_launched else [sys.executable, "job.py"]
@@ -425,7 +429,7 @@ def test_the_magic_prints_the_table_of_one_cell(launcher: Launcher, is_launched:
         assert {row.place: row.below for row in rows}["<module> (In[7]:3)"] == ["| time.sleep(1.5)"]
 
 
-@pytest.mark.parametrize("workers", [(), ("-p", "xdist.plugin", "-n", "2")])
+@pytest.mark.parametrize("workers", [(), *for_release(("-p", "xdist.plugin", "-n", "2"))])
 def test_the_slowest_tests_have_their_durations_and_lines(launcher: Launcher, workers: tuple[str, ...]) -> None:
     code = """\
 import asyncio, time, unittest, pytest
@@ -456,6 +460,7 @@ class Suite(unittest.IsolatedAsyncioTestCase):
     assert rows["test_fixture"].below == []
 
 
+@pytest.mark.release
 def test_the_queries_and_fetches_of_aiosqlite_are_sql_time_once(launcher: Launcher) -> None:
     code = """\
 import asyncio, time, aiosqlite

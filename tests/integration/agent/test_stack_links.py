@@ -11,11 +11,12 @@ from phlareweb.agent.stack_links import MAX_LINK_DEPTH
 from tests.integration.agent.programs.linked_stacks import COMPUTING, WAITING, WITH_ANYIO
 from tests.integration.agent.receiver import ProfileReceiver
 from tests.support.agent.stack_links import assert_linked
+from tests.support.cases import for_release
 
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("loop", ["asyncio", *for_release("uvloop")])
 @pytest.mark.oldest
 def test_a_call_has_the_waits_and_the_work_of_its_tasks_and_jobs(receiver: ProfileReceiver, loop: str) -> None:
     receiver.profile([sys.executable, "linked_stacks.py", "everything", loop])

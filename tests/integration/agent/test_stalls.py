@@ -17,7 +17,7 @@ from tests.support.waiting import wait_for
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.parametrize("start", ["phlare run", "after importing uvloop"])
+@pytest.mark.parametrize("start", ["phlare run", *for_release("after importing uvloop")])
 def test_a_blocking_call_in_one_request_of_50_is_the_top_row(receiver: ProfileReceiver, start: str) -> None:
     if start == "phlare run":
         done = receiver.profile([sys.executable, "loops.py", "blocked", "asyncio"])
@@ -48,7 +48,7 @@ def test_code_garbage_collection_and_the_gil_are_distinguished(
         assert 0.1 <= receiver.total("stall", function) / 1e9 <= 0.45, function
 
 
-@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("loop", ["asyncio", *for_release("uvloop")])
 def test_an_idle_saturated_or_stopped_loop_has_no_stall(receiver: ProfileReceiver, loop: str) -> None:
     receiver.profile([sys.executable, "loops.py", "healthy", loop])
     wait_for(lambda: receiver.total("wall", "run") > 0 and receiver.cpu_seconds() > 0.4, "the samples arrive")

@@ -19,6 +19,7 @@ import pytest
 from tests.integration.agent.receiver import ProfileReceiver, environment
 from tests.support.agent.containers import CONTAINER
 from tests.support.agent.uploaders import uploader_of
+from tests.support.cases import for_release
 from tests.support.cluster.cluster import free_port
 from tests.support.waiting import HANG_SECONDS, wait_for
 
@@ -169,6 +170,7 @@ def test_a_task_beyond_its_hard_time_limit_is_a_death(receiver: ProfileReceiver,
         assert receiver.total("busy", "hang") > 2e9
 
 
+@pytest.mark.release
 def test_the_capacity_of_a_pool_that_scales_is_its_maximum(receiver: ProfileReceiver, tmp_path: Path) -> None:
     with serving(receiver, tmp_path, f"{CELERY} --autoscale 8,1", TASKS):
         wait_for(lambda: receiver.total("busy", "hang") and workers(receiver, "queue celery"), "the task runs")
@@ -177,7 +179,7 @@ def test_the_capacity_of_a_pool_that_scales_is_its_maximum(receiver: ProfileRece
 
 
 @pytest.mark.skipif(not shutil.which("uwsgi_python3"), reason="needs Debian's uwsgi-plugin-python3")
-@pytest.mark.parametrize("options", ["--master", "--master --lazy-apps"])
+@pytest.mark.parametrize("options", ["--master", *for_release("--master --lazy-apps")])
 def test_the_uwsgi_program_reports_its_workers(receiver: ProfileReceiver, tmp_path: Path, options: str) -> None:
     with serving(receiver, tmp_path, f"{UWSGI} {options}", SHOP) as port:
         wait_for(lambda: workers(receiver, "web") == 4, "the idle workers are counted")
@@ -249,9 +251,9 @@ def test_uvicorn_below_an_init_reports_its_stop_and_its_last_request(receiver: P
     ("arguments", "source"),
     [
         (UVICORN, ASGI),
-        (f"{UVICORN} --workers 2", ASGI),
-        (GUNICORN, SHOP),
-        (f"{CELERY} -c 1", TASKS.replace("=4", "=99")),
+        *for_release(
+            (f"{UVICORN} --workers 2", ASGI), (GUNICORN, SHOP), (f"{CELERY} -c 1", TASKS.replace("=4", "=99"))
+        ),
     ],
     ids=["uvicorn", "uvicorn's workers", "gunicorn", "celery"],
 )

@@ -20,6 +20,7 @@ from urllib.parse import urlencode
 import pytest
 
 from phlareweb.host.data_dir import redis_socket
+from tests.support.cases import all_for_release_but
 from tests.support.cluster.cluster import ROOT, Cluster, clean_environment, free_port
 from tests.support.waiting import HANG_SECONDS, wait_for
 
@@ -115,7 +116,7 @@ SERVERS = {
 }
 
 
-@pytest.mark.parametrize("server", SERVERS)
+@pytest.mark.parametrize("server", all_for_release_but(SERVERS, "gunicorn"))
 def test_requests_are_labelled_with_view_and_route(cluster: Cluster, tmp_path: Path, server: str) -> None:
     service, port = f"shop-{list(SERVERS).index(server)}", free_port()
     address = f"http://127.0.0.1:{port}"
@@ -133,6 +134,7 @@ def test_requests_are_labelled_with_view_and_route(cluster: Cluster, tmp_path: P
     assert "delivery" not in totals(cluster, selector)
 
 
+@pytest.mark.release
 def test_source_lines_link_to_the_repository_at_the_running_revision(cluster: Cluster, tmp_path: Path) -> None:
     port = free_port()
     address = f"http://127.0.0.1:{port}"
@@ -155,6 +157,7 @@ def test_source_lines_link_to_the_repository_at_the_running_revision(cluster: Cl
     assert found <= pages
 
 
+@pytest.mark.release
 def test_pending_samples_are_uploaded_when_the_process_stops(cluster: Cluster, tmp_path: Path) -> None:
     service, port = "shop-last", free_port()
     variables = environment(cluster, service, PHLARE_AGENT_UPLOAD_SECONDS="300")
@@ -165,6 +168,7 @@ def test_pending_samples_are_uploaded_when_the_process_stops(cluster: Cluster, t
     wait_for(lambda: totals(cluster, f'{{service_name="{service}"}}').get("burn", 0) > 0, "what it did is there")
 
 
+@pytest.mark.release
 def test_wall_clock_profiles_include_waiting_time(cluster: Cluster, tmp_path: Path) -> None:
     service, port = "shop-wall", free_port()
     variables = environment(cluster, service, PHLARE_AGENT_CLOCK="wall")
@@ -179,6 +183,7 @@ def test_wall_clock_profiles_include_waiting_time(cluster: Cluster, tmp_path: Pa
         wait_for(is_seen, "waiting is in the flame graph")
 
 
+@pytest.mark.release
 def test_tasks_of_a_prefork_pool_are_labelled_with_name_and_queue(cluster: Cluster, tmp_path: Path) -> None:
     service = "shop-tasks"
     broker = f"redis+socket://{redis_socket(cluster.data_dir)}?virtual_host=9"

@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.integration.agent.workloads import CPU, PYTHON, below_phlare_run
+from tests.support.cases import for_release
 from tests.support.cluster.cluster import ROOT, Cluster
 from tests.support.waiting import wait_for
 
@@ -26,8 +27,10 @@ FILES = {
     ("command", "variables", "own"),
     [
         ("gunicorn --check-config shop.wsgi", {}, {"prepare"}),
-        ("gunicorn --check-config shop.wsgi", {"PHLARE_AGENT_PACKAGES": "shop_tools"}, {"burn"}),
-        ("shop.wsgi", {"DJANGO_SETTINGS_MODULE": "shop.settings"}, {"prepare"}),
+        *for_release(
+            ("gunicorn --check-config shop.wsgi", {"PHLARE_AGENT_PACKAGES": "shop_tools"}, {"burn"}),
+            ("shop.wsgi", {"DJANGO_SETTINGS_MODULE": "shop.settings"}, {"prepare"}),
+        ),
     ],
 )
 def test_my_code_has_the_installed_application(

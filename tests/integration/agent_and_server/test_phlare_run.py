@@ -41,7 +41,7 @@ def functions(cluster: Cluster, selector: str, profile_type: str) -> dict[str, i
     return {one["name"]: one["self"] for one in json.loads(output.stdout)["functions"]}
 
 
-@pytest.mark.parametrize("name", all_for_release_but(WORKLOADS, "script", "spawned-pool", "gunicorn", "celery"))
+@pytest.mark.parametrize("name", all_for_release_but(WORKLOADS, "script", "gunicorn"))
 def test_each_workload_is_recorded_under_its_labels_within_ten_percent(cluster: Cluster, name: str) -> None:
     workload, profiled = WORKLOADS[name], below_phlare_run(cluster, f"run-{name}")
 
@@ -52,6 +52,7 @@ def test_each_workload_is_recorded_under_its_labels_within_ten_percent(cluster: 
         assert all(line.startswith("phlare: ") for line in profiled.said)  # that program writes nothing
 
 
+@pytest.mark.release
 def test_an_asyncio_task_has_its_share_of_cpu_time_under_its_task_label(cluster: Cluster) -> None:
     profiled = below_phlare_run(cluster, "run-tasks")
 
@@ -60,6 +61,7 @@ def test_an_asyncio_task_has_its_share_of_cpu_time_under_its_task_label(cluster:
     assert profiled.seen('task="much"') == pytest.approx(0.75 * SECONDS, rel=0.15)
 
 
+@pytest.mark.release
 def test_a_program_may_start_its_profiler_itself(cluster: Cluster) -> None:
     profiled, url = Profiled(cluster, "run-code"), f"http://127.0.0.1:{cluster.port}"
     code = f"from phlareweb import agent; from work import burn; assert agent.start('run-code', {url!r})"
@@ -80,6 +82,7 @@ def test_the_agent_connects_only_to_the_server_port(cluster: Cluster, tmp_path: 
     assert set(re.findall(r"htons\(([0-9]+)\)", calls.read_text("utf-8"))) == {str(cluster.port)}, profiled.said
 
 
+@pytest.mark.release
 def test_a_region_has_the_labels_that_the_program_gives_it(cluster: Cluster) -> None:
     profiled = below_phlare_run(cluster, "run-region")
 
@@ -97,6 +100,7 @@ def test_a_region_has_the_labels_that_the_program_gives_it(cluster: Cluster) -> 
         ("locking", "mutex:delay:nanoseconds:contentions:count", "wait_in_line"),
     ],
 )
+@pytest.mark.release
 def test_the_function_that_allocates_leaks_or_waits_ranks_first(
     cluster: Cluster, kind: str, profile_type: str, function: str
 ) -> None:

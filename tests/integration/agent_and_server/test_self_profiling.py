@@ -10,7 +10,7 @@ import pytest
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 
 def test_self_profiling_reports_each_role_as_a_separate_service(tmp_path: Path) -> None:

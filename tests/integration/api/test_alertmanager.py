@@ -253,6 +253,7 @@ def test_alerts_templates_and_silences_are_isolated_per_tenant(cluster: Cluster)
             tenant.call("DELETE", CONFIG)
 
 
+@pytest.mark.release
 def test_a_template_is_called_by_its_file_name_and_a_failed_delivery_is_shown(cluster: Cluster) -> None:
     shop, other = Tenant(cluster, "shop"), Tenant(cluster, "other")
 
@@ -309,6 +310,7 @@ def test_a_configuration_cannot_reach_a_forbidden_network(cluster: Cluster) -> N
         assert select.select([internal], [], [], 0)[0] == []
 
 
+@pytest.mark.release
 def test_silences_come_back_from_the_database_if_their_folder_is_lost(cluster: Cluster) -> None:
     tenant, folder = Tenant(cluster, "restored"), cluster.data_dir / "alertmanager" / "tenants" / "restored"
     assert tenant.load("{route: {receiver: none}, receivers: [{name: none}]}")[0] == 201
@@ -347,6 +349,7 @@ def alertmanagers(cluster: Cluster) -> list[psutil.Process]:
     return [one for one in below if one.is_running() and one.name().startswith("prometheus-aler")]
 
 
+@pytest.mark.release
 def test_no_firing_alert_is_resolved_by_a_killed_ingester_or_a_restart(cluster: Cluster) -> None:
     steady = Tenant(cluster, "steady")
 

@@ -60,6 +60,7 @@ def test_no_generated_request_causes_a_server_error(cluster: Cluster, tmp_path: 
     request_everything(cluster, tmp_path)
 
 
+@pytest.mark.release
 def test_no_generated_admin_request_causes_a_server_error(cluster: Cluster, tmp_path: Path) -> None:
     make = f"from django.contrib.auth.models import User; User.objects.create_superuser('root', '', {PASSWORD!r})"
     cluster.manage("shell", "--no-imports", "-c", make)

@@ -217,6 +217,7 @@ def site(template: Path, tmp_path: Path) -> Site:
 
 
 @pytest.mark.parametrize(("first", "second"), PAIRS)
+@pytest.mark.generated
 def test_backup_and_restore_lose_nothing_after_two_faults(
     site: Site, tmp_path: Path, first: Mishap, second: Mishap
 ) -> None:
@@ -238,6 +239,7 @@ def running_s3(log: Path) -> Iterator[S3Server]:
 
 @pytest.mark.slow
 @pytest.mark.skipif(postgresql.skip_reason() is not None, reason=postgresql.skip_reason() or "")
+@pytest.mark.release
 def test_backup_and_restore_lose_nothing_after_several_faults_with_postgresql_and_s3(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

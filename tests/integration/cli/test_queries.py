@@ -123,6 +123,7 @@ def test_pprof_can_read_an_export(phlare: Run, tmp_path: Path) -> None:
         ("report", "--format=markdown"),
     ],
 )
+@pytest.mark.generated
 def test_an_output_file_replaces_its_own_kind_but_no_script(phlare: Run, tmp_path: Path, arguments: tuple) -> None:
     (script := tmp_path / "job").write_text("print(1)\n")
 

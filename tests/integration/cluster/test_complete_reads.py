@@ -133,6 +133,7 @@ def test_a_single_ingester_survives_a_lost_wal_folder_and_a_restored_disk(scenar
     scenario.wait_until_ok()
 
 
+@pytest.mark.release
 def test_up_retires_a_left_over_ingester_but_never_forgets_one_whose_folder_is_missing(
     scenario: Scenario, tmp_path: Path
 ) -> None:

@@ -18,7 +18,7 @@ from tests.support.cluster.marked_profiles import marked_profile
 from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.release]
 
 PUSH = "/api/v1/profiles?__name__=process_cpu&service_name=single"
 OPERATOR = "the-token-of-the-operator"

@@ -15,7 +15,7 @@ from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.profiles.unique_labels import ROUTES, SAMPLE_NS, unique_profile
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.release]
 
 PROFILES, VALUES = 52, 2000
 PATIENCE_SECONDS = 180

@@ -80,6 +80,7 @@ def run(arguments: list[str], url: str, folder: Path) -> str:
     return ended.stdout
 
 
+@pytest.mark.release
 def test_the_database_tests_pass_behind_pgbouncer(databases: Databases, tmp_path: Path) -> None:
     # A test database could not be dropped, because PgBouncer holds connections to it.
     tests = [f"tests/django/{name}" for name in CORE]
@@ -169,6 +170,7 @@ def cluster(databases: Databases, tmp_path: Path) -> Iterator[Cluster]:
         made.kill_everything()
 
 
+@pytest.mark.release
 def test_three_web_processes_need_no_more_than_forty_connections(cluster: Cluster, databases: Databases) -> None:
     cluster.manage("createsuperuser", "--noinput", "--username=member", "--email=member@phlare.example")
     token = cluster.manage("tokens", "create", "anonymous", "--name=test", "--scope=push", "--scope=query").strip()

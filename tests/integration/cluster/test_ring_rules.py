@@ -13,6 +13,7 @@ import redis
 from ingest.adapters.read_path.direct_reads import READ_TASK
 from ingest.adapters.redis.keys import read_queue, write_queue
 from ingest.adapters.write_path.batch_writer import BARRIER_TASK
+from tests.support.cases import for_release
 from tests.support.cluster.cluster import suspend
 from tests.support.cluster.ingester_reads import held_by
 from tests.support.cluster.manual_cluster import ManualCluster
@@ -110,8 +111,7 @@ RULES = (
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_zones", [True, False], ids=["zones", "no zones"])
-@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize(("replicas", "has_zones"), [(3, True), *for_release((3, False), (1, True), (1, False))])
 def test_each_state_gets_only_its_traffic(tmp_path: Path, server: Server, replicas: int, has_zones: bool) -> None:
     cluster = ManualCluster(
         tmp_path,

@@ -347,9 +347,7 @@ def test_every_alert_has_a_scenario() -> None:
 
 @pytest.mark.slow
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs promtool")
-@pytest.mark.parametrize(
-    "name", all_for_release_but(STORIES, "PhlareIngesterAway", "PhlareUploadsStopped", "PhlareProfilesRejected")
-)
+@pytest.mark.parametrize("name", all_for_release_but(STORIES, "PhlareIngesterAway"))
 def test_an_alert_fires_on_its_fault_and_resolves_by_its_runbook(scene: Scene, name: str) -> None:
     scene.cluster.wait_until_whole(3)
     wait_for(

@@ -16,7 +16,7 @@ from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.ring.servers import PASSWORD, Replicated, replicated
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.release]
 
 RING = "second"
 #: The pattern of a Redis key that contains its ring's name.

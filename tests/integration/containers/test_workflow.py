@@ -6,7 +6,6 @@ import subprocess
 import pytest
 import yaml
 
-from ingest.jit import kernel_cache
 from tests.support.cluster.launcher import ROOT
 from tests.support.hosts.images import build, run_step
 

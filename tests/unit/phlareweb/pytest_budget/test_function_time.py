@@ -6,6 +6,7 @@ import asyncio
 import inspect
 import sys
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -15,7 +16,6 @@ import pytest
 
 from phlareweb.pytest_budget import function_time
 from phlareweb.pytest_budget.function_time import measured
-from collections import Counter
 
 #: Close to the recursion limit, leaving room for pytest's own frames.
 DEPTH = sys.getrecursionlimit() - 200
