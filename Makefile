@@ -7,7 +7,7 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 ARGS   ?=
 # Parallel test workers: more than a small machine has cores, because tests of real servers mostly wait.
-JOBS   ?= 6
+JOBS   ?= 5
 PYTEST := $(BIN)/python -m pytest
 SIDE_BY_SIDE = -n $(JOBS) --dist loadgroup --no-loadscope-reorder
 C_SOURCES := $(wildcard phlareweb/agent/native/*.[ch] tests/integration/agent/programs/*.c tests/support/hosts/*.c)

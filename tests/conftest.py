@@ -26,9 +26,17 @@ pytest_plugins = ["tests.ci.cpu_meter", "tests.ci.leftovers", "tests.ci.parts"]
 
 NO_SKIPS = os.environ.get("NO_SKIPS") == "1"
 #: Folders whose files all share one cluster.
-WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli", "clients", "otlp"))
-#: Cluster fixtures that files in any folder may share.
-CLUSTERS = ("shared_cluster", "harmed_cluster")
+WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli", "otlp"))
+#: The fixture of a cluster that several files of browser tests share.
+HARMED_CLUSTER = "harmed_cluster"
+#: These occupy a worker for minutes, so they start first.
+LONGEST = (
+    "tests/integration/contracts/test_rolling_upgrade.py",
+    "tests/integration/package/",
+    "tests/integration/agent/test_free_threaded.py",
+    "tests/integration/agent/test_signals.py",
+    *WITH_A_CLUSTER,
+)
 
 # A script's background jobs ignore SIGINT. The programs that tests start and stop with SIGINT would inherit that.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
@@ -113,13 +121,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Group the tests that must share a worker. Start long groups first, so that all workers finish together."""
     if "PYTEST_XDIST_WORKER" not in os.environ:
         return
-    groups = {item: _group(item) for item in items}
-    for item, group in groups.items():
-        item.add_marker(pytest.mark.xdist_group(group))
-    # A folder with a cluster occupies one worker for minutes.
-    items.sort(
-        key=lambda item: (not _has(item, "integration"), groups[item] not in WITH_A_CLUSTER, not _has(item, "slow"))
-    )
+    for item in items:
+        item.add_marker(pytest.mark.xdist_group(_group(item)))
+    items.sort(key=lambda item: (not item.nodeid.startswith(LONGEST), not _has(item, "integration")))
 
 
 def _group(item: pytest.Item) -> str:
@@ -127,7 +131,7 @@ def _group(item: pytest.Item) -> str:
         return str(chosen.args[0])
     file = item.nodeid.partition("::")[0]
     folder = next(filter(file.startswith, WITH_A_CLUSTER), None)
-    return folder or next((name for name in CLUSTERS if name in item.fixturenames), file)  # type: ignore[attr-defined]
+    return folder or (HARMED_CLUSTER if HARMED_CLUSTER in item.fixturenames else file)  # type: ignore[attr-defined]
 
 
 def _has(item: pytest.Item, marker: str) -> bool:

@@ -15,11 +15,12 @@ import pytest
 
 from ingest.jit import kernel_cache
 from tests.bench.bench_end_to_end import running
-from tests.support.cases import all_for_release_but
 from tests.support.cluster.cluster import ROOT
 from tests.support.promql.prometheus_servers import storing_prometheus
 
 BENCHMARKS = sorted(path.stem.removeprefix("bench_") for path in Path(__file__).parent.glob("bench_*.py"))
+#: Those that every run tries.
+USUAL = ("head_block", "ring", "wal")
 
 
 @pytest.fixture
@@ -47,7 +48,14 @@ def test_every_benchmark_can_be_imported() -> None:
     subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)
 
 
-@pytest.mark.parametrize("name", all_for_release_but(BENCHMARKS, "end_to_end", "ring", "wal"))
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=[pytest.mark.xdist_group(name), *[pytest.mark.release] * (name not in USUAL)])
+        for name in BENCHMARKS
+    ],
+)
+@pytest.mark.alone
 def test_a_benchmark_prints_figures(name: str, arguments: list[str]) -> None:
     command = [sys.executable, "-m", "tests.bench", name, *arguments]
     environment = {**os.environ, "BENCH_TRIAL": "1"}

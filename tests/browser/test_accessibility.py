@@ -17,6 +17,8 @@ from tests.support.browser.screens import OpenPage, answer_with
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 
+pytestmark = pytest.mark.release
+
 UNAVAILABLE = '{"message": "No ingester answers.", "reason": "ingester_unavailable"}'
 LOADED = re.compile("^loaded")
 STACKS = {

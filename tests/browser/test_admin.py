@@ -17,7 +17,7 @@ from tests.support.browser.screens import PHONE, WIDE, fits_its_width, picture
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.release]
 
 #: Creates the rows that the pages show, and prints the ids that the URLs need.
 CREATE = """

@@ -8,6 +8,8 @@ from playwright.sync_api import Page, expect
 from tests.support.browser.explore_page import explore
 from tests.support.browser.screens import OpenPage
 
+pytestmark = pytest.mark.release
+
 HOUR_MS = 3_600_000
 
 

@@ -3,12 +3,15 @@
 import re
 import time
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.browser.explore_page import CHECKOUT, explore, has_state, loaded
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import push
 from tests.support.profiles.pprof_model import Profile, Sample
+
+pytestmark = pytest.mark.release
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 

@@ -15,6 +15,8 @@ from tests.support.browser.screens import PHONE, OpenPage, answer_with, fits_its
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 
+pytestmark = pytest.mark.release
+
 CPU = "process_cpu:cpu:nanoseconds:cpu:nanoseconds"
 CHECKOUT = '{service_name="checkout"}'
 CATALOG = '{service_name="catalog"}'

@@ -10,6 +10,8 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
 from tests.support.browser.screens import PHONE, OpenPage, fits_its_width, picture
 from tests.support.cluster.cluster import Cluster
 
+pytestmark = pytest.mark.release
+
 PAGES = ["explore", "diff", "upload", "ring", "inbox", "start", "status", "limits"]
 
 

@@ -13,6 +13,8 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore,
 from tests.support.browser.pages import in_pixels
 from tests.support.browser.screens import HUGE, PHONE, WIDE, OpenPage, fits_its_width, picture
 
+pytestmark = pytest.mark.release
+
 
 def record_requests(page: Page) -> list[str]:
     """Return a list that collects the path of every later API request of the page."""

@@ -8,6 +8,8 @@ from playwright.sync_api import Page, Route, expect
 
 from tests.support.browser.explore_page import CHECKOUT, CPU, api_path, explore
 
+pytestmark = pytest.mark.release
+
 
 def test_the_first_queries_are_sent_once_each_before_the_page_has_loaded(page: Page) -> None:
     requested: list[str] = []

@@ -4,11 +4,14 @@ few.
 
 import json
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore, has_state, loaded
 from tests.support.browser.pages import in_pixels
 from tests.support.browser.screens import PHONE, WIDE, answer_with, picture
+
+pytestmark = pytest.mark.release
 
 SERVICES = 2000
 LABELS = 500

@@ -3,6 +3,7 @@
 import re
 from urllib.parse import urlencode
 
+import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.support.browser.axe import violations
@@ -10,6 +11,8 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, explore
 from tests.support.browser.pages import in_pixels
 from tests.support.browser.screens import OpenPage, fits_its_width, picture
 from tests.support.browser.status import has_status
+
+pytestmark = pytest.mark.release
 
 DESKTOP, PHONE = (1440, 900), (390, 844)
 IN_USE = "memory:inuse_space:bytes:space:bytes"

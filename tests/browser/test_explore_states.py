@@ -3,6 +3,7 @@
 import json
 import re
 
+import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.support.browser import controls
@@ -10,6 +11,8 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
 from tests.support.browser.screens import OpenPage, answer_with, picture
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
+
+pytestmark = pytest.mark.release
 
 
 def test_an_invalid_selector_shows_the_error(open_page: OpenPage) -> None:

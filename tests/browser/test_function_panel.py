@@ -5,6 +5,7 @@ import json
 import re
 import time
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from phlareweb.agent import schemas
@@ -16,6 +17,8 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
 from tests.support.browser.screens import PHONE, OpenPage, answer_with, fits_its_width, picture
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import push
+
+pytestmark = pytest.mark.release
 
 DAY_MS = 86_400_000
 MARKUP = "<img src=x onerror=alert(1)><b>&amp;"

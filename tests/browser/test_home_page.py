@@ -20,6 +20,8 @@ from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.profiles.pprof import pprof
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 #: Services are checked one by one, so another service's finding of the same kind may be listed earlier.
 FINDINGS = (
     "ingester-1 stores no pushes",

@@ -4,7 +4,10 @@ import re
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import pytest
 from playwright.sync_api import Browser, Route, expect
+
+pytestmark = pytest.mark.release
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPT = '<p id="status"></p><script type="module" src="/static/phlare/pages/inbox.js"></script>'

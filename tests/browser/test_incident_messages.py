@@ -15,6 +15,8 @@ from tests.support.drill.scenarios import REPAIR_SECONDS, SCENARIOS
 from tests.support.drill.shop import http_server
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 [CASCADE] = (scenario for scenario in SCENARIOS if scenario.name == "cascade")
 BATCH, MINUTE_NS = 200, 60 * 10**9
 

@@ -18,6 +18,8 @@ from tests.support.clients.coding_agent import run_against_server, text_of
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):

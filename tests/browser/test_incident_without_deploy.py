@@ -22,6 +22,8 @@ from tests.support.comparing.traffic import Traffic
 from tests.support.profiles.pprof_model import Profile, Sample
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 MINUTE_MS, USUAL_MINUTES, SLOW_MINUTES = 60_000, 20, 10
 SERVICES, FINDINGS = 20, 14
 PAY = Work("pay", 20, 1, 60, library="recv")

@@ -2,12 +2,15 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.browser import controls
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore, loaded
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import push
+
+pytestmark = pytest.mark.release
 
 
 def test_a_row_of_the_inbox_keeps_the_focus_while_the_inbox_is_refreshed(page: Page, cluster: Cluster) -> None:

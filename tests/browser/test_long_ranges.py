@@ -2,9 +2,12 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
 from tests.support.browser.screens import picture
+
+pytestmark = pytest.mark.release
 
 WEEK = "/service?service=checkout&from=now-7d"
 

@@ -22,6 +22,8 @@ from tests.support.profiles.pprof import pprof
 from tests.support.waiting import wait_for
 from tests.support.writing.remote_write import series, snappy
 
+pytestmark = pytest.mark.release
+
 PROGRAM = shutil.which("prometheus-alertmanager")
 MIB = 1 << 20
 MARKUP = "<img src=x onerror=alert(1)>"

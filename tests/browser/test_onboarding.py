@@ -10,6 +10,8 @@ from tests.support.browser import controls
 from tests.support.browser.screens import CHROMIUM, OpenPage, answer_with, picture
 from tests.support.cluster.cluster import Cluster
 
+pytestmark = pytest.mark.release
+
 STACKS = b"main;work 90\nmain;rest 10\n"
 
 

@@ -12,6 +12,8 @@ from tests.support.browser.screens import HUGE, PHONE, OpenPage, fits_its_width,
 from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 
+pytestmark = pytest.mark.release
+
 PAGES = [
     "",
     "explore",

@@ -10,6 +10,8 @@ from tests.support.browser import controls
 from tests.support.browser.screens import OpenPage, answer_with, picture
 from tests.support.browser.status import has_status
 
+pytestmark = pytest.mark.release
+
 UNAVAILABLE = '{"code": "unavailable", "reason": "ingester_unavailable", "message": "Redis cannot be reached."}'
 
 

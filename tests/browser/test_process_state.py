@@ -15,6 +15,8 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.findings.simulated_process import MIB, Call, SimulatedProcess, added, at_line, steady
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 #: The uploads reach this far into the future, so that they are current for as long as the tests take.
 AHEAD = 540
 EXPORT = (("method", "GET"), ("route", "/export/<name>"))

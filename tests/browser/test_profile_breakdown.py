@@ -4,6 +4,7 @@ import json
 import re
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
+import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from tests.support.browser import controls
@@ -12,6 +13,8 @@ from tests.support.browser.diff_ranges import RELEASES
 from tests.support.browser.explore_page import CHECKOUT, CPU, api, explore, has_state, loaded
 from tests.support.browser.screens import OpenPage, fits_its_width, picture
 from tests.support.cluster.cluster import Cluster
+
+pytestmark = pytest.mark.release
 
 PHONE = (390, 800)
 

@@ -9,6 +9,8 @@ from tests.support.browser.explore_page import CHECKOUT, CPU, explore
 from tests.support.browser.screens import OpenPage, picture
 from tests.support.browser.status import has_status
 
+pytestmark = pytest.mark.release
+
 #: Two releases of a service.
 SIDES = {
     "left_query": '{service_name="checkout", version="1.4.0"}',

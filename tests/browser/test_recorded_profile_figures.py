@@ -18,7 +18,10 @@ from tests.support.cluster.cluster import OF_ANY_TIME, Cluster
 from tests.support.site.page_modules import NODE
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later")
+pytestmark = [
+    pytest.mark.skipif(NODE is None, reason="no node on this machine; install Node 20 or later"),
+    pytest.mark.release,
+]
 
 SPACE = "memory:inuse_space:bytes:space:bytes"
 #: Each file, the profile type to view, and the corresponding sample type in the file.

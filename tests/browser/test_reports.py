@@ -11,6 +11,8 @@ from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import CHECKOUT, CPU, explore
 from tests.support.browser.screens import fits_its_width, picture
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture
 def offline(browser: Browser) -> Iterator[Page]:

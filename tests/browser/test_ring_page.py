@@ -16,6 +16,8 @@ from tests.support.browser.screens import HUGE, PHONE, OpenPage, fits_its_width,
 from tests.support.browser.status import has_status
 from tests.support.ring.rings import instance, random_ring, snapshot
 
+pytestmark = pytest.mark.release
+
 
 def open_ring(page: Page, document: dict[str, Any], query: str = "") -> Page:
     show_ring(page, document)

@@ -25,7 +25,7 @@ CREATE_USER = (
 SERIES = 'process_cpu{service_name="web"}'
 
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.release]
 
 
 @pytest.fixture(scope="module")

@@ -2,11 +2,14 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.browser.axe import violations
 from tests.support.browser.explore_page import has_state
 from tests.support.browser.screens import fits_its_width, picture, screens
+
+pytestmark = pytest.mark.release
 
 
 def test_a_library_leads_to_its_caller_in_the_source(page: Page) -> None:

@@ -12,6 +12,8 @@ from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 UNAVAILABLE = '{"message": "Redis cannot be reached.", "reason": "unavailable"}'
 FRESH = re.compile("^(refreshed|live)")
 #: Each page's path, the endpoint that it polls, and an element that it has once it has loaded.

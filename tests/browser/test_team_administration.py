@@ -18,6 +18,8 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof import pprof
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 ROUTE = '/books/<b>{{ id }}"'
 CREATE_USERS = """
 from django.contrib.auth.models import User

@@ -14,6 +14,8 @@ from tests.support.browser.status import has_status
 from tests.support.cluster.cluster import Cluster
 from tests.support.profiles.pprof_model import Profile, Sample
 
+pytestmark = pytest.mark.release
+
 BEFORE = "main;work;parse 30\nmain;work;hash 20\nmain;idle 50\nmain;work;old 5\n"
 AFTER = "main;work;parse 60\nmain;work;hash 20\nmain;idle 30\nmain;work;new 12\n"
 #: Two threads with samples, which give one profile each.

@@ -5,6 +5,8 @@ from playwright.sync_api import Page, expect
 
 from tests.support.browser.flame.stage import show
 
+pytestmark = pytest.mark.release
+
 #: Replacements for the Clipboard API of a secure context.
 ABSENT = "Object.defineProperty(Navigator.prototype, 'clipboard', { get: () => undefined })"
 

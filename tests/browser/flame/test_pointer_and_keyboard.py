@@ -10,6 +10,8 @@ from tests.support.browser.flame import graphs
 from tests.support.browser.flame.stage import graph, show
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 ROW = 20
 
 

@@ -6,6 +6,8 @@ from playwright.sync_api import Page
 from tests.support.browser.flame import graphs
 from tests.support.browser.flame.stage import graph, show
 
+pytestmark = pytest.mark.release
+
 LANGUAGES = {
     "go": ("go", {"runtime.mallocgc", "runtime.gcDrain", "runtime.systemstack"}, {"main.main", "main.withRoute"}),
     "java": (

@@ -8,6 +8,8 @@ from playwright.sync_api import Browser, CDPSession, Page, expect
 from tests.support.browser.flame.stage import show
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 Point = tuple[float, float]
 
 

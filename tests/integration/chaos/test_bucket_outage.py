@@ -11,7 +11,7 @@ from tests.support.cluster.fault_runs import PATIENT, QUICK, fault_seconds, run_
 from tests.support.cluster.s3_server import S3Server
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600), pytest.mark.release]
 
 
 def test_a_bucket_outage_rejects_no_push(tmp_path: Path) -> None:

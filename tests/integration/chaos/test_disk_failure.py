@@ -51,6 +51,7 @@ def test_pushes_survive_one_full_disk(cluster: Cluster, small_disk: Path) -> Non
     assert outcome.rejected == 0, outcome
 
 
+@pytest.mark.release
 def test_pushes_survive_one_slow_disk(cluster: Cluster, slow: SlowIngesters) -> None:
     inject = partial(slow.delay, "disk", 0.5, VICTIM)
     outcome = run_fault(cluster, "a disk is slow", inject, slow.heal, fault_seconds(8, 60), ingesters=3)

@@ -101,6 +101,7 @@ def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_
     wait_for(lambda: marks(cluster) == remaining, "a query has the remaining profiles")
 
 
+@pytest.mark.release
 def test_a_metric_without_space_has_its_whole_value_once_there_is_space(tmp_path: Path) -> None:
     keys = [f"{number:0{number % 300 + 1}}" for number in range(3000)]
     with small_disk(tmp_path / "metrics", 2) as disk:
@@ -120,6 +121,7 @@ def test_a_metric_without_space_has_its_whole_value_once_there_is_space(tmp_path
             assert stored.items() >= dict.fromkeys(keys, 2).items()
 
 
+@pytest.mark.release
 def test_a_worker_evicts_cached_blocks_to_read_others_on_a_full_disk(tmp_path: Path) -> None:
     bucket, refs = LocalBucket(tmp_path / "remote"), [BlockRef(f"block-{n}", "a", "a", 1 << 20) for n in range(4)]
     for ref in refs:

@@ -12,7 +12,7 @@ from tests.support.cluster.health_audit import health
 from tests.support.cluster.s3_server import Gate, S3Server
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600), pytest.mark.release]
 
 
 @pytest.fixture(scope="module")

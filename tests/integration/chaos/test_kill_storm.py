@@ -13,7 +13,7 @@ import pytest
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import IS_LONG, QUICK, run_fault
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600), pytest.mark.release]
 
 SEED = int(os.environ.get("PHLARE_CHAOS_SEED", "1"))
 #: Each round kills every role once.

@@ -69,6 +69,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, server: OwnRedis) -> Itera
     made.kill_everything()
 
 
+@pytest.mark.release
 def test_pushes_survive_a_redis_restart_with_data(cluster: Cluster, server: OwnRedis) -> None:
     run_fault(cluster, "Redis restarts with its data", server.kill, server.start, fault_seconds(3, 60), ingesters=3)
 

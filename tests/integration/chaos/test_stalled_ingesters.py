@@ -15,7 +15,7 @@ from tests.support.cluster.marked_profiles import marked_profile, push
 from tests.support.cluster.slow_ingesters import SlowIngesters
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.timeout(3600), pytest.mark.release]
 
 VICTIM = "ingester-1"
 INGESTERS = ("ingester-0", VICTIM, "ingester-2")

@@ -26,6 +26,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.kill_everything()
 
 
+@pytest.mark.release
 def test_pushes_survive_a_zone_that_hangs_beyond_its_heartbeat_timeout(cluster: Cluster) -> None:
     pids = [pid for role in ZONE_A for pid in cluster.pids(role)]
 

@@ -77,6 +77,7 @@ def test_inspect_and_events_show_each_ingester_its_queues_and_its_writes(cluster
         assert cluster.environment["PHLARE_REDIS_URL"] not in str(inspect(cluster, command)), "it may have a password"
 
 
+@pytest.mark.release
 def test_every_ingester_still_consumes_after_200_broken_connections(cluster):
     ledger, generator, broken = PushLedger(), random.Random(1), []
 

@@ -56,6 +56,7 @@ def delete(cluster: Cluster, selector: str) -> None:
     assert cluster.request("POST", path, b"", {"Authorization": f"Bearer {token}"})[0] < 300
 
 
+@pytest.mark.release
 def test_every_result_is_complete_and_no_operator_is_needed(database: ReplicatedDatabase, cluster: Cluster) -> None:
     old_ms = time.time_ns() // 1_000_000 - 4 * 3_600_000  # due for compaction at once
 

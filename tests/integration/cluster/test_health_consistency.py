@@ -69,6 +69,7 @@ FAULTS: dict[str, tuple[Fault, str, str, str, set[int]]] = {
 
 
 @pytest.mark.parametrize(("fault", "pushes", "queries", "words", "whom"), FAULTS.values(), ids=FAULTS)
+@pytest.mark.generated
 def test_all_health_reports_agree(
     cluster: Cluster, fault: Fault, pushes: str, queries: str, words: str, whom: set[int]
 ) -> None:

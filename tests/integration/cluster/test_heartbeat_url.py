@@ -8,7 +8,7 @@ from tests.support.clients.scripted_server import ScriptedResponse, serving
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 
 def test_each_broken_step_withholds_the_heartbeat_until_it_is_repaired(tmp_path):

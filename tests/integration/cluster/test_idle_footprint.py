@@ -13,6 +13,7 @@ pytestmark = [
     pytest.mark.integration,
     pytest.mark.alone,
     pytest.mark.skipif(not Path("/proc/self/smaps_rollup").exists(), reason="only Linux tells shared pages apart"),
+    pytest.mark.release,
 ]
 
 MAX_BYTES = 10**9

@@ -34,7 +34,7 @@ from tests.support.cluster.marked_samples import marked_sample
 from tests.support.drill.recording import load
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 MAX_BYTES_PER_REPETITION = 10
 #: Only a leak takes this many. Pools fill within a few, and cancelled timers are released within half a minute.

@@ -17,7 +17,7 @@ from tests.support.cluster.pushers import Pushers, PushLedger, audit
 from tests.support.ring.real_redis import server  # noqa: F401
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 TEAM = """
 import celery

@@ -19,7 +19,7 @@ IDLE_AGENTS, PUSHING_AGENTS = 5_000, 50
 TIMEOUT_SECONDS = 60.0
 FILES, FILE_BYTES, WEB_BYTES = 10, 28 << 20, 600 << 20
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone]
+pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.release]
 
 
 @pytest.fixture(scope="module")

@@ -20,7 +20,7 @@ from tests.support.cluster.ingester_reads import client_of
 from tests.support.cluster.stored_blocks import OF_TENANTS, put_hours
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 #: Enough slices for the query to run much longer than this test.
 SLICES = 500

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
+from tests.support.cases import for_release
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.fault_runs import QUICK, has_caught_up, run_fault
 from tests.support.waiting import wait_for
@@ -18,7 +19,7 @@ STAY_REGISTERED = {"PHLARE_RING_UNREGISTER_ON_SHUTDOWN": "0", "PHLARE_FLUSH_ON_S
 LEAVE = {"PHLARE_RING_UNREGISTER_ON_SHUTDOWN": "1", "PHLARE_FLUSH_ON_SHUTDOWN": "1"}
 
 
-@pytest.fixture(params=[STAY_REGISTERED, LEAVE], ids=["they stay in the ring", "they leave the ring"])
+@pytest.fixture(params=[STAY_REGISTERED, *for_release(LEAVE)], ids=["they stay in the ring", "they leave the ring"])
 def cluster(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[Cluster]:
     # Two of three ingesters accept every push while the third restarts; on a busy machine they may need longer than
     # five seconds.

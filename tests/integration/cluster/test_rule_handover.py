@@ -13,7 +13,7 @@ import pytest
 from tests.support.cluster.cluster import Cluster
 from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 GROUP = b"{name: g, query_offset: 0s, rules: [{alert: Silent, expr: absent(heat)}]}"
 

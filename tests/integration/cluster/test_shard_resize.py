@@ -14,7 +14,7 @@ from tests.support.cluster.marked_profiles import counted_marks
 from tests.support.cluster.series_pusher import SERVICE, Pusher
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 
 @pytest.fixture

@@ -36,7 +36,7 @@ ROUNDS_PER_RESTART = 5
 DAY_SECONDS = 86_400
 OUTAGE_STATUSES = (200, 202, 204, 301, 302, 400, 401, 403, 404, 405, 408, 413, 429, 500, 501, 502, 503, 504)
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300 + 5 * JOBS)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300 + 5 * JOBS), pytest.mark.release]
 
 
 @pytest.fixture

@@ -41,7 +41,10 @@ def test_names_flags_settings_and_fields_remain(current_surface: dict[str, list[
     assert not found, "\n".join(found)
 
 
-@pytest.mark.parametrize("release", sorted(RELEASES.iterdir()), ids=lambda path: path.name)
+@pytest.mark.parametrize(
+    "release",
+    [pytest.param(path, id=path.name, marks=pytest.mark.xdist_group(path.name)) for path in sorted(RELEASES.iterdir())],
+)
 def test_stored_data_requests_and_programs_give_the_same_results(release: Path, tmp_path: Path) -> None:
     reads = expected_reads(release)
     cluster = Cluster(unpack_data(release, tmp_path), environment=SERVER_SETTINGS)

@@ -27,6 +27,7 @@ from tests.integration.contracts.player import (
 )
 from tests.integration.contracts.steps import querier, request
 from tests.integration.contracts.transcript import Step, Transcript
+from tests.support.cases import for_release
 from tests.support.clients.toolchains import python_with_pins
 from tests.support.cluster import launcher
 from tests.support.cluster.cluster import ROOT, Cluster
@@ -159,7 +160,13 @@ def under_load(webs: Sequence[ManualCluster], ledger: PushLedger, name: str) -> 
     assert [auditor.wrong for auditor in auditors] == [set()] * len(webs), name
 
 
-def test_no_push_is_lost_and_no_result_is_wrong(checkout: Path, tmp_path: Path, server: Server) -> None:  # noqa: F811
+@pytest.mark.parametrize("goes_back", [False, *for_release(True)])
+def test_no_push_is_lost_and_no_result_is_wrong(
+    checkout: Path,
+    tmp_path: Path,
+    server: Server,  # noqa: F811
+    goes_back: bool,
+) -> None:
     release, url, ledger = RELEASES / PRECEDING_VERSION, f"unix://{server.socket}", PushLedger()
     folder = unpack_data(release, tmp_path)
     reads = reads_of_both_releases(release)
@@ -195,12 +202,13 @@ def test_no_push_is_lost_and_no_result_is_wrong(checkout: Path, tmp_path: Path, 
         replace("worker", old, new, signal.SIGTERM)
         assert_results(old, reads)
 
-        replace("worker", new, old, signal.SIGTERM)
-        replace("ingester-2", new, old, signal.SIGTERM)
-        assert_results(new, reads[::SAMPLING])
-        replace("ingester-1", new, old, signal.SIGKILL)
-        replace("ingester-0", new, old, signal.SIGKILL)
+        if goes_back:
+            replace("worker", new, old, signal.SIGTERM)
+            replace("ingester-2", new, old, signal.SIGTERM)
+            assert_results(new, reads[::SAMPLING])
+            replace("ingester-1", new, old, signal.SIGKILL)
+            replace("ingester-0", new, old, signal.SIGKILL)
+            assert new.stop("web") == [0]
+            assert_results(old, reads[::SAMPLING])
 
-        assert new.stop("web") == [0]
-        assert_results(old, reads[::SAMPLING])
         assert audit(old, ledger, old.started_ms).is_clean

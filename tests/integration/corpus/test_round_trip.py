@@ -217,6 +217,7 @@ def check(cluster: Cluster, expected: dict[str, Any], files: dict[str, Path], st
     return compared
 
 
+@pytest.mark.release
 def test_every_file_matches_the_independent_reader(cluster: Cluster, corpus_dir: Path) -> None:
     expected = json.loads((corpus_dir / "expected.json").read_text())
     files = files_of(corpus_dir)

@@ -9,11 +9,12 @@ import pytest
 
 from tests.integration.agent.receiver import receiving, run
 from tests.support.agent.hook_contract import PROGRAM, check_contract
+from tests.support.cases import for_release
 
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.parametrize("recorder", ["native", "fallback"])
+@pytest.mark.parametrize("recorder", ["native", *for_release("fallback")])
 @pytest.mark.oldest
 def test_every_hook_keeps_the_contract(recorder: str) -> None:
     attempts = check_contract(sys.executable, recorder)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.support.cases import for_release
 from tests.support.hosts.durations import CUT_SECONDS
 from tests.support.hosts.fleet import INGESTERS, Fleet
 from tests.support.hosts.traffic import Traffic, assert_pushes_unaffected
@@ -33,7 +34,7 @@ def rolling_restart(fleet: Fleet, traffic: Traffic) -> None:
         traffic.wait_for_more(10)
 
 
-@pytest.mark.parametrize("trouble", [power_lost, rolling_restart], ids=lambda trouble: trouble.__name__)
+@pytest.mark.parametrize("trouble", [power_lost, *for_release(rolling_restart)], ids=lambda trouble: trouble.__name__)
 def test_a_host_fault_affects_no_push(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
     assert_pushes_unaffected(fleet, trouble)
 
@@ -45,6 +46,7 @@ def test_a_host_fault_affects_no_push(fleet: Fleet, trouble: Callable[[Fleet, Tr
         pytest.param("web", -SKEW_SECONDS, id="web late"),
     ],
 )
+@pytest.mark.release
 def test_a_minute_of_clock_skew_rejects_loses_and_duplicates_no_push(
     fleet: Fleet, host: str, skew_seconds: int
 ) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.support.cases import for_release
 from tests.support.hosts.durations import REJECTING_CUT_SECONDS
 from tests.support.hosts.fleet import INGESTERS, Fleet, seconds_until
 from tests.support.hosts.traffic import Traffic
@@ -35,7 +36,7 @@ def redis_lost_its_power(fleet: Fleet, traffic: Traffic) -> None:
 
 @pytest.mark.parametrize(
     "trouble",
-    [web_cut_from_redis, web_cannot_receive_from_redis, redis_lost_its_power],
+    [web_cut_from_redis, *for_release(web_cannot_receive_from_redis, redis_lost_its_power)],
     ids=lambda trouble: trouble.__name__,
 )
 def test_rejections_are_clear_and_stop_after_the_outage(

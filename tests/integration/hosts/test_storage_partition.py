@@ -12,7 +12,7 @@ from tests.support.hosts.durations import CUT_SECONDS
 from tests.support.hosts.fleet import INGESTERS, Fleet, seconds_until
 from tests.support.hosts.traffic import Traffic
 
-pytestmark = [pytest.mark.integration, pytest.mark.alone]
+pytestmark = [pytest.mark.integration, pytest.mark.alone, pytest.mark.release]
 
 #: A dead connection is dropped after 20 s. The remainder allows for a busy machine.
 REJECTED_WITHIN_SECONDS = 60.0

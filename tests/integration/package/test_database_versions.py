@@ -64,6 +64,7 @@ def execute(data_dir: Path, sql: str) -> None:
         database.execute(sql)
 
 
+@pytest.mark.release
 def test_the_upgrade_survives_a_kill_after_each_statement(environment: dict[str, str], tmp_path: Path) -> None:
     migrate(environment)
     expected = output_of(environment, "-c", DESCRIBE)

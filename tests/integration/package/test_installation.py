@@ -161,6 +161,7 @@ def test_a_compiler_that_cannot_build_the_extension_is_an_error(
     assert (done.returncode, cause in done.stderr) == (1, True), done.stderr
 
 
+@pytest.mark.release
 def test_the_wheels_compile_nothing_and_serve_every_page(installation: Installation) -> None:
     home, cache = installation.packages / "phlareweb" / "server" / "home", installation.folder / "kernels"
     add_prebuilt(installation.packages)  # as `make wheels` does
@@ -185,6 +186,7 @@ def test_the_wheels_compile_nothing_and_serve_every_page(installation: Installat
     assert files_in(cache) == files_in(installation.packages / kernel_cache.SHIPPED), "no kernel was compiled"
 
 
+@pytest.mark.release
 def test_the_manuals_commands_start_every_role_by_hand(installation: Installation, tmp_path: Path) -> None:
     manual = (ROOT / "docs" / "how-to" / "deployment.md").read_text(encoding="utf-8").partition("## By hand")[2]
     script = re.findall(r"```sh\n(.*?)```", manual, re.DOTALL)[0].replace("\\\n", "")
@@ -222,6 +224,7 @@ def test_the_manuals_commands_start_every_role_by_hand(installation: Installatio
         assert not have_exited()
 
 
+@pytest.mark.release
 def test_an_sdist_a_checkout_and_a_git_url_install_the_same_files(
     installation: Installation, checkout: Path, tmp_path: Path
 ) -> None:
@@ -235,6 +238,7 @@ def test_an_sdist_a_checkout_and_a_git_url_install_the_same_files(
     assert installation.files() == of_the_wheel
 
 
+@pytest.mark.release
 def test_a_read_only_checkout_can_be_installed(checkout: Path, tmp_path: Path) -> None:
     # Root can write anywhere unless it drops that capability.
     as_anybody = ["setpriv", "--inh-caps=-all", "--bounding-set=-all"] if os.geteuid() == 0 else []
@@ -255,6 +259,7 @@ def test_a_read_only_checkout_can_be_installed(checkout: Path, tmp_path: Path) -
     assert list(tmp_path.glob("phlareweb-*.whl"))
 
 
+@pytest.mark.release
 def test_data_is_stored_in_the_requested_folder_and_commands_find_it(
     installation: Installation, tmp_path: Path
 ) -> None:

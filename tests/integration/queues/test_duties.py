@@ -218,6 +218,7 @@ def state_of(facts, duty):
 
 @pytest.mark.parametrize("fault", [FAILS, HANGS, NEVER_STARTS])
 @pytest.mark.parametrize("duty", Duty)
+@pytest.mark.generated
 def test_health_names_a_duty_by_its_deadline_and_recovers(installation, duty, fault) -> None:
     deadline = deadline_seconds(duty, settings.INGEST)
     installation.run_everything()

@@ -23,6 +23,7 @@ RATE, BURST, SIZE = 4_000_000, 2_000_000, 5_000
 SECONDS = 3.0
 
 
+@pytest.mark.release
 def test_processes_share_the_burst_and_rate_up_to_their_leases(server: Server) -> None:
     command = [sys.executable, "-m", "tests.support.ring.rate_child", str(server.socket)]
     command += [str(number) for number in (RATE, BURST, SIZE)]

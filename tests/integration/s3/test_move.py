@@ -26,7 +26,7 @@ from tests.support.cluster.sender import Sender
 from tests.support.storage.sample_rows import fill_all_tables, restore_snapshot, save_snapshot, use_up_ids
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 GUIDE = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/how-to/move-to-postgresql.md").read_text(), re.DOTALL)
 RULES = "groups: [{name: daily, interval: 1h, rules: [{alert: Never, expr: vector(1) < 0}]}]"

@@ -23,7 +23,7 @@ from tests.support.cluster.sender import Sender
 from tests.support.findings.stored_incidents import store_cascade
 from tests.support.waiting import HANG_SECONDS, wait_for
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 #: The id has a wildcard of Redis, and the others begin with it, match it or differ only in case.
 LEAVING, STAYING = "team*", ("team*2", "team", "Team*")

@@ -50,6 +50,7 @@ def test_a_command_says_that_no_server_has_used_its_database(tmp_path: Path) -> 
         assert f"{tmp_path / 'typo'}, where no server has run yet" in manage(command, environment).stderr
 
 
+@pytest.mark.release
 def test_names_with_accents_are_printed_in_an_ascii_locale(tmp_path: Path) -> None:
     installation = Cluster(tmp_path / "data")
     installation.manage("migrate")

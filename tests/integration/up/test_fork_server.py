@@ -18,6 +18,7 @@ def children(cluster: Cluster) -> list[psutil.Process]:
     return psutil.Process(cluster.supervisor_pid).children()
 
 
+@pytest.mark.release
 def test_a_killed_process_is_restarted_even_without_the_fork_server(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path / "data", arguments=("--ingesters=1",), loads_itself=True)
     cluster.start()

@@ -5,7 +5,7 @@ import pytest
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.marked_profiles import marked_profile, push
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.release]
 
 
 def test_one_replica_fits_into_a_shard_of_one_ingester(tmp_path):
