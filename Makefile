@@ -7,7 +7,7 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 ARGS   ?=
 # Parallel test workers: more than a small machine has cores, because tests of real servers mostly wait.
-JOBS   ?= 5
+JOBS   ?= 4
 PYTEST := $(BIN)/python -m pytest
 SIDE_BY_SIDE = -n $(JOBS) --dist loadgroup --no-loadscope-reorder
 C_SOURCES := $(wildcard phlareweb/agent/native/*.[ch] tests/integration/agent/programs/*.c tests/support/hosts/*.c)
@@ -77,7 +77,6 @@ test-processes: kernels pythons  ## Run the tests of real servers, programs and 
 test-oldest: ARGS = $(PROFILER_TESTS) -m 'not release$(if $(RELEASE),, and (oldest or not integration))'
 test-oldest: test-profiler  ## Run a part of the profiler's tests on Python 3.11
 
-test-alone: JOBS = 4
 test-alone: kernels  ## Run the tests that bring the machine to its limits: storms of faults, full disks, cut networks
 	$(AS_ROOT) $(PART)=alone $(ARGS)
 

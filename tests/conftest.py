@@ -31,7 +31,7 @@ WITH_A_CLUSTER = tuple(f"tests/integration/{folder}/" for folder in ("api", "cli
 HARMED_CLUSTER = "harmed_cluster"
 #: These occupy a worker for minutes, so they start first.
 LONGEST = (
-    "tests/integration/contracts/test_rolling_upgrade.py",
+    "tests/integration/contracts/",
     "tests/integration/package/",
     "tests/integration/agent/test_free_threaded.py",
     "tests/integration/agent/test_signals.py",

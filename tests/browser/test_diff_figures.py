@@ -14,6 +14,7 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from tests.support.browser import controls
+from tests.support.cases import all_for_release_but
 from tests.support.cluster.cluster import ROOT, Cluster
 
 RECORDINGS = ROOT / "ingest" / "demo" / "recordings"
@@ -52,7 +53,7 @@ PAIRS = {
 }
 
 
-@pytest.fixture(scope="module", params=PAIRS)
+@pytest.fixture(scope="module", params=all_for_release_but(PAIRS, "two heaps of Go"))
 def pair(request: pytest.FixtureRequest) -> Pair:
     return PAIRS[request.param]
 

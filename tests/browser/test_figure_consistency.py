@@ -26,6 +26,8 @@ from tests.support.profiles.pprof import pprof
 from tests.support.site.push_requests import PUSH, push_request
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 MEMORY = "memory:inuse_space:bytes:space:bytes"
 MIB = 1 << 20
 BROWSER_ZONE = "Australia/Eucla"  # UTC+08:45, so that the minutes differ too

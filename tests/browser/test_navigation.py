@@ -5,6 +5,7 @@ import re
 import time
 from urllib.parse import urlencode
 
+import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.support.browser import controls
@@ -39,6 +40,7 @@ def test_the_page_opens_with_a_service_that_has_data_though_another_comes_first(
     expect(page.locator("#facts")).to_have_text(SOME_PROFILES)
 
 
+@pytest.mark.release
 def test_the_menu_returns_to_the_last_viewed_selection(page: Page) -> None:
     query = '{service_name="storefront"}'
     explore(page, query=query, type=WALL, **{"from": "now-30m"})
@@ -74,6 +76,7 @@ def test_a_service_on_the_services_page_leads_to_its_graph(page: Page) -> None:
     expect(page.locator("#facts")).to_have_text(SOME_PROFILES)
 
 
+@pytest.mark.release
 def test_the_time_range_follows_the_user_across_pages(page: Page) -> None:
     page.goto("/")
     page.get_by_role("button", name="Last hour").click()
@@ -96,6 +99,7 @@ def test_table_and_tree_follow_the_zoomed_frame(page: Page) -> None:
     expect(page.get_by_role("treegrid").locator("[aria-level='1']")).to_contain_text("packInvoice")
 
 
+@pytest.mark.release
 def test_two_groups_are_chosen_for_a_comparison_on_a_phone(open_page: OpenPage) -> None:
     page = open_page(size=PHONE)
     explore(page, query=CHECKOUT, type=CPU, group="region")
@@ -125,6 +129,7 @@ def test_only_ranges_that_the_limits_allow_are_offered(page: Page) -> None:
     expect(page.locator("#wider")).to_be_disabled()
 
 
+@pytest.mark.release
 def test_a_comparison_reaches_back_as_far_as_the_limits_allow(page: Page) -> None:
     limits = [{"name": "max_query_length", "in_force": 0}, {"name": "max_query_lookback", "in_force": 2 * 86_400.0}]
     answer_with(page, "**/api/v1/limits", 200, json.dumps({"limits": limits}))

@@ -76,6 +76,7 @@ def test_the_tenant_is_switched_in_the_bar_and_persists_across_pages(open_page: 
     expect(page.locator("#empty section")).to_be_visible()
 
 
+@pytest.mark.release
 def test_switching_tenants_in_another_tab_does_not_affect_an_open_page(open_page: OpenPage, guarded: Cluster) -> None:
     page = open_page(port=guarded.port)
     sign_in(page, "ada", "/limits?tenant=team-a")
@@ -107,6 +108,7 @@ def test_a_reader_sees_no_button_for_a_forbidden_action(open_page: OpenPage, gua
     expect(page.get_by_role("heading", name=controls.SIGN_IN)).to_be_visible()
 
 
+@pytest.mark.release
 def test_a_user_who_may_change_rules_can_test_receivers(open_page: OpenPage, guarded: Cluster) -> None:
     page = open_page(port=guarded.port)
     sign_in(page, "ada", "/alerts?tenant=team-a")

@@ -70,6 +70,7 @@ def test_the_slow_endpoint_opens_at_its_line_and_its_rows_add_up(service: Page) 
     assert sum(map(seconds, service.locator(".line-value").all_inner_texts())) == pytest.approx(mean, rel=0.01)
 
 
+@pytest.mark.release
 def test_an_n_plus_one_shows_its_statement(service: Page) -> None:
     follow(service, "GET /books")
     expect(open_row(service).locator("summary")).to_contain_text(position("book.author.name"))
@@ -78,6 +79,7 @@ def test_an_n_plus_one_shows_its_statement(service: Page) -> None:
     check_layout(service, "endpoint")
 
 
+@pytest.mark.release
 def test_the_slowest_calls_show_what_they_did(service: Page) -> None:
     service.get_by_role("row", name="/search").get_by_title("What the slowest 1 % did").click()
     expect(open_row(service).locator("summary")).to_contain_text(position("time.sleep(1.5)"))
@@ -93,6 +95,7 @@ def test_failures_show_their_exception_line_and_exact_count(service: Page, libra
     check_layout(service, "failures")
 
 
+@pytest.mark.release
 def test_the_releases_tab_lists_what_got_worse_and_links_to_the_line(service: Page) -> None:
     follow(service, "Releases")
     expect(service.locator("#verdict-title")).to_have_text("1.5.0 against 1.4.0 worse")
@@ -103,6 +106,7 @@ def test_the_releases_tab_lists_what_got_worse_and_links_to_the_line(service: Pa
     expect(open_row(service).locator("summary")).to_contain_text(position("book.author.name"))
 
 
+@pytest.mark.release
 def test_the_memory_tab_opens_at_the_line_that_grows(service: Page) -> None:
     follow(service, "Memory")
     expect(open_row(service).locator("summary")).to_contain_text(position("COVERS.append"))

@@ -25,7 +25,7 @@ FOUND = {
 }
 
 
-@pytest.mark.parametrize("size", [(1440, 900), PHONE], ids=["wide", "phone"])
+@pytest.mark.parametrize("size", [(1440, 900), pytest.param(PHONE, marks=pytest.mark.release)], ids=["wide", "phone"])
 def test_one_click_from_explore_shows_the_regression_of_a_release(open_page: OpenPage, size: tuple[int, int]) -> None:
     page = open_page("light", size)
     page.goto(f"/explore?{urlencode({'query': CHECKOUT})}")

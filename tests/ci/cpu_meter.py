@@ -1,4 +1,4 @@
-"""A pytest plugin that appends the CPU seconds of each folder of tests to the file in ``CPU_TIMES_FILE``.
+"""A pytest plugin that appends the CPU seconds of each test file to the file in ``CPU_TIMES_FILE``.
 
 The kernel counts them for this process and all its descendants, including daemons and those that still run. A server
 that outlasts a test therefore counts for the test that its worker is running at the time.
@@ -14,8 +14,12 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.ci.cpu_report import LOOP_NAME, loop_seconds
+
 _PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
 _TYPE_SOFTWARE, _TASK_CLOCK, _INHERIT, _CLOSE_ON_EXEC, _ATTRIBUTE_BYTES = 1, 1, 2, 8, 64
+#: A core's speed varies with the load on its neighbours, so the reference loop is timed throughout the run.
+_LOOP_PERIOD_SECONDS = 30
 
 
 class CpuMeter:
@@ -31,6 +35,8 @@ class CpuMeter:
         self._path = path
         self._seconds = Counter({"collection": time.process_time()})
         self._read_seconds = 0.0
+        self._loops: list[float] = []
+        self._loop_due = 0.0
 
     def _charge(self, name: str) -> None:
         """Give the CPU time since the previous call to ``name``."""
@@ -45,11 +51,15 @@ class CpuMeter:
     def pytest_runtest_protocol(self, item: pytest.Item) -> Iterator[None]:
         result = yield
         self._charge(item.nodeid.partition("::")[0])
+        if time.monotonic() >= self._loop_due:
+            self._loops.append(loop_seconds())
+            self._loop_due = time.monotonic() + _LOOP_PERIOD_SECONDS
         return result
 
     def pytest_sessionfinish(self) -> None:
+        rows = [*self._seconds.items(), *((LOOP_NAME, seconds) for seconds in self._loops)]
         with open(self._path, "a", encoding="utf-8") as file:
-            file.write("".join(f"{name} {seconds:.3f}\n" for name, seconds in self._seconds.items()))
+            file.write("".join(f"{name} {seconds:.4f}\n" for name, seconds in rows))
 
 
 def pytest_configure(config: pytest.Config) -> None:

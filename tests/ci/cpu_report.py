@@ -4,6 +4,7 @@ Each line of the file has the name of a step or of a test file, and seconds that
 reference core. They are a report, and never fail a run, because no scaling makes two machines equal.
 """
 
+import statistics
 import sys
 import time
 import timeit
@@ -14,12 +15,14 @@ from pathlib import Path
 
 REFERENCE_LOOP = "sum(i * i for i in range(1_000_000))"
 REFERENCE_SECONDS = 0.068
+#: The name of the lines that each have one timing of that loop.
+LOOP_NAME = "reference-loop"
 BUDGETS_FILE = Path(__file__).with_name("budgets.toml")
 
 
 def loop_seconds() -> float:
     """Return the CPU time of the reference loop on this machine."""
-    return min(timeit.repeat(REFERENCE_LOOP, timer=time.thread_time, number=1, repeat=20))
+    return timeit.timeit(REFERENCE_LOOP, timer=time.thread_time, number=1)
 
 
 def seconds_by_budget(lines: Iterable[str], names: Iterable[str]) -> Counter[str]:
@@ -44,11 +47,11 @@ def table(seconds: Mapping[str, float], budgets: Mapping[str, int], scale: float
 
 def main(path: str, selection: str = "default") -> None:
     budgets = {name: columns[selection] for name, columns in tomllib.loads(BUDGETS_FILE.read_text("utf-8")).items()}
-    seconds = seconds_by_budget(Path(path).read_text("utf-8").splitlines(), budgets)
-    measured = loop_seconds()
-    print(
-        f"The reference loop takes {measured * 1000:.0f} ms here, and {REFERENCE_SECONDS * 1000:.0f} ms on that core."
-    )
+    lines = Path(path).read_text("utf-8").splitlines()
+    seconds = seconds_by_budget((line for line in lines if not line.startswith(LOOP_NAME)), budgets)
+    loops = [float(line.split()[1]) for line in lines if line.startswith(LOOP_NAME)]
+    measured = statistics.median(loops or [loop_seconds()])
+    print(f"The reference loop took {measured * 1000:.0f} ms during this run.")
     print(*table(seconds, budgets, REFERENCE_SECONDS / measured), sep="\n")
 
 

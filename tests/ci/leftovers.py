@@ -86,7 +86,7 @@ def nothing_is_left() -> Iterator[None]:
         return {text: one for text, one in found.items() if text and not any(name in text for name in _PERMANENT)}
 
     with suppress(AssertionError):
-        wait_for(lambda: not leftovers(), "the threads and processes end", float(os.environ.get("GRACE", 300)))
+        wait_for(lambda: not leftovers(), "the threads and processes end")
     left = leftovers()
     for one in left.values():
         if not isinstance(one, threading.Thread):

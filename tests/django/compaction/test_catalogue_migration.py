@@ -29,6 +29,7 @@ def add_as_before(data_dir: Path, ulid: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_blocks_of_an_earlier_version_count_as_ingester_blocks(tmp_path: Path) -> None:
     manage(tmp_path, "migrate", "ingest", "0011")
     add_as_before(tmp_path, "before")

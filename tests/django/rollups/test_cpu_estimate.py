@@ -192,6 +192,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_all_readers_agree_from_heads_blocks_sums_and_rollups(site: Site) -> None:
     deployment = site.deployment
     of_rollups = site.flame_graph, site.pyroscope, site.library_costs, site.function_costs

@@ -150,7 +150,7 @@ def serving(receiver: ProfileReceiver, command: str, folder: Path, before: Seque
             server.wait()
 
 
-@pytest.mark.parametrize("server", all_for_release_but(SERVERS, "sync", "uvicorn", "celery"))
+@pytest.mark.parametrize("server", all_for_release_but(SERVERS, "uvicorn", "celery"))
 def test_each_started_call_is_finished_failed_or_running(
     receiver: ProfileReceiver, tmp_path: Path, server: str
 ) -> None:

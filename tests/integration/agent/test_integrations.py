@@ -173,6 +173,7 @@ def test_a_library_that_cannot_be_hooked_is_reported(receiver: ProfileReceiver, 
 
 
 @pytest.mark.oldest
+@pytest.mark.release
 def test_the_pinned_libraries_are_fully_supported(receiver: ProfileReceiver) -> None:
     modules = "aiohttp.web, asyncpg, celery.signals, django.core.handlers.asgi, dramatiq, fastapi, flask, gevent.pywsgi"
     modules += ", granian.asgi, graphql, grpc._server, gunicorn.workers.sync, psycopg, rq, sqlalchemy, uvicorn"

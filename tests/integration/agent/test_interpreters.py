@@ -230,7 +230,8 @@ def test_each_package_of_the_server_has_a_wheel_for_the_newest_python() -> None:
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.parametrize("python", ["3.14t", *for_release("3.12", "3.13", "3.14")])
+@pytest.mark.release
+@pytest.mark.parametrize("python", ["3.12", "3.13", "3.14", "3.14t"])
 def test_every_hook_keeps_the_contract(python: str, tmp_path: Path) -> None:
     """Only libraries in pure Python can be imported from this environment."""
     packages = "anyio asgiref celery django flask httpcore2 jinja2 redis sqlalchemy starlette urllib3 uvicorn werkzeug"

@@ -26,7 +26,7 @@ def sampling_error(true_bytes: int, allocated_bytes: int) -> float:
     return 3 * math.sqrt(true_bytes * largest_distance) + 3 * largest_distance
 
 
-@pytest.mark.parametrize("seed", all_for_release_but(SEEDS, 0, 5, 10, 15))
+@pytest.mark.parametrize("seed", all_for_release_but(SEEDS, 0, 5))
 def test_each_line_holds_what_the_program_has_retained(receiver: ProfileReceiver, tmp_path: Path, seed: int) -> None:
     python, program = PYTHONS[seed % len(PYTHONS)], generate(seed)
     (path := tmp_path / "program.py").write_text(program.source, encoding="utf-8")

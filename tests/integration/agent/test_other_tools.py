@@ -11,6 +11,7 @@ import pytest
 
 from tests.integration.agent.receiver import environment, receiving
 from tests.support.agent.interpreters import interpreter
+from tests.support.cases import for_release
 from tests.support.waiting import HANG_SECONDS
 
 pytestmark = [pytest.mark.integration, pytest.mark.xdist_group("other tools")]
@@ -61,7 +62,7 @@ def output_of(*command: str, typed: str = "") -> str:
     "arguments",
     [
         "-m profiling.sampling dump --all-threads --blocking",
-        *(f"{_ATTACH} --all-threads {mode}" for mode in _MODES),
+        *for_release(*(f"{_ATTACH} --all-threads {mode}" for mode in _MODES)),
         f"{_ATTACH} --async-aware",
     ],
 )

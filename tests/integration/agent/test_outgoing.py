@@ -183,6 +183,7 @@ def test_no_client_sends_a_part_of_an_unescaped_password(receiver: ProfileReceiv
 
 
 @pytest.mark.parametrize(("free_text", "queues"), [("1", {"celery", "_", "user.7"}), ("0", {"celery", "_"})])
+@pytest.mark.release
 def test_a_routing_key_is_free_text(receiver: ProfileReceiver, free_text: str, queues: set[str]) -> None:
     code = """if True:
         import celery

@@ -130,7 +130,7 @@ class Launcher(NamedTuple):
     folder: Path
     closed_url: str
 
-    def command(self, code: str, *options: str, runner: tuple[str, ...] = ()) -> list[str]:
+    def command(self, code: str, *options: str, runner: list[str] = ()) -> list[str]:
         (self.folder / "job.py").write_text(code, encoding="utf-8")
         start = (
             f"from phlareweb.host import local_servers; local_servers.DEFAULT_URL = {self.closed_url!r}\n"
@@ -378,7 +378,7 @@ print(sum(os.times()[2:4]))
     assert rows["Subprocesses"].parts["CPU"] == pytest.approx(float(done.stdout), abs=0.1)
 
 
-@pytest.mark.parametrize("runner", [(), *for_release(("-m", "pytest", "-qs"))])
+@pytest.mark.parametrize("runner", [[], *for_release(["-m", "pytest", "-qs"])])
 def test_a_program_with_a_test_client_shows_both_tables(
     launcher: Launcher, receiver: ProfileReceiver, runner: tuple[str, ...]
 ) -> None:

@@ -33,6 +33,7 @@ FILES = {
         ),
     ],
 )
+@pytest.mark.release
 def test_my_code_has_the_installed_application(
     shared_cluster: Cluster, tmp_path: Path, command: str, variables: dict[str, str], own: set[str]
 ) -> None:

@@ -26,6 +26,7 @@ _PART = re.compile(r'<span class="key kind-wait">(\D+) ([\d.]+) (ns|µs|ms|s)</s
 _SECONDS = {"ns": 1e-9, "µs": 1e-6, "ms": 1e-3, "s": 1.0}
 
 
+@pytest.mark.release
 def test_each_kind_of_waiting_has_its_reason(shared_cluster: Cluster) -> None:
     def waits(task: str) -> dict[str, float]:
         query = urlencode({"service": "wait-reasons", "task": task})

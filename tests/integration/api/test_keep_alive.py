@@ -16,6 +16,7 @@ pytestmark = pytest.mark.integration
 IDLE_SECONDS = 2
 
 
+@pytest.mark.release
 def test_idle_connections_are_closed_after_the_configured_time(tmp_path: Path) -> None:
     port = free_port()
     environment = {

@@ -93,6 +93,7 @@ def troubles(cluster: Cluster) -> set[str]:
     return {one["name"] for one in components if one["health"] != "ok"}
 
 
+@pytest.mark.release
 def test_a_compaction_resumes_after_its_worker_is_killed(cluster: Cluster) -> None:
     with cluster.halted("beat"):
         marks = store(cluster, 0)
@@ -114,6 +115,7 @@ def test_a_compaction_resumes_after_its_worker_is_killed(cluster: Cluster) -> No
     assert not blocks(cluster, 0, 2), "a day that comes late is not cut into hours first"
 
 
+@pytest.mark.release
 def test_a_stale_catalogue_and_partial_files_are_repaired_when_a_worker_starts(cluster: Cluster) -> None:
     with cluster.halted("beat"):
         marks = store(cluster, 1)
@@ -210,6 +212,7 @@ def test_health_shows_failing_uploads_and_nothing_is_written_below_a_missing_mou
     assert found(cluster, 5) == ({"mark-5": 1}, True)
 
 
+@pytest.mark.release
 def test_a_lost_database_pauses_retention_until_the_operator_accepts_it(cluster: Cluster) -> None:
     marks = store(cluster, 6)
     cluster.kill_everything()

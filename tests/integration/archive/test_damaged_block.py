@@ -26,6 +26,7 @@ def damage(block: Path) -> None:
         (block / name).write_bytes(b"PAR1")
 
 
+@pytest.mark.release
 def test_a_damaged_block_is_listed_with_the_command_that_quarantines_it(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, environment=QUICK)
     cluster.start()

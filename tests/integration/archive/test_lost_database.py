@@ -24,6 +24,7 @@ def test_a_new_database_on_a_bucket_without_identity_finds_its_blocks_and_is_a_m
     assert run(tmp_path, "catalogue", "list").stdout.endswith("2 blocks\n")
 
 
+@pytest.mark.release
 def test_an_upgraded_database_is_paired_with_its_bucket_without_a_mismatch(tmp_path: Path) -> None:
     assert run(tmp_path, "migrate", "--skip-checks").returncode == 0
     upload(tmp_path / "bucket" / "team-a", map(profile, range(3)), 1, replicas=2)

@@ -217,7 +217,7 @@ def site(template: Path, tmp_path: Path) -> Site:
 
 
 @pytest.mark.parametrize(("first", "second"), PAIRS)
-@pytest.mark.generated
+@pytest.mark.release
 def test_backup_and_restore_lose_nothing_after_two_faults(
     site: Site, tmp_path: Path, first: Mishap, second: Mishap
 ) -> None:

@@ -61,6 +61,7 @@ def merged(cluster: Cluster, until_ms: int) -> tuple[int, int]:
     return int(str(response["total"])), int(str(response["profiles"]))
 
 
+@pytest.mark.release
 def test_a_second_run_stores_nothing_new(cluster: Cluster) -> None:
     first = demo(url_of(cluster), *RANGE)
     until_ms = time.time_ns() // 1_000_000 - 60_000
@@ -88,6 +89,7 @@ def test_every_service_is_stored_with_its_labels(cluster: Cluster) -> None:
     assert values("route") >= {"/cart", "/checkout", "/product", "/search"}
 
 
+@pytest.mark.release
 def test_profiles_that_are_too_old_are_counted_with_their_reason(cluster: Cluster) -> None:
     ended = demo(url_of(cluster), "--hours", "1.1", "--interval", "300")
 
@@ -95,6 +97,7 @@ def test_profiles_that_are_too_old_are_counted_with_their_reason(cluster: Cluste
     assert "rejected as not_in_ingestion_window" in ended.stdout
 
 
+@pytest.mark.release
 def test_ctrl_c_stops_the_demo_with_a_summary(cluster: Cluster) -> None:
     def count() -> int:
         return merged(cluster, time.time_ns() // 1_000_000)[1]

@@ -21,6 +21,7 @@ pytestmark = pytest.mark.integration
 TUTORIAL = (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
 
 
+@pytest.mark.release
 def test_the_tutorial_finds_a_slow_line_and_one_that_hangs(shared_cluster: Cluster, tmp_path: Path) -> None:
     for name, code in re.findall(r"as `(\S+)`:\n\n```python\n(.*?)```", TUTORIAL, re.DOTALL):
         (tmp_path / name).write_text(code, encoding="utf-8")

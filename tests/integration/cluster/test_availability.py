@@ -50,6 +50,7 @@ def fail_over(cluster: ManualCluster, servers: Replicated, members: tuple[str, .
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_only_a_failover_causes_errors_and_nothing_is_lost_or_doubled(tmp_path: Path) -> None:
     ledger = PushLedger()
     settings = {"PHLARE_RING_ZONE_AWARENESS_ENABLED": "1", "PHLARE_PUSH_DEADLINE_SECONDS": "10"}

@@ -54,6 +54,7 @@ def inspect(cluster, command):
     return {name: replies[name] for name in INGESTERS}
 
 
+@pytest.mark.release
 def test_inspect_and_events_show_each_ingester_its_queues_and_its_writes(cluster):
     app = Celery(set_as_current=False, fixups=[])
     app.conf.event_exchange = settings.CELERY_EVENT_EXCHANGE

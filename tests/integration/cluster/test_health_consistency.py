@@ -20,7 +20,7 @@ from tests.support.cluster.launcher import clean_environment, manage
 from tests.support.cluster.nearly_full_disk import may_fill_up
 from tests.support.waiting import wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.release]
 
 Fault = Callable[[Cluster], AbstractContextManager[None]]
 

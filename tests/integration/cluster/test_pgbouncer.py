@@ -113,6 +113,7 @@ print(len(before), rows_of("SELECT * FROM notes") == before)
 """
 
 
+@pytest.mark.release
 def test_a_dump_and_a_restore_leave_no_settings_on_pooled_connections(databases: Databases, tmp_path: Path) -> None:
     with psycopg.connect(databases.direct, autocommit=True) as direct:
         direct.execute("CREATE DATABASE dumped")

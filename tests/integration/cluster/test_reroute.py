@@ -90,6 +90,7 @@ def wait_until_all_hold(client: redis.Redis, service: str, identities: set[uuid.
         )
 
 
+@pytest.mark.release
 def test_a_killed_reroute_is_finished_by_the_next_reroute(cluster: Cluster, client: redis.Redis) -> None:
     pushed = push_numbered(cluster, "forgotten", range(160), series=40)
     waiting = client.llen(write_queue(GONE))

@@ -80,6 +80,7 @@ def test_the_upgrade_survives_a_kill_after_each_statement(environment: dict[str,
     assert output_of(environment, "-c", DESCRIBE) == expected
 
 
+@pytest.mark.release
 def test_a_migration_that_an_earlier_release_did_not_record_is_completed(tmp_path: Path) -> None:
     environment = environment_of(tmp_path)
     prepare(tmp_path, environment)

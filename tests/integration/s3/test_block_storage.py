@@ -81,6 +81,7 @@ def forget_local_data(cluster: Cluster) -> None:
     cluster.wait_until_whole(REPLICAS)
 
 
+@pytest.mark.release
 def test_s3_data_survives_an_outage_and_the_loss_of_local_data_and_catalogue(cluster: Cluster, s3: S3Server) -> None:
     marks = push_marks(cluster, 0, MANY_PROFILES)
     assert metric(cluster, "phlare_uploaded_objects_per_profile") is None

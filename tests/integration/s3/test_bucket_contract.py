@@ -23,6 +23,7 @@ from ingest.profiles.tenant import MAX_TENANT_BYTES, validate_tenant
 from ingest.storage.files.bucket import Bucket, LocalBucket
 from ingest.storage.files.errors import AccessDeniedError, BucketError, InvalidKeyError, ObjectNotFoundError
 from ingest.storage.files.fs import escape_component
+from tests.support.cases import for_release
 from tests.support.cluster.azurite import Azurite
 from tests.support.cluster.s3_server import BUCKET, PAGE_KEYS, S3Server
 from tests.support.cluster.seaweedfs import LISTING_KEY_ID
@@ -61,7 +62,7 @@ class Store:
     denied: Callable[[], AbstractContextManager[Bucket]] | None = None
 
 
-@pytest.fixture(params=[*WITH_PERMISSIONS, "django memory", "moto", "moto below a prefix"])
+@pytest.fixture(params=[*WITH_PERMISSIONS, "django memory", "moto below a prefix", *for_release("moto")])
 def store(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Store:
     name, folder, prefix = request.param, tmp_path / "bucket", f"some/where/{next(_numbers)}"
     match name:

@@ -50,6 +50,7 @@ def test_a_killed_process_is_restarted_even_without_the_fork_server(tmp_path: Pa
         cluster.kill_everything()
 
 
+@pytest.mark.release
 def test_an_interrupt_during_loading_starts_no_more_processes(tmp_path: Path) -> None:
     log = tmp_path / "up.log"
     with log.open("wb") as output:

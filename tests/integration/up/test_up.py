@@ -142,6 +142,7 @@ def test_a_terminal_shows_only_the_url_and_the_next_steps(tmp_path):
     assert "INFO    ingester_serving" in (tmp_path / "run" / "up.log").read_text()
 
 
+@pytest.mark.release
 def test_a_killed_ingester_is_restarted_and_the_restart_is_logged(start):
     up = start()
     up.wait_until_ready()
@@ -151,6 +152,7 @@ def test_a_killed_ingester_is_restarted_and_the_restart_is_logged(start):
     assert up.stop() == 0, up.text()
 
 
+@pytest.mark.release
 def test_a_killed_web_server_comes_back_on_its_port(start):
     up = start()
     up.wait_until_ready()
@@ -214,6 +216,7 @@ def test_a_port_in_use_fails_with_a_message(start, tmp_path):
     assert "Choose another with --port" in up.text()
 
 
+@pytest.mark.release
 def test_grpc_is_disabled_with_a_message_if_its_port_is_unavailable(start):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))

@@ -19,6 +19,7 @@ def services() -> list[Service]:
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_ten_services_raise_at_most_one_false_positive_in_two_weeks(services: list[Service]) -> None:
     hours = range(LOAD_HOURS, WEEKS * HOURS_OF_WEEK, EVERY)
     said = sum(

@@ -55,6 +55,7 @@ class MemoryVerdicts:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.generated
+@pytest.mark.release
 def test_each_verdict_of_an_uneven_fleet_is_that_of_its_release_alone(seed: int) -> None:
     choices, traffic = Random(seed), Traffic(rng=Random(seed))
     for number, views in enumerate(CHANGES):

@@ -12,7 +12,7 @@ RARE_ORDERS = (3038, 3054)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", all_for_release_but([*range(2 * len(FAULTS)), *RARE_ORDERS], 0, 5, *RARE_ORDERS))
+@pytest.mark.parametrize("seed", all_for_release_but([*range(2 * len(FAULTS)), *RARE_ORDERS], *RARE_ORDERS))
 def test_messages_are_true(seed: int) -> None:
     history = generate(seed)
     ledger, messages = play(history)

@@ -67,6 +67,7 @@ def expected_shares(service: SampledService, steps: list[Step]) -> Counter[str]:
 @pytest.mark.parametrize("has_budget", [False, True])
 @pytest.mark.parametrize(("mix", "per_second", "workers", "calls"), CASES)
 @pytest.mark.slow
+@pytest.mark.release
 def test_the_mean_share_of_each_function_is_true(mix, per_second, workers, calls, has_budget):
     steps, errors = MIXES[mix], Counter()
     for seed in range(SEEDS):
