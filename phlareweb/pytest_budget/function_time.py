@@ -165,9 +165,9 @@ def measured(names: Collection[str]) -> Iterator[Mapping[str, Stopwatch]]:
         if any(replaced(constant) is not constant for constant in code.co_consts if type(constant) is CodeType):
             constants = (replaced(constant) if type(constant) is CodeType else constant for constant in code.co_consts)
             result = code.replace(co_consts=tuple(constants))
-        watch = watches.get(code.co_name) or watches.get(code.co_qualname)
-        if watch is not None and not code.co_flags & CO_ASYNC_GENERATOR:
-            result = watch.measure(result)
+        if not code.co_flags & CO_ASYNC_GENERATOR:
+            for name in sorted(watches.keys() & {code.co_name, code.co_qualname}):
+                result = watches[name].measure(result)
         if result is not code:
             measuring[id(code)] = code, result
             usual[id(result)] = code

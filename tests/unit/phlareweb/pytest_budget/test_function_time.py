@@ -143,14 +143,19 @@ def seconds_of(work: Callable[[], Any]) -> tuple[float, Any]:
     return CLOCK.process_time() - started, result
 
 
-@pytest.mark.parametrize(("name", "work"), WORK.values(), ids=list(WORK))
-def test_all_of_a_functions_time_is_measured_once(name: str, work: Callable[[], Any]) -> None:
-    seconds, expected = seconds_of(work)
-    with measured([name]) as watches:
-        CLOCK.spend()
-        assert work() == expected
-        CLOCK.spend()
-    assert watches[name].seconds == seconds > 0
+def test_all_of_a_functions_time_is_measured_once() -> None:
+    """The cases share one measurement, because its start visits every object of the process."""
+    expected = {case: seconds_of(work) for case, (_, work) in WORK.items()}
+    found = {}
+    with measured(sorted({name for name, _ in WORK.values()})) as watches:
+        for case, (name, work) in WORK.items():
+            before = watches[name].seconds
+            CLOCK.spend()
+            result = work()
+            CLOCK.spend()
+            found[case] = watches[name].seconds - before, result
+    assert found == expected
+    assert all(seconds > 0 for seconds, _ in found.values())
 
 
 @pytest.mark.slow
