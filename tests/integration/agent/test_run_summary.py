@@ -289,9 +289,9 @@ server.serve_forever()
     assert rows_of(lines, "GET /slow/<number>: calls 3")[0].below[0] == "| time.sleep(0.3)"
 
 
-@pytest.mark.parametrize("options", [(), *for_release(("--source",))])
+@pytest.mark.parametrize("options", [[], *for_release(["--source"])])
 def test_a_notebook_shows_its_cells_and_uploads_their_text_only_on_request(
-    launcher: Launcher, receiver: ProfileReceiver, options: tuple[str, ...]
+    launcher: Launcher, receiver: ProfileReceiver, options: list[str]
 ) -> None:
     lines = launcher.run(NOTEBOOK, "--url", receiver.url, *options).lines
 
@@ -429,8 +429,8 @@ def test_the_magic_prints_the_table_of_one_cell(launcher: Launcher, is_launched:
         assert {row.place: row.below for row in rows}["<module> (In[7]:3)"] == ["| time.sleep(1.5)"]
 
 
-@pytest.mark.parametrize("workers", [(), *for_release(("-p", "xdist.plugin", "-n", "2"))])
-def test_the_slowest_tests_have_their_durations_and_lines(launcher: Launcher, workers: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("workers", [[], *for_release(["-p", "xdist.plugin", "-n", "2"])])
+def test_the_slowest_tests_have_their_durations_and_lines(launcher: Launcher, workers: list[str]) -> None:
     code = """\
 import asyncio, time, unittest, pytest
 def pause(seconds):

@@ -70,6 +70,7 @@ def assert_serves_reads(cluster: Cluster) -> None:
     assert "killed by signal 7" not in cluster.log()
 
 
+@pytest.mark.release
 def test_reads_go_on_and_the_advice_works_on_full_volumes(cluster: Cluster, tmp_path: Path) -> None:
     old_block = min((tmp_path / "bucket/blocks/anonymous").glob("0*"))
     for volume in ("tmp", "bucket", "data"):

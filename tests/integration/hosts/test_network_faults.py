@@ -6,7 +6,6 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.support.cases import for_release
 from tests.support.hosts.durations import CUT_SECONDS, DELAY_SECONDS
 from tests.support.hosts.fleet import Fleet
 from tests.support.hosts.traffic import Traffic, assert_pushes_unaffected
@@ -48,7 +47,8 @@ def cut_from_the_data(fleet: Fleet, traffic: Traffic) -> None:
 
 
 @pytest.mark.parametrize(
-    "trouble", [cut_both_ways, *for_release(deaf, mute, slow, cut_from_the_data)], ids=lambda trouble: trouble.__name__
+    "trouble", [cut_both_ways, deaf, mute, slow, cut_from_the_data], ids=lambda trouble: trouble.__name__
 )
+@pytest.mark.release
 def test_a_network_fault_affects_no_push(fleet: Fleet, trouble: Callable[[Fleet, Traffic], None]) -> None:
     assert_pushes_unaffected(fleet, trouble)
