@@ -32,7 +32,9 @@ void record_exception(PyObject *exception) {
     if (!weight) return;
     PyObject *module = PyObject_GetAttrString((PyObject *)Py_TYPE(exception), "__module__");
     PyObject *name = module ? PyType_GetName(Py_TYPE(exception)) : nullptr;
-    PyObject *text = name ? PyUnicode_FromFormat("%S.%S", module, name) : nullptr;
+    /* "%S" would run the program's pending signal handlers, whose exceptions the caller discards. */
+    PyObject *text =
+        name ? PyUnicode_FromFormat("%V.%U", PyUnicode_Check(module) ? module : nullptr, "<unknown>", name) : nullptr;
     if (text) {
         log_lock();
         begin_peeking(READ_DIRECTLY);

@@ -26,6 +26,7 @@ PROGRAMS = {
     "wait_with_garbage_and_mocks": (0, "True"),
     "refer_to_loop_methods": (0, "weak: True"),
     "use_own_signals": (0, "[27]"),
+    "interrupt_while_raising": (0, "100 arrived"),
     "wait_for_blocked_signal": (0, "15"),
     "sleep_in_c": (0, "{0}"),
     "replace_process": (4, "30000"),

@@ -1,12 +1,15 @@
 """Programs whose output and exit status must be the same with and without the profiler: ``behaviour.py NAME``."""
 
+import _thread
 import asyncio
 import builtins
+import contextlib
 import copy
 import ctypes
 import gc
 import http.server
 import multiprocessing
+import operator
 import os
 import signal
 import subprocess
@@ -133,6 +136,18 @@ def use_own_signals():
     signal.setitimer(signal.ITIMER_PROF, 0.02)
     compute(0.3)
     print(received)
+
+
+def interrupt_while_raising():
+    arrived = 0
+    for _ in range(100):
+        try:
+            with contextlib.suppress(KeyError):
+                # No bytecode runs between the two calls, so the signal is still pending when KeyError is raised.
+                list(map(operator.call, [_thread.interrupt_main, {}.popitem]))
+        except KeyboardInterrupt:
+            arrived += 1
+    print(arrived, "arrived")
 
 
 def wait_for_blocked_signal():
