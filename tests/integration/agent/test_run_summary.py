@@ -8,7 +8,7 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -130,7 +130,7 @@ class Launcher(NamedTuple):
     folder: Path
     closed_url: str
 
-    def command(self, code: str, *options: str, runner: list[str] = ()) -> list[str]:
+    def command(self, code: str, *options: str, runner: Sequence[str] = ()) -> list[str]:
         (self.folder / "job.py").write_text(code, encoding="utf-8")
         start = (
             f"from phlareweb.host import local_servers; local_servers.DEFAULT_URL = {self.closed_url!r}\n"
@@ -147,7 +147,7 @@ class Launcher(NamedTuple):
         folders = ("XDG_CACHE_HOME", "IPYTHONDIR", "JUPYTER_RUNTIME_DIR", "JUPYTER_DATA_DIR")
         return environment(**dict.fromkeys(folders, str(self.folder)), PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
 
-    def run(self, code: str, *options: str, runner: tuple[str, ...] = ()) -> TerminalRun:
+    def run(self, code: str, *options: str, runner: Sequence[str] = ()) -> TerminalRun:
         command = self.command(code, *options, runner=runner)
         return run_in_terminal(command, self.variables, self.folder, waits_for_uploader=True)
 
@@ -380,7 +380,7 @@ print(sum(os.times()[2:4]))
 
 @pytest.mark.parametrize("runner", [[], *for_release(["-m", "pytest", "-qs"])])
 def test_a_program_with_a_test_client_shows_both_tables(
-    launcher: Launcher, receiver: ProfileReceiver, runner: tuple[str, ...]
+    launcher: Launcher, receiver: ProfileReceiver, runner: list[str]
 ) -> None:
     code = """\
 import flask, time
