@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -43,7 +43,11 @@ Measurement = Callable[[Path, Cluster], float]
 
 def memory_mib(cluster: Cluster) -> float:
     supervisor = psutil.Process(cluster.supervisor_pid)
-    return sum(process.memory_full_info().pss for process in (supervisor, *supervisor.children(recursive=True))) / 2**20
+    size_bytes = 0
+    for process in (supervisor, *supervisor.children(recursive=True)):
+        with suppress(psutil.NoSuchProcess):  # a short-lived helper
+            size_bytes += process.memory_full_info().pss
+    return size_bytes / 2**20
 
 
 def command_ms(command: tuple[str, ...], checkout: Path, cluster: Cluster) -> float:
