@@ -6,6 +6,7 @@ from playwright.sync_api import Page, expect
 from tests.support.browser import controls
 from tests.support.browser.flame import graphs
 from tests.support.browser.flame.stage import graph, show
+from tests.support.browser.service_pages import seconds
 
 
 def sums(name: str) -> dict[str, tuple[int, int]]:
@@ -33,6 +34,8 @@ def test_the_largest_functions_match_the_sums_of_the_stacks(table: Page) -> None
     first = table.locator("#functions .list-body [role=row]").first
     expect(first).to_contain_text(rows[0][0])
     expect(first.locator("small").first).to_have_text(f"{100 * rows[0][1] / whole:.1f} %")
+    shown = [seconds(text) for text in first.locator("[role=gridcell] > span:has(+ small)").all_inner_texts()]
+    assert shown == pytest.approx([value / 1e9 for value in rows[0][1:]], rel=0.01)
 
 
 def test_only_visible_rows_are_rendered_and_scrolling_renders_others(table: Page) -> None:

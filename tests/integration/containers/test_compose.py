@@ -89,7 +89,7 @@ class Project:
             one["target"]: self._host.named_volume(one["source"], image, one["target"])
             for one in service.get("volumes", ())
         }
-        return self._host.run(name, image, [*entrypoint, *arguments], service["environment"], volumes)
+        return self._host.run(name, image, [*entrypoint, *arguments], service.get("environment", {}), volumes)
 
     def down(self) -> None:
         """Stop all services, dependants first."""

@@ -154,7 +154,8 @@ def under_load(webs: Sequence[ManualCluster], ledger: PushLedger, name: str) -> 
         auditors = [stack.enter_context(Auditor(web, ledger)) for web in webs]
         pushers[0].wait_for_more(4)
         yield
-        pushers[0].wait_for_more(8)
+        for through_one_web in pushers:
+            through_one_web.wait_for_more(4)
         for auditor, goal in [(auditor, auditor.succeeded + 3) for auditor in auditors]:
             wait_for(lambda auditor=auditor, goal=goal: auditor.succeeded >= goal, "queries succeed")
     assert [auditor.wrong for auditor in auditors] == [set()] * len(webs), name

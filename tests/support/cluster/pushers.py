@@ -43,6 +43,7 @@ class Pushers:
         self._cluster = cluster
         self._book = book
         self._name = name
+        self._acknowledged = 0
         self._stopping = threading.Event()
         self._lock = threading.Lock()
         self._threads = [threading.Thread(target=self._run, args=(number,)) for number in range(pushers)]
@@ -58,9 +59,9 @@ class Pushers:
             thread.join()
 
     def wait_for_more(self, pushes: int) -> None:
-        """Wait until the given number of further pushes is acknowledged."""
-        goal = len(self._book.acknowledged) + pushes
-        wait_for(lambda: len(self._book.acknowledged) >= goal, "pushes are acknowledged")
+        """Wait until this many further pushes of these threads are acknowledged. Others may share the ledger."""
+        goal = self._acknowledged + pushes
+        wait_for(lambda: self._acknowledged >= goal, f"pushes of {self._name} are acknowledged")
 
     def _run(self, number: int) -> None:
         sequence = 0
@@ -96,6 +97,7 @@ class Pushers:
             self._book.results.append((time.monotonic(), status == 200))
             if status == 200:
                 self._book.acknowledged.add(mark)
+                self._acknowledged += 1
             else:
                 self._book.rejected += 1
                 self._book.last_rejection_seconds = time.monotonic()

@@ -104,11 +104,12 @@ class Engine:
         (folder / "hosts").write_text("".join(f"{address} {name}\n" for name, address in hosts.items()))
 
     def named_volume(self, name: str, image: Image, target: str) -> Path:
-        """Return a volume. As in Docker, a new one is a copy of the image's folder ``target``, with its owner."""
+        """Return a volume. As in Docker, a new one copies the image's folder ``target``, if any, and its owner."""
         volume = self._folder / "volumes" / name
         if not volume.exists():
-            volume.parent.mkdir(exist_ok=True)
-            subprocess.run(["cp", "--archive", f"{image.root}{target}", volume], check=True)
+            volume.mkdir(parents=True)
+            if (folder := Path(f"{image.root}{target}")).exists():
+                subprocess.run(["cp", "--archive", "--no-target-directory", folder, volume], check=True)
         return volume
 
     def run(
@@ -127,7 +128,7 @@ class Engine:
         layers = f"lowerdir={image.root},upperdir={folder}/upper,workdir={folder}/work"
         mounts = [f"mount -t overlay -o {shlex.quote(layers)} overlay {folder}/root"]
         for target, source in {"/etc/hosts": self._folder / "hosts", **volumes}.items():
-            mounts.append(f"mount --bind {source} {folder}/root{target}")
+            mounts.append(f"mount --bind --mkdir {source} {folder}/root{target}")
         line = isolated(image, folder / "root", command, environment, " && ".join([*mounts, f"touch {folder}/mounted"]))
         with (folder / "log").open("wb") as log:
             process = subprocess.Popen(
