@@ -99,8 +99,9 @@ def assert_same(shown: Report, reported: Report, rounding: float = 0) -> None:
 
 
 def pstats_report(path: Path) -> Report:
+    """With threads, cProfile can report less cumulative time than self time, which no set of stacks can have."""
     rows = pstats.Stats(str(path)).stats  # type: ignore[attr-defined]
-    return {function: (1e9 * row[2], 1e9 * row[3]) for function, row in rows.items()}
+    return {function: (1e9 * row[2], 1e9 * max(row[2:4])) for function, row in rows.items()}
 
 
 @pytest.mark.parametrize("threads", ["0", "2"])
